@@ -10,7 +10,7 @@
 
 mod encoding;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -197,6 +197,20 @@ impl Topology {
         (target != current).then(|| self.ids(target))
     }
 
+    /// The old and the new replicas of the partitions that the running change affects, each pair once.
+    /// In a small ring most partitions have the same pair as others.
+    pub fn distinct_moves(&self) -> Vec<(Vec<NodeId>, Vec<NodeId>)> {
+        let Some(transition) = &self.transition else {
+            return Vec::new();
+        };
+        let mut seen = BTreeSet::new();
+        let pairs = self.table.iter().zip(&transition.target);
+        pairs
+            .filter(|&(old, new)| old != new && seen.insert((old, new)))
+            .map(|(old, new)| (self.ids(old), self.ids(new)))
+            .collect()
+    }
+
     /// Old and new replicas without duplicates, the old ones first.
     pub fn all_replicas(&self, partition: PartitionId) -> Vec<NodeId> {
         let mut all = self.replicas(partition);
@@ -369,6 +383,26 @@ mod tests {
             transition,
             directories: Directories::new(),
         }
+    }
+
+    #[test]
+    fn moves_are_distinct_if_their_old_or_their_new_replicas_are() {
+        let names = [("a", "z"), ("b", "z"), ("c", "z"), ("d", "z")];
+        let (abc, abd, bcd) = (|| vec![0, 1, 2], || vec![0, 1, 3], || vec![1, 2, 3]);
+        let table = vec![abc(), abc(), abc(), abd(), abc()];
+        assert_eq!(topology(&names, table.clone(), None).distinct_moves(), []);
+
+        let change = Some(Transition {
+            step: Step::Filling,
+            kind: ChangeKind::Join,
+            leaving: vec![],
+            joining: vec![NodeId::new("d").expect("valid")],
+            target: vec![bcd(), abc(), bcd(), bcd(), abd()],
+        });
+        let ring = topology(&names, table, change);
+        let moves = [(abc(), bcd()), (abd(), bcd()), (abc(), abd())];
+        let moves = moves.map(|(old, new)| (ring.ids(&old), ring.ids(&new)));
+        assert_eq!(ring.distinct_moves(), moves);
     }
 
     #[test]

@@ -285,11 +285,9 @@ pub fn moving(topology: &Topology) -> impl Iterator<Item = (PartitionId, Vec<Nod
 
 /// Replicas that gain at least one partition.
 pub fn gainers(topology: &Topology) -> BTreeSet<NodeId> {
-    moving(topology)
-        .flat_map(|(p, target)| {
-            let old = topology.replicas(p);
-            target.into_iter().filter(move |id| !old.contains(id))
-        })
+    let moves = topology.distinct_moves().into_iter();
+    moves
+        .flat_map(|(old, target)| target.into_iter().filter(move |id| !old.contains(id)))
         .collect()
 }
 
@@ -322,16 +320,16 @@ fn awaited_to_read_from_both(now: &Situation<'_>) -> BTreeSet<NodeId> {
         .into_iter()
         .filter(|id| !is_intact(now, id))
         .collect();
-    for (p, _) in moving(now.topology) {
-        missing_quorum(now, now.topology.replicas(p), &mut missing);
+    for (old, _) in now.topology.distinct_moves() {
+        missing_quorum(now, old, &mut missing);
     }
     missing
 }
 
 fn awaited_to_finish(now: &Situation<'_>) -> BTreeSet<NodeId> {
     let mut missing = BTreeSet::new();
-    for (p, target) in moving(now.topology) {
-        missing_quorum(now, now.topology.replicas(p), &mut missing);
+    for (old, target) in now.topology.distinct_moves() {
+        missing_quorum(now, old, &mut missing);
         missing_quorum(now, target, &mut missing);
     }
     missing
@@ -346,10 +344,11 @@ enum LastStep {
 }
 
 fn last_step(now: &Situation<'_>) -> LastStep {
-    if moving(now.topology).all(|(p, target)| hold_all(now, now.topology.replicas(p), target)) {
+    let moves = || now.topology.distinct_moves().into_iter();
+    if moves().all(|(old, target)| hold_all(now, old, target)) {
         return LastStep::Finish;
     }
-    let replicas = moving(now.topology).flat_map(|(p, _)| now.topology.all_replicas(p));
+    let replicas = moves().flat_map(|(old, target)| old.into_iter().chain(target));
     let unknown: BTreeSet<NodeId> = replicas
         .filter(|id| !has_settled(now, id))
         .filter(|id| !now.sighting(id).is_none_or(is_long_down))
@@ -357,8 +356,7 @@ fn last_step(now: &Situation<'_>) -> LastStep {
     if !unknown.is_empty() && now.in_epoch <= GAINER_DOWN_MAX {
         return LastStep::Await(unknown);
     }
-    let old_hold_all = moving(now.topology)
-        .all(|(p, _)| !lacking_form_quorum(now.topology.replicas(p), |id| !is_intact(now, id)));
+    let old_hold_all = moves().all(|(old, _)| !lacking_form_quorum(old, |id| !is_intact(now, id)));
     if old_hold_all {
         LastStep::Revert
     } else {
