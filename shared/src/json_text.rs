@@ -50,7 +50,9 @@ impl JsonText {
     /// The same value as a node stores it: without white space between tokens.
     #[must_use]
     pub fn compact(self) -> Self {
-        if !self.as_str().contains([' ', '\t', '\r', '\n']) {
+        // a search for one byte examines many at a time; one for a set of characters decodes each
+        let bytes = self.as_str().as_bytes();
+        if !b" \t\r\n".iter().any(|space| bytes.contains(space)) {
             return self;
         }
         let text = compact(self.as_str());

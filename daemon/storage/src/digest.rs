@@ -140,7 +140,11 @@ impl Digests {
 
     /// One number for the partition; 0 when it is empty.
     pub fn root(&self, partition: PartitionId) -> u64 {
-        fold(&self.branches(partition))
+        let stored = self.partitions.get(usize::from(partition));
+        match stored.and_then(OnceLock::get) {
+            Some(_) => fold(&self.branches(partition)),
+            None => 0,
+        }
     }
 }
 
