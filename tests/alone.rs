@@ -1,10 +1,10 @@
 //! Overload: excess requests are rejected early with `Retry-After`, memory stays limited, and
 //! admitted requests stay fast. These tests load the machine, so each runs alone. By their name they run
-//! first, when they need not wait for others to end.
+//! first, when they need not wait for others to end; `tests/run` selects them by it.
 
 use std::{
     sync::{
-        Arc,
+        Arc, LazyLock,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
@@ -28,6 +28,9 @@ use crate::support::{
 const MIB: usize = 1024 * 1024;
 /// Rejected clients retry sooner than `Retry-After` asks.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// Among large writes they retry after at most this many times the latency of a single one. With a fixed
+/// delay, fast nodes would keep up with all clients, and there would be no overload.
+const RETRY_LATENCIES: u32 = 10;
 /// Limit for the resident memory of a node, bytes.
 const RESIDENT_MAX: u64 = 900 * MIB as u64;
 
@@ -50,7 +53,7 @@ const SLOWER_MAX: f64 = 50.0;
 const BROKEN_SLOWER_MIN: f64 = 2.0;
 
 /// Maximum ratio of the latency of admitted large writes among 64 clients to that of one client per
-/// node. Up to 2 with admission control, and 8 to 20 without.
+/// node. Up to 3 with admission control, and 8 to 30 without.
 const LARGE_SLOWER_MAX: f64 = 5.0;
 
 /// Results of one kind of client.
@@ -131,13 +134,20 @@ impl Tally {
 
 /// Writes values of `bytes` to a key of its own until `stop`. After a timeout it takes another key: the
 /// first write may still hold the key's lock, and the next one would be rejected because of that.
-async fn writer(http: Client, base: String, bytes: usize, stop: Arc<AtomicBool>) -> Tally {
+async fn writer(
+    http: Client,
+    base: String,
+    bytes: usize,
+    retry_delay: Duration,
+    stop: Arc<AtomicBool>,
+) -> Tally {
+    // not copied for each request: all clients share one thread, whose delays count as latencies
+    static VALUE: LazyLock<Vec<u8>> = LazyLock::new(|| vec![b'x'; MIB]);
     let mut tally = Tally::default();
-    let value = vec![b'x'; bytes];
     let mut key = 0;
     while !stop.load(Ordering::Relaxed) {
         let began = Instant::now();
-        let request = http.put(format!("{base}-{key}")).body(value.clone());
+        let request = http.put(format!("{base}-{key}")).body(&VALUE[..bytes]);
         let request = request.header(header::CONTENT_TYPE, "application/octet-stream");
         match request.send().await {
             Ok(answer) => {
@@ -148,7 +158,7 @@ async fn writer(http: Client, base: String, bytes: usize, stop: Arc<AtomicBool>)
                 tally.add(status, retry_after, began.elapsed(), &text);
                 key += usize::from(status == StatusCode::GATEWAY_TIMEOUT);
                 if status != StatusCode::OK {
-                    sleep(RETRY_DELAY).await;
+                    sleep(retry_delay).await;
                 }
             }
             Err(error) => tally.other.push(format!("{error:?}")),
@@ -159,6 +169,15 @@ async fn writer(http: Client, base: String, bytes: usize, stop: Arc<AtomicBool>)
 
 /// Runs clients (`(count, value size)`), spread over the nodes. Returns a tally for each size.
 async fn load(cluster: &Cluster, clients: &[(usize, usize)], length: Duration) -> Vec<Tally> {
+    load_retrying(cluster, clients, length, RETRY_DELAY).await
+}
+
+async fn load_retrying(
+    cluster: &Cluster,
+    clients: &[(usize, usize)],
+    length: Duration,
+    retry_delay: Duration,
+) -> Vec<Tally> {
     let stop = Arc::new(AtomicBool::new(false));
     let mut groups = Vec::new();
     for (count, bytes) in clients {
@@ -168,7 +187,7 @@ async fn load(cluster: &Cluster, clients: &[(usize, usize)], length: Duration) -
             // an IP address, because hundreds of concurrent name lookups in this process would
             // distort the latencies
             let base = format!("http://127.0.0.1:{port}/api/v1/data/load-{bytes}-{n}");
-            group.spawn(writer(http(), base, *bytes, stop.clone()));
+            group.spawn(writer(http(), base, *bytes, retry_delay, stop.clone()));
         }
         groups.push(group);
     }
@@ -261,7 +280,8 @@ async fn small_beside_large(cluster: &Cluster, rounds: usize) -> Mixed {
             !lone.took.is_empty(),
             "single large values must be admitted"
         );
-        let mut both = load(cluster, &mixed, WITH_LARGE).await;
+        let retry_delay = RETRY_DELAY.min(lone.percentile(50) * RETRY_LATENCIES);
+        let mut both = load_retrying(cluster, &mixed, WITH_LARGE, retry_delay).await;
         let flood = both.pop().expect("two kinds");
         let beside = both.pop().expect("two kinds");
         eprintln!("round {round}: large one at a time: {}", lone.line());
