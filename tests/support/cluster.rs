@@ -319,7 +319,6 @@ pub async fn agreement(apis: &[Api]) -> Result<(), String> {
     let mut rings = Vec::new();
     for api in apis {
         let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
         let node = &members.current_node;
         same(
             &format!("alive_members at {node}"),
@@ -332,6 +331,7 @@ pub async fn agreement(apis: &[Api]) -> Result<(), String> {
                 return Err(format!("{node} sees {id} {lifecycle}"));
             }
         }
+        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
         let partitions = status.replication.partitions;
         same(
             &format!("partitions with a quorum at {node}"),

@@ -16,17 +16,22 @@ pub async fn eventually<T>(
     let began = Instant::now();
     loop {
         let looked = Instant::now();
-        match look().await {
+        let pause = match look().await {
             Ok(found) => return found,
-            Err(why) => assert!(
-                began.elapsed() < limit,
-                "timed out after {} s waiting for: {what}: {why}",
-                limit.as_secs()
-            ),
-        }
-        let pause = POLL.max(2 * looked.elapsed()).max(began.elapsed() / 20);
+            Err(why) => next_pause(what, &why, limit, began, looked),
+        };
         tokio::time::sleep(pause).await;
     }
+}
+
+/// Apart from [`eventually`], which is compiled again for each caller.
+fn next_pause(what: &str, why: &str, limit: Duration, began: Instant, looked: Instant) -> Duration {
+    assert!(
+        began.elapsed() < limit,
+        "timed out after {} s waiting for: {what}: {why}",
+        limit.as_secs()
+    );
+    POLL.max(2 * looked.elapsed()).max(began.elapsed() / 20)
 }
 
 /// Compares two values, for use in [`eventually`].
