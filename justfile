@@ -3,7 +3,7 @@ check:
     .ci/run
 
 test:
-    cargo test --workspace
+    tests/run
 
 # a local cluster and the console on it
 demo:

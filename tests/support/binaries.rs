@@ -19,7 +19,14 @@ pub struct Binaries {
 /// The programs under test. Panics with cargo's output if the build fails.
 pub fn binaries() -> &'static Binaries {
     static BUILT: OnceLock<Binaries> = OnceLock::new();
-    BUILT.get_or_init(build)
+    BUILT.get_or_init(|| {
+        let output = profile_dir();
+        // set by `tests/run`, whose build of the unit tests would hold up this one
+        if std::env::var_os("RINGD_TEST_PROGRAMS_BUILT").is_none() {
+            build(&output);
+        }
+        find(&output)
+    })
 }
 
 /// Copies a program, also over one that runs. `cp` does it, as a file that this process has open for
@@ -39,8 +46,7 @@ fn profile_dir() -> PathBuf {
     deps.expect("the test lies in target/<profile>/deps").into()
 }
 
-fn build() -> Binaries {
-    let output = profile_dir();
+fn build(output: &Path) {
     let target = output.parent().expect("a target directory");
     let profile = output.file_name().and_then(|name| name.to_str());
     let profile = match profile.expect("a profile name") {
@@ -73,6 +79,9 @@ fn build() -> Binaries {
         "the programs under test do not build:\n{}",
         String::from_utf8_lossy(&built.stderr)
     );
+}
+
+fn find(output: &Path) -> Binaries {
     let path = |name: &str| {
         let path = output.join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
         assert!(path.is_file(), "{} was not built", path.display());
