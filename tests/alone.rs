@@ -132,8 +132,8 @@ impl Tally {
     }
 }
 
-/// Writes values of `bytes` to a key of its own until `stop`. After a timeout it takes another key: the
-/// first write may still hold the key's lock, and the next one would be rejected because of that.
+/// Writes values of `bytes`, at most 1 MiB, to a key of its own until `stop`. After a timeout it takes another
+/// key: the first write may still hold the key's lock, and the next one would be rejected because of that.
 async fn writer(
     http: Client,
     base: String,

@@ -1,4 +1,5 @@
-//! Builds the programs under test once per test process, with the profile of the tests.
+//! Builds the programs under test once per test process, with the profile of the tests, unless
+//! `tests/run` has built them.
 //!
 //! Cargo enables the features that the selected packages need. With the selection of
 //! `cargo test --workspace`, the dependencies that it has built are reused.

@@ -24,7 +24,7 @@ pub async fn eventually<T>(
     }
 }
 
-/// Apart from [`eventually`], which is compiled again for each caller.
+/// Panics after `limit`. Separate from [`eventually`], which is compiled again for each caller.
 fn next_pause(what: &str, why: &str, limit: Duration, began: Instant, looked: Instant) -> Duration {
     assert!(
         began.elapsed() < limit,
