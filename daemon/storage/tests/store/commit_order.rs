@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{FutureExt, future::join_all};
+
 use super::{config, reopen};
 use crate::{
     StorageError, Store,
@@ -250,6 +252,31 @@ async fn nothing_is_visible_or_answered_before_its_sync_ends() {
         store.get(&key("k")).expect("readable"),
         Some(record("a", 3, 3, 10))
     );
+}
+
+/// Judged by the log: the order in which this thread sees the answers depends on the scheduler.
+#[tokio::test]
+async fn small_merges_overtake_large_ones() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, watched) = open_watched(dir.path());
+    let enqueue = |name: &str| {
+        let len = if name == "small" { 100 } else { 1 << 20 };
+        let mut merge = Box::pin(store.merge(key(name), record("a", 1, 10, len)));
+        assert_eq!(merge.as_mut().now_or_never(), None, "the disk is stalled");
+        merge
+    };
+    watched.with(|d| d.stalled = true);
+    let mut merges = vec![enqueue("large-1")];
+    watched.wait_until(|d| d.waiting);
+    merges.extend(["large-2", "large-3", "large-4", "small"].map(enqueue));
+    watched.with(|d| d.stalled = false);
+    assert_eq!(join_all(merges).await, vec![Ok(true); 5]);
+
+    let log = watched.with(|d| String::from_utf8_lossy(&d.appended).into_owned());
+    let mut order = ["large-1", "large-2", "large-3", "large-4", "small"];
+    order.sort_by_cached_key(|name| log.find(name).expect("in the log"));
+    assert_eq!(order, ["large-1", "large-2", "small", "large-3", "large-4"]);
+    assert_eq!(store.stats().log_syncs, 4, "one for each large merge");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
