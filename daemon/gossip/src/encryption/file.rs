@@ -255,6 +255,8 @@ mod tests {
     }
 
     fn write(path: &Path, text: &str, mode: u32) {
+        // only root could overwrite a read-only file
+        let _ = fs::remove_file(path);
         fs::write(path, text).expect("written");
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).expect("set");
     }
