@@ -8,7 +8,10 @@ use super::{
     machine::Machine,
     page::{block, blocks, commands},
 };
-use crate::support::wait::{GENEROUS, eventually, same};
+use crate::support::{
+    skip::missing,
+    wait::{GENEROUS, eventually, same},
+};
 
 /// Parses a sequence of JSON documents.
 fn documents(text: &str) -> Vec<Value> {
@@ -226,9 +229,6 @@ async fn a_restart_in_order_resolves_a_split_brain() {
 #[tokio::test]
 async fn nodes_find_each_other_through_a_discovery_service() {
     for flag in commands(block("Pattern 3: Service Discovery")) {
-        let Some(mut machine) = Machine::start().await else {
-            return;
-        };
         let (_, service) = flag.split_once('=').expect("--discovery-service=URL");
         let (kind, _) = service.split_once("://").expect("a URL");
         let (server, is_up) = match kind {
@@ -243,6 +243,13 @@ async fn nodes_find_each_other_through_a_discovery_service() {
                 "ss -Hlnu sport = :53 | grep :53",
             ),
             other => panic!("the page names another service: {other}"),
+        };
+        let (program, _) = server.split_once(' ').expect("a program with arguments");
+        if missing(program) {
+            continue;
+        }
+        let Some(mut machine) = Machine::start().await else {
+            return;
         };
         machine.open(server);
         eventually(server, GENEROUS, async || {

@@ -12,10 +12,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{
-    port::free_port,
-    skip::{missing, skipped},
-};
+use super::{port::free_port, skip::missing};
 
 pub struct Registry {
     scheme: &'static str,
@@ -64,8 +61,11 @@ fn consul_agent(port: u16, more: [String; 2]) -> Option<Registry> {
     Registry::start("consul", "consul", port, arguments)
 }
 
-/// A single etcd member; with certificates, HTTPS only.
+/// A single etcd member; with certificates, HTTPS only. Tests may use `etcdctl` on it.
 pub fn etcd(files: Option<&Certificates>) -> Option<Registry> {
+    if missing("etcd") || missing("etcdctl") {
+        return None;
+    }
     let port = free_port();
     let peer = format!("http://127.0.0.1:{}", free_port());
     let scheme = files.map_or("http", |_| "https");
@@ -197,6 +197,9 @@ pub struct Certificates {
 
 /// Creates the files in `directory` with Consul's tool.
 pub fn certificates(dir: &Path) -> Option<Certificates> {
+    if missing("consul") {
+        return None;
+    }
     for arguments in [
         &["tls", "ca", "create"][..],
         &["tls", "cert", "create", "-server"],
@@ -204,14 +207,9 @@ pub fn certificates(dir: &Path) -> Option<Certificates> {
         let made = Command::new("consul")
             .args(arguments)
             .current_dir(dir)
-            .output();
-        match made {
-            Ok(made) => assert!(made.status.success(), "{made:?}"),
-            Err(error) => {
-                skipped(&format!("consul cannot make certificates: {error}"));
-                return None;
-            }
-        }
+            .output()
+            .expect("consul runs");
+        assert!(made.status.success(), "{made:?}");
     }
     Some(Certificates {
         ca: dir.join("consul-agent-ca.pem"),

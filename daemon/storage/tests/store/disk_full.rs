@@ -34,12 +34,8 @@ impl SmallDisk {
         if done.as_ref().is_ok_and(|o| o.status.success()) {
             return Some(Self { dir });
         }
-        let required = std::env::var_os("RINGD_TEST_NO_SKIPS").is_some();
-        assert!(
-            !required,
-            "RINGD_TEST_NO_SKIPS is set, but nothing can be mounted: {done:?}"
-        );
-        println!("skipped: mounting a file system is not permitted here");
+        eprintln!("mount: {done:?}");
+        super::skip::skipped("mounting a file system is not permitted here");
         None
     }
 

@@ -10,7 +10,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{commit_order::open_watched, config, copy_dir, reopen};
+use super::{commit_order::open_watched, config, copy_dir, reopen, skip};
 use crate::{
     Store,
     commit_log::disk::{FileDisk, LogDisk, LogFile},
@@ -180,6 +180,13 @@ struct DiskImage {
 impl DiskImage {
     /// `None` where it cannot be mounted.
     fn create(mib: u64) -> Option<Self> {
+        if !Path::new("/dev/loop-control").exists() {
+            skip::report("this kernel has no loop devices");
+            return None;
+        }
+        if skip::missing("mkfs.ext4") {
+            return None;
+        }
         let disk = Self {
             dir: tempfile::tempdir().expect("temp dir"),
         };
@@ -190,10 +197,8 @@ impl DiskImage {
             .arg(disk.image())
             .output();
         if let Err(why) = disk.mount() {
-            let required = std::env::var_os("RINGD_TEST_NO_SKIPS").is_some();
-            let possible = Path::new("/dev/loop-control").exists();
-            assert!(!required || !possible, "{why}; {made:?}");
-            println!("skipped: no file system in a file can be mounted here: {why}");
+            eprintln!("mount: {why}; mkfs.ext4: {made:?}");
+            skip::skipped("mounting a file system is not permitted here");
             return None;
         }
         Some(disk)

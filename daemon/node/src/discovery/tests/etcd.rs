@@ -7,7 +7,7 @@ fn etcdctl(registry: &Registry, arguments: &[&str]) {
         .arg(format!("--endpoints=http://{}", registry.address()))
         .args(arguments)
         .output()
-        .expect("etcdctl is installed with etcd");
+        .expect("etcdctl runs");
     assert!(done.status.success(), "{arguments:?}: {done:?}");
 }
 
