@@ -183,7 +183,7 @@ async fn start_etcd(args: &Args, dir: &std::path::Path) -> anyhow::Result<Option
 /// Measures all targets and prints the results.
 async fn table(args: &Args, targets: &[Target]) -> anyhow::Result<()> {
     println!(
-        "{:<28} {:>5} {:>9} {:>8} {:>8} {:>7} {:>8} {:>8} {:>8}",
+        "{:<34} {:>5} {:>9} {:>8} {:>8} {:>7} {:>8} {:>8} {:>8}",
         "", "conns", "per s", "p50 ms", "p99 ms", "failed", "cpu us", "of echo", "of etcd"
     );
     for connections in &args.connections {
@@ -239,7 +239,7 @@ fn row(what: &str, connections: usize, figures: &Figures, echo: &Figures, etcd: 
     let rate = figures.per_second();
     let of = |other: &Figures| format!("{:.2}", rate / other.per_second().max(f64::MIN_POSITIVE));
     println!(
-        "{what:<28} {connections:>5} {rate:>9.0} {:>8.2} {:>8.2} {:>7} {:>8.0} {:>8} {:>8}",
+        "{what:<34} {connections:>5} {rate:>9.0} {:>8.2} {:>8.2} {:>7} {:>8.0} {:>8} {:>8}",
         figures.percentile_ms(50),
         figures.percentile_ms(99),
         figures.failed,
