@@ -5,12 +5,19 @@ use std::time::Instant;
 
 use reqwest::Method;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
+use rustix::process::Signal;
 use serde_json::json;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
+use super::orders::{drains, signal};
 use crate::support::{
     client::Api,
     cluster::Cluster,
     load::{Load, restart},
+    raw,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -97,6 +104,67 @@ async fn a_drained_node_forwards_requests_to_a_serving_one() {
     let refused = api.put("k", &json!(1)).await.expect("response").error();
     assert_eq!(refused.code, ErrorCode::NotServing);
     assert!(refused.error.contains("drained by"), "{}", refused.error);
+}
+
+/// Sends the head of a request, and waits until the node has accepted it and asks for the body.
+async fn accepted(port: u16, request: &str, body: &str) -> TcpStream {
+    const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
+    let stream = TcpStream::connect(("127.0.0.1", port)).await;
+    let mut stream = stream.expect("it listens");
+    let head = format!(
+        "{request} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\nexpect: 100-continue\r\n\
+         content-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(head.as_bytes()).await.expect("sent");
+    let mut answer = [0; CONTINUE.len()];
+    stream.read_exact(&mut answer).await.expect("an answer");
+    assert_eq!(answer, CONTINUE);
+    stream
+}
+
+/// Sends the body of an [`accepted`] request.
+async fn finish(mut stream: TcpStream, body: &str) -> serde_json::Value {
+    stream.write_all(body.as_bytes()).await.expect("sent");
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).await.expect("an answer");
+    let reply = raw::parse(&answer).expect("a response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    reply.json().expect("JSON")
+}
+
+#[tokio::test]
+async fn a_node_that_begins_to_drain_finishes_the_requests_that_it_accepted() {
+    let patient = [
+        ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
+        ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
+    ];
+    let mut cluster = Cluster::start_with(3, &patient).await;
+    for (i, order) in ["drain", "restart", "signal"].into_iter().enumerate() {
+        cluster.agree().await;
+        let (api, port) = (cluster.api(i), cluster.nodes[i].port);
+        let put = json!({"value": order}).to_string();
+        let batch = json!({"entries": [{"key": "batch", "value": order}]}).to_string();
+        let putting = accepted(port, "PUT /api/v1/data/single", &put).await;
+        let batching = accepted(port, "POST /api/v1/batch/put", &batch).await;
+        if order == "signal" {
+            signal(&api, Signal::INT).await;
+        } else {
+            let path = format!("/api/v1/admin/{order}");
+            let reply = api.send(Method::POST, &path, None).await;
+            assert!(reply.expect("response").status < 300, "{order}");
+        }
+        drains(&api).await;
+        finish(putting, &put).await;
+        assert_eq!(finish(batching, &batch).await["succeeded"], 1, "{order}");
+        for key in ["single", "batch"] {
+            cluster.reads((i + 1) % 3, key, &json!(order)).await;
+        }
+        if order == "drain" {
+            let reply = api.send(Method::POST, "/api/v1/admin/resume", None).await;
+            assert_eq!(reply.expect("response").status, 200);
+        }
+    }
 }
 
 #[tokio::test]

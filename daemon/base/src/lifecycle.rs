@@ -24,9 +24,19 @@ pub struct LifecycleState {
     pub lifecycle: Lifecycle,
     /// What the node waits for while it is not serving; if it is draining, the reason.
     pub waiting_for: Option<String>,
+    /// It is draining, and still coordinates the client requests that it accepted before.
+    pub finishes_requests: bool,
 }
 
 impl LifecycleState {
+    pub fn new(lifecycle: Lifecycle, waiting_for: Option<String>) -> Self {
+        Self {
+            lifecycle,
+            waiting_for,
+            finishes_requests: false,
+        }
+    }
+
     /// `node-1 is joining, waiting for a seed`; no full stop.
     pub fn sentence(&self, node: &NodeId) -> String {
         let state = self.lifecycle.as_str();
@@ -42,10 +52,7 @@ impl LifecycleState {
 
 impl LifecycleHandle {
     pub fn new(lifecycle: Lifecycle) -> Self {
-        let (state, _) = watch::channel(LifecycleState {
-            lifecycle,
-            waiting_for: None,
-        });
+        let (state, _) = watch::channel(LifecycleState::new(lifecycle, None));
         Self {
             state: Arc::new(state),
         }
@@ -59,16 +66,23 @@ impl LifecycleHandle {
         self.state.borrow().clone()
     }
 
+    /// Whether the node may coordinate a client request that it has accepted.
+    pub fn coordinates(&self) -> bool {
+        use Lifecycle::{Joining, Recovering, Serving};
+        let state = self.state.borrow();
+        matches!(state.lifecycle, Joining | Recovering | Serving) || state.finishes_requests
+    }
+
     pub fn watch(&self) -> watch::Receiver<LifecycleState> {
         self.state.subscribe()
     }
 
-    /// Notifies watchers only if something changed.
     pub fn set(&self, lifecycle: Lifecycle, waiting_for: Option<String>) {
-        let next = LifecycleState {
-            lifecycle,
-            waiting_for,
-        };
+        self.publish(LifecycleState::new(lifecycle, waiting_for));
+    }
+
+    /// Notifies watchers only if something changed.
+    fn publish(&self, next: LifecycleState) {
         self.state.send_if_modified(|state| {
             let changed = *state != next;
             *state = next;

@@ -311,10 +311,7 @@ mod tests {
         let available = available(members);
         let picture = HealthInput {
             node_id: &id("a"),
-            lifecycle: &LifecycleState {
-                lifecycle: Lifecycle::Serving,
-                waiting_for: None,
-            },
+            lifecycle: &LifecycleState::new(Lifecycle::Serving, None),
             topology,
             topology_digest: topology.map_or(0, Topology::digest),
             members,

@@ -32,10 +32,7 @@ pub fn look(topology: Option<Topology>, members: Option<Vec<MemberView>>) -> Nod
     NodeSnapshot {
         now: Timestamp::from_second(100).expect("valid"),
         cluster_id: topology.as_ref().map(|t| t.cluster_id.clone()),
-        lifecycle: LifecycleState {
-            lifecycle: Lifecycle::Serving,
-            waiting_for: None,
-        },
+        lifecycle: LifecycleState::new(Lifecycle::Serving, None),
         topology: topology.map(Arc::new),
         members: members.map(Arc::new),
         store: None,

@@ -493,10 +493,7 @@ mod tests {
     #[test]
     fn before_a_cluster_there_is_one_member_and_no_partition() {
         let mut look = look(None, None);
-        look.lifecycle = LifecycleState {
-            lifecycle: Lifecycle::Joining,
-            waiting_for: Some("a seed".into()),
-        };
+        look.lifecycle = LifecycleState::new(Lifecycle::Joining, Some("a seed".into()));
         let views = build(&facts(), &look, &mut HealthHistory::default());
         assert_eq!(
             (views.members.total_members, views.members.alive_members),

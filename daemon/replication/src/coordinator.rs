@@ -43,7 +43,6 @@ use ringmaster_shared::{
     event::{EventCode, Severity},
     id::{NodeId, PartitionId},
     key::Key,
-    member::Lifecycle,
     topology::Topology,
     version::{Record, Value, VersionVector},
 };
@@ -468,23 +467,12 @@ impl Coordinator {
 }
 
 impl Inner {
-    /// Takes a permit for one client operation; fails unless this node serves clients.
+    /// Takes a permit for one client operation; fails unless this node may coordinate.
     fn admit(&self) -> Result<tokio::sync::OwnedSemaphorePermit, ReplicationError> {
         let lifecycle = &self.ctx.replica.lifecycle;
-        let takes_clients = matches!(
-            lifecycle.get(),
-            Lifecycle::Joining | Lifecycle::Recovering | Lifecycle::Serving
-        );
-        if !takes_clients || self.topology().is_err() {
-            let state = lifecycle.state();
-            let waiting = state
-                .waiting_for
-                .map(|what| format!(", waiting for {what}"));
-            return Err(ReplicationError::NotServing(format!(
-                "{}{}",
-                state.lifecycle.as_str(),
-                waiting.unwrap_or_default()
-            )));
+        if !lifecycle.coordinates() || self.topology().is_err() {
+            let state = lifecycle.state().sentence(self.ctx.me());
+            return Err(ReplicationError::NotServing(state));
         }
         let slot = self.operations.clone().try_acquire_owned();
         slot.map_err(|_| ReplicationError::TooBusy)

@@ -39,7 +39,6 @@ impl Control {
     pub fn update(&self, change: impl FnOnce(&mut Facts)) {
         let mut facts = self.facts.lock().unwrap_or_else(PoisonError::into_inner);
         change(&mut facts);
-        let next = facts::decide(&facts);
-        self.lifecycle.set(next.lifecycle, next.waiting_for);
+        self.lifecycle.publish(facts::decide(&facts));
     }
 }

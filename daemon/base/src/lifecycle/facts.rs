@@ -38,6 +38,8 @@ pub struct Facts {
     pub drained: Option<String>,
     /// Why storage stopped.
     pub broken: Option<String>,
+    /// An orderly shutdown waits for the requests in flight.
+    pub awaits_requests: bool,
     /// What the current phase waits for.
     pub waiting_for: Option<String>,
 }
@@ -52,6 +54,7 @@ impl Facts {
             wrong_clock: None,
             drained: None,
             broken: None,
+            awaits_requests: false,
             waiting_for: None,
         }
     }
@@ -67,7 +70,18 @@ pub fn decide(facts: &Facts) -> LifecycleState {
     LifecycleState {
         lifecycle,
         waiting_for,
+        finishes_requests: finishes_requests(facts),
     }
+}
+
+/// Only a node that drains on an order does; not one that has failed or is no member.
+fn finishes_requests(facts: &Facts) -> bool {
+    let is_ordered = match facts.phase {
+        ProcessPhase::Running => facts.drained.is_some(),
+        ProcessPhase::Stopping => facts.awaits_requests,
+        ProcessPhase::Standby | ProcessPhase::Starting => false,
+    };
+    is_ordered && facts.broken.is_none() && facts.place == RingPlace::Settled
 }
 
 fn running(facts: &Facts) -> (Lifecycle, Option<String>) {
@@ -174,5 +188,27 @@ mod tests {
             assert_eq!(decide(&facts).lifecycle, lifecycle, "{facts:?}");
         }
         assert_eq!(decide(&settled).waiting_for, None);
+    }
+
+    #[test]
+    fn only_a_sound_member_finishes_requests_while_it_drains() {
+        let finishes = |changes: &[fn(&mut Facts)]| {
+            let mut facts = Facts::at(ProcessPhase::Running);
+            facts.place = RingPlace::Settled;
+            for change in changes {
+                change(&mut facts);
+            }
+            decide(&facts).finishes_requests
+        };
+        let drained = |f: &mut Facts| f.drained = Some("ordered".into());
+        let stopping = |f: &mut Facts| f.phase = ProcessPhase::Stopping;
+        let awaits = |f: &mut Facts| f.awaits_requests = true;
+        assert!(finishes(&[drained]));
+        assert!(finishes(&[stopping, awaits]));
+        assert!(!finishes(&[drained, stopping]));
+        assert!(!finishes(&[drained, |f| f.place = RingPlace::Departed]));
+        assert!(!finishes(
+            &[stopping, awaits, |f| f.broken = Some("disk".into())]
+        ));
     }
 }

@@ -1,6 +1,7 @@
 //! A client may send its request to any node. A node that does not serve forwards it to one that does,
 //! or holds it until there is one.
 //!
+//! - **Decided once.** A request that arrives while the node serves is finished there, even if a drain begins.
 //! - **One hop.** A forwarded request is marked, and is refused if it cannot be served at once.
 //! - **Nothing is done twice.** Another node is tried only when the first one certainly did nothing, or
 //!   when the request only reads.
@@ -115,7 +116,7 @@ impl Forwarder {
 }
 
 /// Whether this node accepts client requests.
-pub fn serves(node: &Node) -> bool {
+fn serves(node: &Node) -> bool {
     let open = matches!(
         node.lifecycle.get(),
         Lifecycle::Serving | Lifecycle::Recovering

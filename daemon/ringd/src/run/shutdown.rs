@@ -149,6 +149,8 @@ fn stop_taking(node: &SharedNode, cause: &Cause) {
     let id = &node.facts.id;
     let why = cause.sentence();
     let message = format!("{id} is draining: {why}; other nodes take new requests");
+    // before the phase changes, or a request in between would be refused
+    node.control.update(|facts| facts.awaits_requests = true);
     show_waiting(node, cause);
     node.events.info(EventCode::NodeStopping, Some(id), message);
 }
@@ -161,6 +163,7 @@ fn show_waiting(node: &SharedNode, cause: &Cause) {
     node.control.update(|facts| {
         facts.phase = ProcessPhase::Stopping;
         facts.waiting_for = Some(waits);
+        facts.awaits_requests &= !matches!(cause, Cause::Fail(_));
     });
 }
 
@@ -174,6 +177,7 @@ async fn finish_requests(node: &SharedNode) {
     while under_way() > 0 && Instant::now() < until {
         sleep(POLL_EVERY).await;
     }
+    node.control.update(|facts| facts.awaits_requests = false);
     match under_way() {
         0 => tracing::info!("stopping: all requests in flight are finished"),
         n => tracing::warn!("stopping: {n} requests did not finish in time and were aborted"),

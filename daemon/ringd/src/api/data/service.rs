@@ -1,5 +1,5 @@
-//! One read or write of one key, the same for every path: whether this node serves, admission, the
-//! coordinator, context tokens and errors.
+//! One read or write of one key, the same for every path: admission, the coordinator, context tokens
+//! and errors.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use ringmaster_shared::{
 };
 
 use super::conditions::RAW_SUFFIX;
-use crate::api::{ApiError, ApiResult, forwarding::serves, not_serving};
+use crate::api::{ApiError, ApiResult, not_serving};
 
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
@@ -28,9 +28,10 @@ pub struct DataService<'a> {
 }
 
 impl<'a> DataService<'a> {
+    /// Whether the node serves was decided when the request arrived (`forwarding.rs`). A second check
+    /// would refuse requests that a drain has to finish.
     pub fn open(node: &'a Node) -> ApiResult<Self> {
-        let coordinator = node.coordinator.get().filter(|_| serves(node));
-        let parts = coordinator.zip(node.identity.cluster_id());
+        let parts = node.coordinator.get().zip(node.identity.cluster_id());
         let (coordinator, cluster) = parts.ok_or_else(|| not_serving(node))?;
         Ok(Self {
             node,
