@@ -1,25 +1,45 @@
 //! Free ports for test servers.
 
 use std::{
-    net::{TcpListener, UdpSocket},
-    sync::atomic::{AtomicU16, Ordering},
+    net::Ipv4Addr,
+    ops::Range,
+    sync::atomic::{AtomicUsize, Ordering},
 };
+
+use tokio::net::TcpSocket;
 
 /// A port that is free for TCP and UDP, and returned only once. It is below the range for outgoing
 /// connections, which could otherwise take it while a node restarts.
 pub fn free_port() -> u16 {
-    const FIRST: u16 = 10_000;
-    const COUNT: u16 = 20_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    let ports = range();
     // other test processes start at other ports
-    let offset = (std::process::id() % 997) as u16 * 20;
-    for _ in 0..COUNT {
+    let offset = std::process::id() as usize % 997 * 20;
+    for _ in ports.clone() {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = FIRST + offset.wrapping_add(step) % COUNT;
-        let tcp = TcpListener::bind(("127.0.0.1", port));
-        if tcp.is_ok() && UdpSocket::bind(("127.0.0.1", port)).is_ok() {
+        let port = ports.start + ((offset + step) % ports.len()) as u16;
+        if is_free(port) {
             return port;
         }
     }
-    panic!("no port is free between {FIRST} and {}", FIRST + COUNT);
+    panic!("no port is free in {ports:?}");
+}
+
+/// Unit tests run beside the process tests, and must not take the port of a node that is down.
+fn range() -> Range<u16> {
+    match env!("CARGO_PKG_NAME") {
+        "tests" => 10_000..30_000,
+        _ => 30_000..32_000,
+    }
+}
+
+/// Opens no socket that could block the port. A process that another thread is starting has a copy of
+/// every socket until its `exec`, so a socket may stay open after it was dropped.
+fn is_free(port: u16) -> bool {
+    // with `SO_REUSEADDR` and without `listen`, it does not hinder a server
+    let tcp = TcpSocket::new_v4().expect("a socket");
+    tcp.set_reuseaddr(true).expect("SO_REUSEADDR is set");
+    // addresses stand there as `0100007F:1F90`
+    let udp = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
+    tcp.bind((Ipv4Addr::LOCALHOST, port).into()).is_ok() && !udp.contains(&format!(":{port:04X} "))
 }

@@ -140,9 +140,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn binding_waits_for_a_port_to_be_released() {
-        let tcp = TcpListener::bind((LOCAL, 0)).expect("a port");
-        let port = tcp.local_addr().expect("bound").port();
-        let udp = UdpSocket::bind((LOCAL, port)).expect("free as well");
+        // another process may use the same number for UDP
+        let (tcp, udp, port) = loop {
+            let tcp = TcpListener::bind((LOCAL, 0)).expect("a port");
+            let port = tcp.local_addr().expect("bound").port();
+            if let Ok(udp) = UdpSocket::bind((LOCAL, port)) {
+                break (tcp, udp, port);
+            }
+        };
         let free = async {
             sleep(PATIENCE / 4).await;
             drop(tcp);
