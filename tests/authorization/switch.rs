@@ -55,10 +55,10 @@ impl Switching {
         (0..NODES).map(|i| self.api(i, secure)).collect()
     }
 
-    async fn move_to(&self, step: Option<usize>) {
+    async fn move_to(&self, step: Option<usize>, loads: &[&Load]) {
         for i in 0..NODES {
             self.configure(i, step);
-            restart(&self.api(i, true)).await;
+            restart(&self.api(i, true), loads).await;
         }
     }
 }
@@ -85,10 +85,10 @@ async fn access_is_turned_on_and_off_without_a_failed_request() {
     let load = Load::gentle(&switching.apis(false));
     for i in 0..NODES {
         switching.configure(i, Some(0));
-        restart(&switching.api(i, false)).await;
+        restart(&switching.api(i, false), &[&load]).await;
     }
     let secure = Load::gentle(&switching.apis(true));
-    switching.move_to(Some(1)).await;
+    switching.move_to(Some(1), &[&load, &secure]).await;
     load.end_without_loss().await;
 
     // what the last step will refuse is listed
@@ -109,18 +109,18 @@ async fn access_is_turned_on_and_off_without_a_failed_request() {
     })
     .await;
 
-    switching.move_to(Some(2)).await;
+    switching.move_to(Some(2), &[&secure]).await;
     let refused = switching.api(0, false).put("k", &1.into()).await;
     assert_eq!(refused.expect("response").status, 403);
-    switching.move_to(Some(1)).await;
-    switching.move_to(Some(0)).await;
+    switching.move_to(Some(1), &[&secure]).await;
+    switching.move_to(Some(0), &[&secure]).await;
     secure.end_without_loss().await;
 
     // a node that enforced access does not become open by forgotten settings; these did not enforce it last
     let load = Load::gentle(&switching.apis(false));
     for i in 0..NODES {
         switching.configure(i, None);
-        restart_as(&switching.api(i, true), &switching.api(i, false)).await;
+        restart_as(&switching.api(i, true), &switching.api(i, false), &[&load]).await;
     }
     load.end_without_loss().await;
     switching.cluster.agree().await;

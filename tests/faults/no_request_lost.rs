@@ -194,7 +194,7 @@ async fn a_rolling_restart_loses_no_request() {
     let load = Load::start(&apis);
     for _ in 0..ROUNDS {
         for api in &apis {
-            restart(api).await;
+            restart(api, &[&load]).await;
         }
     }
     load.end_without_loss().await;

@@ -11,7 +11,7 @@ use std::{
 use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
 use serde_json::json;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{sync::RwLock, task::JoinSet, time::sleep};
 
 use super::{
     client::Api,
@@ -32,7 +32,14 @@ type Lost = Vec<String>;
 
 pub struct Load {
     clients: JoinSet<(usize, Lost)>,
-    over: Arc<AtomicBool>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    over: AtomicBool,
+    /// Each client holds this for reading from the first attempt of a request to the last.
+    requests: RwLock<()>,
 }
 
 impl Load {
@@ -45,17 +52,17 @@ impl Load {
     }
 
     fn with(apis: &[Api], pace: Duration) -> Self {
-        let over = Arc::new(AtomicBool::new(false));
+        let shared = Arc::<Shared>::default();
         let mut clients = JoinSet::new();
         for number in 0..CLIENTS {
-            clients.spawn(client(number, apis.to_vec(), pace, over.clone()));
+            clients.spawn(client(number, apis.to_vec(), pace, shared.clone()));
         }
-        Self { clients, over }
+        Self { clients, shared }
     }
 
     /// Ends the clients. Panics if a request failed at two nodes.
     pub async fn end_without_loss(self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.shared.over.store(true, Ordering::Relaxed);
         let results = self.clients.join_all().await;
         let done: usize = results.iter().map(|(done, _)| done).sum();
         let lost: Lost = results.into_iter().flat_map(|(_, lost)| lost).collect();
@@ -69,16 +76,17 @@ async fn client(
     number: usize,
     apis: Vec<Api>,
     pace: Duration,
-    over: Arc<AtomicBool>,
+    shared: Arc<Shared>,
 ) -> (usize, Lost) {
     let (mut done, mut lost) = (0, Vec::new());
     for n in 0.. {
-        if over.load(Ordering::Relaxed) {
+        if shared.over.load(Ordering::Relaxed) {
             break;
         }
         let path = format!("/api/v1/data/client-{number}");
         let body = json!({ "value": n });
         for (method, body) in [(Method::PUT, Some(&body)), (Method::GET, None)] {
+            let request = shared.requests.read().await;
             let mut errors = Vec::new();
             for attempt in 0..2 {
                 let api = &apis[(number + n + attempt) % apis.len()];
@@ -89,6 +97,7 @@ async fn client(
                 }
                 sleep(RETRY_AFTER).await;
             }
+            drop(request);
             sleep(pace).await;
             if errors.len() < 2 {
                 done += 1;
@@ -100,13 +109,17 @@ async fn client(
     (done, lost)
 }
 
-/// Restarts a node and waits until it serves again.
-pub async fn restart(api: &Api) {
-    restart_as(api, api).await;
+/// Restarts a node and waits until it serves again. It lets the requests of `loads` end first: one
+/// whose two attempts met two restarts would fail through no fault of the nodes.
+pub async fn restart(api: &Api, loads: &[&Load]) {
+    restart_as(api, api, loads).await;
 }
 
 /// The same for a node that is reached in another way afterwards.
-pub async fn restart_as(before: &Api, after: &Api) {
+pub async fn restart_as(before: &Api, after: &Api, loads: &[&Load]) {
+    for load in loads {
+        drop(load.shared.requests.write().await);
+    }
     let old = before.status().await.expect("response").node.generation;
     let reply = before
         .send(Method::POST, "/api/v1/admin/restart", None)
