@@ -24,7 +24,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use super::orders::{drains, exits_with, signal, start_incomplete_request};
+use super::orders::{PATIENT, drains, exits_with, signal, start_incomplete_request};
 use crate::support::{
     client::Api,
     cluster::{Cluster, agreement},
@@ -422,8 +422,7 @@ async fn restart(api: &Api) -> NodeStatus {
 
 #[tokio::test]
 async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
-    let patient = [("RINGD_LIMITS_DRAIN_TIMEOUT", "600s")];
-    let mut cluster = Cluster::start_with(1, &patient).await;
+    let mut cluster = Cluster::start_with(1, &PATIENT).await;
     let lone = cluster.add(&[]).await;
     agree_among(&cluster, &[lone]).await;
     let api = cluster.api(lone);
@@ -477,11 +476,7 @@ async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
 /// begin it, because a merge cannot be undone.
 #[tokio::test]
 async fn a_stop_cancels_an_accepted_merge_request() {
-    let patient = [
-        ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
-        ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
-    ];
-    let mut cluster = Cluster::start_with(1, &patient).await;
+    let mut cluster = Cluster::start_with(1, &PATIENT).await;
     let lone = cluster.add(&[]).await;
     agree_among(&cluster, &[lone]).await;
     let api = cluster.api(lone);

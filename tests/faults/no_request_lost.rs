@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::orders::{drains, signal};
+use super::orders::{PATIENT, drains, signal};
 use crate::support::{
     client::Api,
     cluster::Cluster,
@@ -135,11 +135,7 @@ async fn finish(mut stream: TcpStream, body: &str) -> serde_json::Value {
 
 #[tokio::test]
 async fn a_node_that_begins_to_drain_finishes_the_requests_that_it_accepted() {
-    let patient = [
-        ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
-        ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
-    ];
-    let mut cluster = Cluster::start_with(3, &patient).await;
+    let mut cluster = Cluster::start_with(3, &PATIENT).await;
     for (i, order) in ["drain", "restart", "signal"].into_iter().enumerate() {
         cluster.agree().await;
         let (api, port) = (cluster.api(i), cluster.nodes[i].port);

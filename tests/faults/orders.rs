@@ -40,6 +40,12 @@ use crate::support::{
     wait::{GENEROUS, eventually, same},
 };
 
+/// Settings with which a node that stops waits for an incomplete request as long as a test needs.
+pub const PATIENT: [(&str, &str); 2] = [
+    ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
+    ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
+];
+
 async fn pid(api: &Api) -> Pid {
     let status = api.status().await.expect("response");
     let pid = i32::try_from(status.node.pid).expect("a pid");
@@ -122,14 +128,10 @@ async fn a_second_signal_stops_a_node_at_once_without_data_loss() {
 /// A node that is signalled during a restart request must not start again.
 #[tokio::test]
 async fn a_signal_during_a_restart_stops_the_node() {
-    let patient = [
-        ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
-        ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
-    ];
     let mut cluster = Cluster::empty().await;
     let terminal = Controlling::new();
     let wrapper = terminal.wrapper();
-    cluster.add_wrapped(&[], wrapper, &patient).await;
+    cluster.add_wrapped(&[], wrapper, &PATIENT).await;
     cluster.agree().await;
     cluster.write(0, "kept", &json!(1), GENEROUS).await;
     let cases = [
