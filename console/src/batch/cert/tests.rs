@@ -252,33 +252,32 @@ fn the_ca_issues_certificates_for_nodes_only_and_none_outlives_it() {
 /// The format is that of the other programs, which check it in other ways than rustls.
 #[test]
 fn openssl_accepts_the_certificate() {
+    if crate::fixture::skip::missing("openssl") {
+        return;
+    }
     let parent = tempfile::tempdir().expect("a directory");
     let dir = parent.path();
     run_in(dir, "node-1=10.0.0.1").expect("created");
     let openssl = |line: &str| {
-        let ran = Command::new("openssl")
+        let output = Command::new("openssl")
             .args(line.split(' '))
             .current_dir(dir)
-            .output();
-        ran.map(|output| {
-            let text = [output.stdout, output.stderr].concat();
-            (
-                output.status.success(),
-                String::from_utf8_lossy(&text).into_owned(),
-            )
-        })
-    };
-    let Ok(_) = openssl("version") else {
-        return println!("not compared: openssl is not installed");
+            .output()
+            .expect("it ran");
+        let text = [output.stdout, output.stderr].concat();
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&text).into_owned(),
+        )
     };
     for purpose in ["sslserver", "sslclient"] {
         let line = format!(
             "verify -x509_strict -purpose {purpose} -verify_ip 10.0.0.1 -CAfile ca.crt node-1/tls.crt"
         );
-        let (accepted, text) = openssl(&line).expect("it ran");
+        let (accepted, text) = openssl(&line);
         assert!(accepted, "{text}");
     }
-    let (_, text) = openssl("x509 -in node-1/tls.crt -noout -text").expect("it ran");
+    let (_, text) = openssl("x509 -in node-1/tls.crt -noout -text");
     for part in [
         "DNS:node.ringd.internal, IP Address:10.0.0.1, DNS:localhost",
         "TLS Web Server Authentication, TLS Web Client Authentication",

@@ -102,14 +102,9 @@ impl TestNode {
 
 /// TCP and UDP on the same port.
 async fn sockets() -> (TcpListener, UdpSocket) {
-    for _ in 0..50 {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("bound");
-        if let Ok(socket) = UdpSocket::bind(address) {
-            return (listener, socket);
-        }
-    }
-    panic!("no port is free for both");
+    let address = ("127.0.0.1", crate::port::free_port());
+    let listener = TcpListener::bind(address).await.expect("a free port");
+    (listener, UdpSocket::bind(address).expect("a free port"))
 }
 
 /// Starts a node of that cluster. With keys, it accepts only encrypted messages.

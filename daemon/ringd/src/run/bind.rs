@@ -131,23 +131,22 @@ impl Refused {
 }
 
 #[cfg(test)]
+#[path = "../../../../tests/support/port.rs"]
+mod port;
+
+#[cfg(test)]
 mod tests {
     use std::net::TcpListener;
 
-    use super::*;
+    use super::{port::free_port, *};
 
     const LOCAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     #[tokio::test(start_paused = true)]
     async fn binding_waits_for_a_port_to_be_released() {
-        // another process may use the same number for UDP
-        let (tcp, udp, port) = loop {
-            let tcp = TcpListener::bind((LOCAL, 0)).expect("a port");
-            let port = tcp.local_addr().expect("bound").port();
-            if let Ok(udp) = UdpSocket::bind((LOCAL, port)) {
-                break (tcp, udp, port);
-            }
-        };
+        let port = free_port();
+        let tcp = TcpListener::bind((LOCAL, port)).expect("a port");
+        let udp = UdpSocket::bind((LOCAL, port)).expect("a port");
         let free = async {
             sleep(PATIENCE / 4).await;
             drop(tcp);
@@ -165,15 +164,10 @@ mod tests {
         let error = bind(LOCAL, port).await.expect_err("taken").to_string();
         assert!(error.contains(&format!("port {port} is taken")), "{error}");
 
-        // another process may use the same number for TCP, which is reported first
-        let mut about_udp = false;
-        for _ in 0..20 {
-            let udp = UdpSocket::bind((LOCAL, 0)).expect("a port");
-            let port = udp.local_addr().expect("bound").port();
-            let error = bind(LOCAL, port).await.expect_err("taken").to_string();
-            about_udp |= error.contains("for UDP on");
-        }
-        assert!(about_udp);
+        let port = free_port();
+        let _udp = UdpSocket::bind((LOCAL, port)).expect("a port");
+        let error = bind(LOCAL, port).await.expect_err("taken").to_string();
+        assert!(error.contains("for UDP on"), "{error}");
 
         let elsewhere = "203.0.113.7".parse().expect("an address");
         let began = Instant::now();

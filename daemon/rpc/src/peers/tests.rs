@@ -1,6 +1,8 @@
 //! Both ends of a connection, over real sockets on 127.0.0.1.
 
 mod misbehaving;
+#[path = "../../../../tests/support/port.rs"]
+mod port;
 
 use std::{
     net::SocketAddr,
@@ -77,7 +79,12 @@ impl Drop for Node {
     }
 }
 
-async fn start(name: &str, cluster_id: Option<&str>, address: &str) -> Node {
+async fn start(name: &str, cluster_id: Option<&str>) -> Node {
+    let address = format!("127.0.0.1:{}", port::free_port());
+    start_at(name, cluster_id, &address).await
+}
+
+async fn start_at(name: &str, cluster_id: Option<&str>, address: &str) -> Node {
     let listener = TcpListener::bind(address).await.expect("free");
     let address = listener.local_addr().expect("bound");
     let (fake, stop) = (Fake::default(), CancellationToken::new());
@@ -176,7 +183,7 @@ fn echo(key: &str) -> Response {
 
 #[tokio::test]
 async fn responses_may_arrive_in_any_order_over_one_connection() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let peers = peers(PeerLimits::default(), &[("b", node.address.to_string())]);
     let slow = tokio::spawn({
         let peers = peers.clone();
@@ -202,7 +209,7 @@ async fn responses_may_arrive_in_any_order_over_one_connection() {
 
 #[tokio::test]
 async fn concurrent_callers_share_one_attempt_but_classes_do_not() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let peers = peers(PeerLimits::default(), &[("b", node.address.to_string())]);
     let mut calls = JoinSet::new();
     for _ in 0..50 {
@@ -221,7 +228,7 @@ async fn concurrent_callers_share_one_attempt_but_classes_do_not() {
 
 #[tokio::test]
 async fn a_timeout_ends_one_call_only() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let peers = peers(PeerLimits::default(), &[("b", node.address.to_string())]);
     let late = ask(&peers, "stuck", Duration::from_millis(50)).await;
     assert!(matches!(late, Err(PeerError::Timeout { .. })), "{late:?}");
@@ -231,7 +238,7 @@ async fn a_timeout_ends_one_call_only() {
 
 #[tokio::test]
 async fn a_slow_response_does_not_close_the_connection() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let limits = quick();
     let peers = peers(limits, &[("b", node.address.to_string())]);
     let slow = tokio::spawn({
@@ -247,7 +254,7 @@ async fn a_slow_response_does_not_close_the_connection() {
 
 #[tokio::test]
 async fn a_lost_connection_fails_all_calls_and_the_next_one_reconnects() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let address = node.address.to_string();
     let peers = peers(quick(), &[("b", address.clone())]);
     let mut waiting = JoinSet::new();
@@ -265,7 +272,7 @@ async fn a_lost_connection_fails_all_calls_and_the_next_one_reconnects() {
         matches!(refused, Err(PeerError::Unreachable { .. })),
         "{refused:?}"
     );
-    let node = start("b", Some(OURS), &address).await;
+    let node = start_at("b", Some(OURS), &address).await;
     let deadline = Instant::now() + GENEROUS;
     while ask(&peers, "k", GENEROUS).await != Ok(echo("k")) {
         assert!(Instant::now() < deadline, "never reconnected");
@@ -303,9 +310,9 @@ async fn after_a_failed_attempt_calls_fail_fast_during_the_backoff() {
 
 #[tokio::test]
 async fn a_wrong_cluster_or_node_is_reported() {
-    let other = start("b", Some(THEIRS), "127.0.0.1:0").await;
-    let moved = start("c", Some(OURS), "127.0.0.1:0").await;
-    let fresh = start("d", None, "127.0.0.1:0").await;
+    let other = start("b", Some(THEIRS)).await;
+    let moved = start("c", Some(OURS)).await;
+    let fresh = start("d", None).await;
     let (at_other, at_moved) = (other.address.to_string(), moved.address.to_string());
     let peers = peers(quick(), &[("b", at_other.clone()), ("x", at_moved.clone())]);
     let foreign = PeerError::WrongCluster {
@@ -342,10 +349,7 @@ async fn a_wrong_cluster_or_node_is_reported() {
 
 #[tokio::test]
 async fn a_changed_cluster_or_address_opens_a_new_connection() {
-    let (first, second) = (
-        start("b", None, "127.0.0.1:0").await,
-        start("b", None, "127.0.0.1:0").await,
-    );
+    let (first, second) = (start("b", None).await, start("b", None).await);
     let known = Mutex::new(HashMap::from([(id("b"), first.address.to_string())]));
     let book = Arc::new(Book(known));
     let peers = peers(quick(), &[]);
@@ -370,7 +374,7 @@ async fn a_changed_cluster_or_address_opens_a_new_connection() {
 
 #[tokio::test]
 async fn pending_requests_and_frame_sizes_are_limited() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let limits = PeerLimits {
         in_flight: 3,
         ..PeerLimits::default()
@@ -424,9 +428,9 @@ fn codec_limit() -> usize {
 /// A name may resolve to all nodes of a cluster, including this one.
 #[tokio::test]
 async fn other_nodes_behind_a_name_are_preferred_to_this_node() {
-    let own = start("me", Some(OURS), "127.0.0.1:0").await;
-    let other = start("b", Some(OURS), "127.0.0.1:0").await;
-    let gone = start("c", Some(OURS), "127.0.0.1:0").await;
+    let own = start("me", Some(OURS)).await;
+    let other = start("b", Some(OURS)).await;
+    let gone = start("c", Some(OURS)).await;
     let unused = gone.address;
     drop(gone);
     let cases = [
@@ -457,7 +461,7 @@ async fn other_nodes_behind_a_name_are_preferred_to_this_node() {
 
 #[tokio::test]
 async fn a_member_tells_how_it_was_started_and_is_unreached_once_it_is_gone() {
-    let b = start("b", Some(OURS), "127.0.0.1:0").await;
+    let b = start("b", Some(OURS)).await;
     let peers = peers(quick(), &[("b", b.address.to_string())]);
     assert_eq!(peers.process_of(&id("b")), None);
     peers.introduce(&id("b")).await.expect("it answers");
@@ -478,7 +482,7 @@ async fn a_member_tells_how_it_was_started_and_is_unreached_once_it_is_gone() {
         Some(process("b")),
         "still known"
     );
-    let _b = start("b", Some(OURS), &address).await;
+    let _b = start_at("b", Some(OURS), &address).await;
     peers.introduce(&id("b")).await.expect("it is back");
     assert!(peers.unreached().is_empty());
 }

@@ -1,7 +1,7 @@
 //! Shared with the process tests, which start the same registries.
 
-#[path = "../../../../../tests/support/port.rs"]
-pub mod port;
+use crate::port;
+
 #[path = "../../../../../tests/support/registry.rs"]
 pub mod registry;
 #[path = "../../../../../tests/support/skip.rs"]

@@ -102,7 +102,7 @@ async fn invalid_and_oversized_responses_close_the_connection() {
 
 #[tokio::test]
 async fn the_server_closes_connections_with_invalid_frames() {
-    let node = start("b", Some(OURS), "127.0.0.1:0").await;
+    let node = start("b", Some(OURS)).await;
     let hello = "GET /internal/peer HTTP/1.1\r\nhost: b\r\nconnection: upgrade\r\n\
         upgrade: ringmaster-peer/1\r\nx-ring-node: a\r\nx-ring-generation: 1\r\n\r\n";
     let frames: [&[u8]; 3] = [
