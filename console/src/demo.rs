@@ -16,9 +16,12 @@ use std::{
 
 use anyhow::{Context, bail};
 use ringmaster_shared::{api::ring::ClusterResponse, id::NodeId};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::{
+    process::{Child, ChildStdin, Command},
+    signal::unix::{SignalKind, signal},
+};
 
 use crate::{
     batch::restore,
@@ -99,6 +102,13 @@ async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
 
 /// Prints the endpoints and waits for an interrupt.
 async fn wait(cluster: &DemoCluster) -> ExitCode {
+    // before `ready` is printed, or a signal that follows it at once would be missed
+    let [interrupted, terminated] = [SignalKind::interrupt(), SignalKind::terminate()]
+        .map(signal)
+        .map(async |listener| match listener {
+            Ok(mut listener) => drop(listener.recv().await),
+            Err(_) => std::future::pending().await,
+        });
     let endpoints = cluster.endpoints();
     print_lines([
         format!("ready: {}", endpoints.join(" ")),
@@ -109,15 +119,9 @@ async fn wait(cluster: &DemoCluster) -> ExitCode {
         ),
         "Ctrl+C stops the nodes".to_owned(),
     ]);
-    let terminate = async {
-        match tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()) {
-            Ok(mut signal) => drop(signal.recv().await),
-            Err(_) => std::future::pending().await,
-        }
-    };
     tokio::select! {
-        _ = tokio::signal::ctrl_c() => {}
-        () = terminate => {}
+        () = interrupted => {}
+        () = terminated => {}
     }
     exit::OK.into()
 }
@@ -190,18 +194,26 @@ impl DemoCluster {
 
     /// Waits until all nodes agree; `Some` with the reason if a node exited.
     async fn launch(&mut self, ringd: &Path, ports: &[u16]) -> anyhow::Result<Option<String>> {
-        for (i, port) in ports.iter().enumerate() {
-            let seed = (i > 0).then(|| format!("localhost:{}", ports[0]));
-            let node = spawn(ringd, &self.dir, i + 1, *port, seed)?;
+        let client = Client::new()?;
+        let first = spawn(ringd, &self.dir, 1, ports[0], None)?;
+        let (seed, group) = (first.target.clone(), first.child.id().and_then(to_pid));
+        self.nodes.push(first);
+        // a node of another cluster may have taken the port, and the others would join that one
+        let is_ours = async || answers_from(&client, &seed, group).await;
+        if let Some(why) = self.wait_until(is_ours).await? {
+            return Ok(Some(why));
+        }
+        for (i, port) in ports.iter().enumerate().skip(1) {
+            let node = spawn(ringd, &self.dir, i + 1, *port, Some(&seed.address))?;
             self.nodes.push(node);
         }
-        self.wait_until_agreed().await
+        let targets: Vec<Target> = self.nodes.iter().map(|n| n.target.clone()).collect();
+        self.wait_until(async || all_agree(&client, &targets).await)
+            .await
     }
 
-    async fn wait_until_agreed(&mut self) -> anyhow::Result<Option<String>> {
-        let client = Client::new()?;
-        let targets: Vec<Target> = self.nodes.iter().map(|n| n.target.clone()).collect();
-        let ids: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
+    /// `Some` with the reason if a node exited before the gate was met.
+    async fn wait_until(&mut self, gate: impl AsyncFn() -> Gate) -> anyhow::Result<Option<String>> {
         let deadline = Instant::now() + START_DEADLINE;
         loop {
             for node in &mut self.nodes {
@@ -212,16 +224,7 @@ impl DemoCluster {
                     return Ok(Some(why));
                 }
             }
-            let views = members(&client, &targets).await;
-            let plain: Vec<_> = views
-                .into_iter()
-                .map(|(t, r)| (t.id, r.map_err(|e| e.to_string())))
-                .collect();
-            let mut gate = agreed(&ids, &plain);
-            if matches!(gate, Gate::Met(_)) {
-                gate = ring_is_settled(&client, &targets).await;
-            }
-            match gate {
+            match gate().await {
                 Gate::Met(_) => return Ok(None),
                 Gate::Waiting(why) | Gate::Working(why) if Instant::now() >= deadline => {
                     bail!(
@@ -252,6 +255,33 @@ impl DemoCluster {
     }
 }
 
+/// Whether the node that answers at this address runs in this process group. Its process need not be
+/// the first of the group, because `--ringd` may name a script.
+async fn answers_from(client: &Client, target: &Target, group: Option<Pid>) -> Gate {
+    let pid = match client.status(&target.address).await {
+        Ok(status) => to_pid(status.node.pid),
+        Err(e) => return Gate::Waiting(e.to_string()),
+    };
+    if pid.is_some() && getpgid(pid).ok() == group {
+        Gate::Met(String::new())
+    } else {
+        Gate::Waiting(format!("another node answers at {}", target.address))
+    }
+}
+
+async fn all_agree(client: &Client, targets: &[Target]) -> Gate {
+    let ids: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
+    let views: Vec<_> = members(client, targets)
+        .await
+        .into_iter()
+        .map(|(t, r)| (t.id, r.map_err(|e| e.to_string())))
+        .collect();
+    match agreed(&ids, &views) {
+        Gate::Met(_) => ring_is_settled(client, targets).await,
+        waiting => waiting,
+    }
+}
+
 async fn ring_is_settled(client: &Client, targets: &[Target]) -> Gate {
     for target in targets {
         match client
@@ -268,12 +298,12 @@ async fn ring_is_settled(client: &Client, targets: &[Target]) -> Gate {
     Gate::Met(String::new())
 }
 
+fn to_pid(id: u32) -> Option<Pid> {
+    i32::try_from(id).ok().and_then(Pid::from_raw)
+}
+
 fn interrupt(child: &Child) {
-    let pid = child
-        .id()
-        .and_then(|id| i32::try_from(id).ok())
-        .and_then(Pid::from_raw);
-    if let Some(pid) = pid {
+    if let Some(pid) = child.id().and_then(to_pid) {
         // the process may have exited already
         let _ = kill_process(pid, Signal::INT);
     }
@@ -284,7 +314,7 @@ fn spawn(
     dir: &Path,
     number: usize,
     port: u16,
-    seed: Option<String>,
+    seed: Option<&str>,
 ) -> anyhow::Result<DemoNode> {
     let name = format!("node-{number}");
     let log = dir.join(format!("{name}.log"));

@@ -1,6 +1,6 @@
 //! `ringmaster demo`: a temporary cluster that stops with the console and deletes its data.
 
-use std::path::PathBuf;
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
@@ -15,7 +15,7 @@ use tokio::{
 
 use super::{COLUMNS, LONG, ROWS, connected_to, connection::quits, is_well, run};
 use crate::support::{
-    binaries::binaries,
+    binaries::{binaries, install},
     client::{Api, http},
     pty::Terminal,
     wait::{GENEROUS, eventually},
@@ -73,7 +73,9 @@ impl Running {
         while endpoints.is_empty() || dir.is_none() {
             let line = timeout(LONG, lines.next_line()).await;
             let line = line.expect("output").expect("readable");
-            let line = line.expect("output until it is ready");
+            let Some(line) = line else {
+                panic!("it ended early: {:?}", run::wait(program).await);
+            };
             if let Some(list) = line.strip_prefix("ready: ") {
                 endpoints = list.split_whitespace().map(str::to_owned).collect();
             }
@@ -150,6 +152,38 @@ async fn a_given_data_directory_is_kept() {
     demo.stop().await;
 }
 
+/// In place of `ringd`: before the first node-1 starts, a node of another cluster takes its port.
+const OVERTAKEN: &str = r#"#!/usr/bin/env bash
+cd "$(dirname "$0")"
+if [[ $1 == --node-id=node-1 && ! -e stranger.pid ]]; then
+  setsid ./ringd "$1" "$2" --data-dir=stranger --exit-with-parent <&0 >stranger.log 2>&1 &
+  echo $! >stranger.pid
+  until curl -sf "localhost:${2#--port=}/readyz" || ! kill -0 $!; do sleep 0.02; done
+fi
+exec ./ringd "$@"
+"#;
+
+/// As when two demos start at the same time, and both find the same ports free.
+#[tokio::test]
+async fn a_node_that_takes_the_first_port_is_left_alone() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let (source, script) = (root.path().join("source"), root.path().join("overtaken"));
+    fs::write(&source, OVERTAKEN).expect("written");
+    fs::set_permissions(&source, fs::Permissions::from_mode(0o755)).expect("executable");
+    install(&source, &script);
+    std::os::unix::fs::symlink(&binaries().ringd, root.path().join("ringd")).expect("linked");
+    let flag = format!("--ringd={}", script.display());
+    let demo = Running::start(&[&flag, "--nodes=2"]).await;
+    let read = |name| fs::read_to_string(root.path().join(name)).expect("written");
+    let stranger = read("stranger.pid").trim().parse().ok();
+    let stranger = stranger.and_then(Pid::from_raw).expect("a process id");
+    assert!(!demo.pids.contains(&stranger), "it is not of the demo");
+    demo.stop().await;
+    all_gone(&[stranger]).await;
+    let log = read("stranger.log");
+    assert!(!log.contains("node-2"), "{log}");
+}
+
 #[tokio::test]
 async fn nodes_exit_when_the_demo_is_killed() {
     let mut demo = Running::start(&["--nodes=2"]).await;
@@ -176,7 +210,7 @@ async fn nodes_exit_when_the_demo_is_killed() {
     demo.program.kill().await.expect("it can be killed");
     all_gone(&demo.pids).await;
     // the killed demo could not delete it
-    let _ = std::fs::remove_dir_all(&demo.dir);
+    let _ = fs::remove_dir_all(&demo.dir);
 }
 
 #[tokio::test]
@@ -198,7 +232,7 @@ async fn nodes_exit_with_the_dashboard() {
 async fn a_missing_daemon_is_reported_with_instructions() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let copy = root.path().join("ringmaster");
-    std::fs::copy(&binaries().ringmaster, &copy).expect("copied");
+    fs::copy(&binaries().ringmaster, &copy).expect("copied");
     let output = tokio::process::Command::new(&copy)
         .args(["demo", "--no-console"])
         .env("PATH", "/nowhere")
