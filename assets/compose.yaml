@@ -7,7 +7,7 @@
 name: ringmaster
 
 x-node: &node
-  image: ringmaster:0.2.0
+  image: ringmaster:0.3.0
   # A new cluster is founded only when all seeds answer; a node skips its own name.
   command: [--bind=0.0.0.0, --data-dir=/var/lib/ringd, "--seed-nodes=node-1:8081,node-2:8081,node-3:8081"]
   restart: on-failure
