@@ -188,6 +188,7 @@ impl<'a> Attempts<'a> {
 fn may_pass(error: &ClientError) -> bool {
     match error {
         ClientError::Unreachable { .. } => true,
+        ClientError::Unsupported { .. } => false,
         ClientError::Protocol { status, .. } => *status >= 500,
         ClientError::Refused { body, .. } => {
             is_temporary(body.code.http_status()) && body.code != ErrorCode::ReadOnly

@@ -2,12 +2,14 @@
 //!
 //! Every call has a deadline, and every response a size limit. A call returns the typed body, the
 //! daemon's error, or the reason why there is no valid response. `client/routes.rs` has a method for each route; `client/failover.rs` selects one of several nodes;
-//! `client/connection.rs` opens the connections, with or without TLS.
+//! `client/connection.rs` opens the connections, with or without TLS; `client/feature.rs` recognises what a node of an
+//! earlier release lacks.
 
 mod access;
 mod connection;
 mod error;
 mod failover;
+mod feature;
 mod literal_path;
 mod raw;
 mod routes;

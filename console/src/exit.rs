@@ -27,7 +27,8 @@ pub fn of(error: &ClientError) -> Exit {
         ClientError::Refused {
             status: 404 | 503 | 504 | 500,
             ..
-        } => FAILED,
+        }
+        | ClientError::Unsupported { .. } => FAILED,
         ClientError::Refused {
             status: 400 | 413, ..
         } => USAGE,

@@ -2,11 +2,12 @@
 //!
 //! Published fields keep their names and meanings; responses may gain fields. Nodes reject unknown
 //! request fields, clients ignore unknown response fields. `timestamp` fields are Unix seconds, all
-//! other times are RFC 3339 in UTC.
+//! other times are RFC 3339 in UTC. `feature` lists what some release does not accept.
 
 pub mod admin;
 pub mod data;
 pub mod engine;
+pub mod feature;
 pub mod health;
 pub mod history;
 pub mod keys;

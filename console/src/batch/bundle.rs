@@ -163,8 +163,7 @@ fn given<T>(
 ) -> Option<T> {
     match answer {
         Ok(answer) => Some(answer),
-        // an older node does not have the route
-        Err(ClientError::Refused { status: 404, .. }) => None,
+        Err(ClientError::Unsupported { .. }) => None,
         Err(error) => {
             missing.insert(route.to_owned(), error.why().to_owned());
             None

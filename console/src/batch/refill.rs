@@ -7,6 +7,7 @@
 use ringmaster_shared::{
     api::{
         admin::{OrderResponse, RefillOrder},
+        feature::Feature,
         health::StatusResponse,
     },
     id::NodeId,
@@ -67,9 +68,8 @@ pub async fn run(client: &Client, endpoints: &[String], wanted: Refill) -> anyho
         accept_loss: true,
         reason: wanted.reason,
     };
-    let response: Result<OrderResponse, _> =
-        client.post(address, "/api/v1/admin/refill", &order).await;
-    match response {
+    let request = client.post::<_, OrderResponse>(address, "/api/v1/admin/refill", &order);
+    match client.using(Feature::REFILL, address, request).await {
         Ok(answer) if wanted.output == Output::Json => print_json(&answer)?,
         Ok(answer) => print_lines([answer.message]),
         Err(error) => return Ok(explain_order(&error)),

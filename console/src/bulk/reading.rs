@@ -1,8 +1,8 @@
 //! Reads all keys of a cluster, or those with a prefix.
 //!
 //! Two ways lead there. A whole cluster is read partition by partition, in the order in which nodes store it. Keys
-//! with a prefix are listed and then read in batches, and so is everything in a cluster of released nodes,
-//! which have no route for partitions.
+//! with a prefix are listed and then read in batches, and so is the rest of a cluster once a node answers
+//! that lacks the route for partitions.
 
 use std::collections::VecDeque;
 
@@ -10,9 +10,12 @@ use anyhow::{Context, anyhow};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ringmaster_shared::{
-    api::data::{
-        BATCH_MAX, BatchGetRequest, BatchResponse, BatchResult, ListResponse, RecordView,
-        RecordsResponse,
+    api::{
+        data::{
+            BATCH_MAX, BatchGetRequest, BatchResponse, BatchResult, ListResponse, RecordView,
+            RecordsResponse,
+        },
+        feature::Feature,
     },
     error::{ErrorBody, ErrorCode},
     json_text::JsonText,
@@ -21,7 +24,7 @@ use ringmaster_shared::{
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
-use super::{AT_ONCE, Cluster, is_temporary};
+use super::{AT_ONCE, Attempts, Cluster, is_temporary};
 use crate::{
     archive::{Entry, distinct},
     client::{ClientError, Content, data_path, encode, keys_path},
@@ -68,10 +71,10 @@ impl Cluster {
         }
     }
 
-    /// Whether the nodes can be read by partition; those of released versions cannot.
+    /// Whether the node that answers can be read by partition.
     async fn has_partitions(&self) -> anyhow::Result<bool> {
-        match self.read::<RecordsResponse>(&records_path(0, None)).await {
-            Err(error) if error.is(ErrorCode::NotFound) => Ok(false),
+        match self.records(0, None).await {
+            Err(ClientError::Unsupported { .. }) => Ok(false),
             Err(error) if error.is_unreachable() => Err(error.into()),
             // an error of this partition is handled when it is read
             _ => Ok(true),
@@ -111,13 +114,18 @@ impl Cluster {
                     return Ok(());
                 }
             }
+            let rest = |key: &Key| {
+                key.partition(count) == partition
+                    && last.as_deref().is_none_or(|last| key.as_str() > last)
+            };
             match read.await? {
+                // during an upgrade, the next node may run an earlier release
+                Err(ClientError::Unsupported { .. }) => {
+                    let unread = |key: &Key| rest(key) || key.partition(count) > partition;
+                    return self.by_key(extent, unread, out).await;
+                }
                 Err(error) if extent.incomplete => {
                     // perhaps only some of its keys cannot be read
-                    let rest = |key: &Key| {
-                        key.partition(count) == partition
-                            && last.as_deref().is_none_or(|last| key.as_str() > last)
-                    };
                     if self.by_key(extent, rest, out).await.is_err() {
                         let missing = vec![format!("partition {partition}: {error}")];
                         let page = Page {
@@ -140,13 +148,31 @@ impl Cluster {
     ) -> Result<(), ClientError> {
         let mut after: Option<String> = None;
         loop {
-            let path = records_path(partition, after.as_deref());
-            let page: RecordsResponse = self.read(&path).await?;
+            let page = self.records(partition, after.as_deref()).await?;
             let entries = page.records.into_iter().map(entry).collect();
             if out.send(entries).await.is_err() || page.after.is_none() {
                 return Ok(());
             }
             after = page.after;
+        }
+    }
+
+    /// A page of a partition, from whichever node answers.
+    async fn records(
+        &self,
+        partition: u16,
+        after: Option<&str>,
+    ) -> Result<RecordsResponse, ClientError> {
+        let path = records_path(partition, after);
+        let mut attempts = Attempts::of(self);
+        loop {
+            let at = attempts.endpoint();
+            let answer = self
+                .client
+                .using(Feature::RECORDS, at, self.client.get(at, &path));
+            if let Some(answer) = attempts.judge(answer.await).await {
+                return answer;
+            }
         }
     }
 
@@ -275,7 +301,7 @@ impl Cluster {
         self.known(key, read).await
     }
 
-    /// Nodes of released versions do not say whether `{"base64": …}` stands for bytes. For the newest value, its
+    /// Nodes of 0.1.0 do not say whether `{"base64": …}` stands for bytes. For the newest value, its
     /// content type does.
     async fn known(&self, key: &str, read: Read) -> anyhow::Result<Found> {
         let context = read.context;
@@ -363,4 +389,76 @@ fn context_of(result: &BatchResult) -> Option<String> {
 pub(super) fn error_of(result: &BatchResult) -> String {
     let body: Option<ErrorBody> = serde_json::from_str(result.answer.as_str()).ok();
     body.map_or_else(|| format!("HTTP {}", result.status), |body| body.error)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_shared::api::feature::DOCUMENT_PATH;
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{
+        client::Client,
+        fixture::server::{FakeNode, Reply, document, ok, refused},
+    };
+
+    /// The first node dies in the middle of a partition, and the second one lacks the route.
+    #[tokio::test]
+    async fn a_read_by_partition_continues_by_key_without_gap_or_repetition() {
+        const LAST: u16 = 100;
+        let partition = |key: &str| {
+            Key::new(key)
+                .expect("a key")
+                .partition(PARTITION_COUNT_DEFAULT)
+        };
+        let keys: Vec<String> = (0..900).map(|n| format!("k{n:03}")).collect();
+        assert!(keys.iter().filter(|key| partition(key) == LAST).count() > 1);
+        let all = keys.clone();
+        let new = FakeNode::start(move |request, _| {
+            let asked = request
+                .rsplit_once("partition=")
+                .and_then(|(_, n)| n.parse::<u16>().ok());
+            let Some(asked) = asked else {
+                return Reply::Dies;
+            };
+            let mut page: Vec<_> = all.iter().filter(|key| partition(key) == asked).collect();
+            let after = (asked == LAST).then(|| page[0]);
+            page.retain(|key| after.is_none_or(|after| *key == after));
+            let records = page
+                .iter()
+                .map(|key| json!({"key": key, "values": [{"value": 1}]}));
+            ok(&json!({"records": records.collect::<Vec<_>>(), "after": after}))
+        })
+        .await;
+        let all = keys.clone();
+        let old = FakeNode::start(move |request, body| {
+            if request.ends_with(DOCUMENT_PATH) {
+                document(&[])
+            } else if request.starts_with("GET /api/v1/data?") {
+                ok(&json!({"keys": all}))
+            } else if let Some(keys) = body["keys"].as_array() {
+                let result =
+                    |key: &Value| json!({"key": key, "status": 200, "answer": {"value": 1, "context": "c"}});
+                let results: Vec<_> = keys.iter().map(result).collect();
+                ok(&json!({"succeeded": results.len(), "failed": 0, "results": results}))
+            } else {
+                refused(ErrorCode::NotFound, "unknown path")
+            }
+        })
+        .await;
+        let endpoints = [new.address.clone(), old.address.clone()];
+        let cluster = Cluster::new(&Client::new().expect("a client"), &endpoints);
+        let (out, mut pages) = mpsc::channel(1000);
+        cluster
+            .read_all(Extent::default(), out)
+            .await
+            .expect("read");
+        let mut read = Vec::new();
+        while let Some(page) = pages.recv().await {
+            read.extend(page.entries.into_iter().map(|entry| entry.key));
+        }
+        assert_ne!(read, keys, "some come in the order of partitions");
+        read.sort();
+        assert_eq!(read, keys);
+    }
 }

@@ -27,6 +27,9 @@ pub enum ClientError {
         status: u16,
         why: String,
     },
+    /// The node refused the request because its release lacks a feature; see [`super::Client::using`].
+    #[error("{endpoint}: {why}")]
+    Unsupported { endpoint: String, why: String },
 }
 
 /// The effect of a failed change.
@@ -42,6 +45,10 @@ pub enum SideEffect {
 impl ClientError {
     pub fn is_unreachable(&self) -> bool {
         matches!(self, Self::Unreachable { .. })
+    }
+
+    pub fn is_unsupported(&self) -> bool {
+        matches!(self, Self::Unsupported { .. })
     }
 
     /// The request certainly had no effect: the node was never reached.
@@ -84,7 +91,8 @@ impl ClientError {
             // a proxy refused it; other statuses may come from a node behind the proxy
             Self::Protocol {
                 status: 400..=499, ..
-            } => SideEffect::Nothing,
+            }
+            | Self::Unsupported { .. } => SideEffect::Nothing,
             Self::Unreachable { .. } | Self::Protocol { .. } => SideEffect::Unknown,
             Self::Refused { body, .. } => match body.details["outcome"].as_str() {
                 Some("stored") => SideEffect::Stored,
@@ -98,7 +106,9 @@ impl ClientError {
     /// The reason without the endpoint, for lists that show it separately.
     pub fn why(&self) -> &str {
         match self {
-            Self::Unreachable { why, .. } | Self::Protocol { why, .. } => why,
+            Self::Unreachable { why, .. }
+            | Self::Protocol { why, .. }
+            | Self::Unsupported { why, .. } => why,
             Self::Refused { body, .. } => &body.error,
         }
     }

@@ -7,6 +7,7 @@ use ringmaster_shared::{
     api::{
         admin::{EventsResponse, PathsResponse},
         data::{DeleteRequest, ListResponse, PutRequest, ReplicasResponse},
+        feature::Feature,
         health::StatusResponse,
         history::HistoryResponse,
         log::LogResponse,
@@ -76,7 +77,8 @@ impl Client {
     }
 
     pub async fn history(&self, endpoint: &str) -> Result<HistoryResponse, ClientError> {
-        self.get(endpoint, "/api/v1/history").await
+        let request = self.get(endpoint, "/api/v1/history");
+        self.using(Feature::HISTORY, endpoint, request).await
     }
 
     /// The latest log lines of a node, or those after the line with this number.
@@ -87,7 +89,8 @@ impl Client {
     ) -> Result<LogResponse, ClientError> {
         let after = after.map_or_else(String::new, |number| format!("&after={number}"));
         let path = format!("/api/v1/log?limit={LOG_PAGE}{after}");
-        self.get(endpoint, &path).await
+        self.using(Feature::LOG, endpoint, self.get(endpoint, &path))
+            .await
     }
 
     pub async fn ring(&self, endpoint: &str) -> Result<RingResponse, ClientError> {
@@ -195,9 +198,9 @@ impl Client {
     /// Has a node connect to all other members.
     pub async fn try_paths(&self, endpoint: &str) -> Result<PathsResponse, ClientError> {
         let client = self.within(PATHS_TIMEOUT);
-        client
-            .post(endpoint, "/api/v1/admin/paths", &json!({}))
-            .await
+        let body = json!({});
+        let request = client.post(endpoint, "/api/v1/admin/paths", &body);
+        self.using(Feature::PATHS, endpoint, request).await
     }
 
     /// Plans a ring change without applying it.
@@ -231,7 +234,9 @@ impl From<ClientError> for DataFailure {
         let message = error.why().to_owned();
         let left = error.side_effect();
         let (status, code, details) = match error {
-            ClientError::Unreachable { .. } => (None, None, Value::Null),
+            ClientError::Unreachable { .. } | ClientError::Unsupported { .. } => {
+                (None, None, Value::Null)
+            }
             ClientError::Protocol { status, .. } => (Some(status), None, Value::Null),
             ClientError::Refused { status, body, .. } => {
                 (Some(status), Some(body.code), body.details)

@@ -427,8 +427,7 @@ async fn ask(
     if has_answered && wanted.history {
         let history = match client.history(&address).await {
             Ok(history) => Some(Box::new(history)),
-            // an older node
-            Err(ClientError::Refused { status: 404, .. }) => None,
+            Err(ClientError::Unsupported { .. }) => None,
             Err(_) => return,
         };
         let _ = seen.send(TaskReport::History { address, history }).await;

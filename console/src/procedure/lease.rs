@@ -14,6 +14,7 @@ use std::{
 use futures_util::future::join_all;
 use ringmaster_shared::{
     api::{
+        feature::Feature,
         health::StatusResponse,
         procedure::{HEADER_PROCEDURE, LeaseAction, LeaseOrder, LeaseResponse, Procedure},
     },
@@ -62,7 +63,7 @@ pub fn is_taken_over(error: &ClientError) -> bool {
 fn judge(answer: Result<LeaseResponse, ClientError>) -> Verdict {
     match answer {
         Ok(_) => Verdict::Granted,
-        Err(e) if e.is(ErrorCode::NotFound) => Verdict::Unknown,
+        Err(ClientError::Unsupported { .. }) => Verdict::Unknown,
         Err(e) if is_taken_over(&e) => Verdict::Lost(Lost::TakenOver(e.why().to_owned())),
         Err(e) if e.is(ErrorCode::Conflict) => Verdict::Lost(Lost::Expired(e.why().to_owned())),
         Err(e) => Verdict::Silent(e.to_string()),
@@ -294,7 +295,8 @@ impl Holder {
     async fn send(&self, node: &Target, order: &LeaseOrder) -> Result<LeaseResponse, ClientError> {
         let client = self.client.within(RENEW_EVERY);
         let path = "/api/v1/admin/procedure";
-        client.post(&node.address, path, order).await
+        let request = client.post(&node.address, path, order);
+        client.using(Feature::LEASES, &node.address, request).await
     }
 }
 

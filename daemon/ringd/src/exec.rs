@@ -95,7 +95,7 @@ impl Program {
         }
     }
 
-    /// Released versions end at once when the data directory has a later format.
+    /// Both builds of 0.1.0 end at once when the data directory has a later format.
     async fn reads(&self, data_dir: &Path) -> Result<(), String> {
         let mut command = self.command();
         command.arg("--version");
@@ -151,7 +151,7 @@ enum Verdict<'a> {
     Passes,
     /// The reason may be empty.
     Fails(&'a str),
-    /// A released version.
+    /// A build of 0.1.0.
     HasNoCheck,
 }
 

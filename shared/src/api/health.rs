@@ -24,7 +24,7 @@ pub struct StatusResponse {
     /// Absent while gossip is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gossip: Option<GossipHealth>,
-    /// Absent from released versions.
+    /// Absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessStatus>,
     /// Unix seconds.
@@ -123,7 +123,7 @@ pub struct ProcessInfo {
     /// The systemd unit that runs it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
-    /// Path of the program; absent from released versions.
+    /// Path of the program; absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
 }
@@ -155,7 +155,7 @@ pub struct NodeStatus {
     /// The systemd unit that runs this process, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
-    /// Path of the program; absent from released versions.
+    /// Path of the program; absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
     /// The program file has been replaced since this process started; a restart runs the new one.

@@ -4,12 +4,10 @@
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use ringmaster_shared::{
-    api::{
-        admin::{OrderResponse, RestartOrder},
-        health::StatusResponse,
-    },
-    error::ErrorCode,
+use ringmaster_shared::api::{
+    admin::{OrderResponse, RestartOrder},
+    feature::Feature,
+    health::StatusResponse,
 };
 
 use super::{Runner, Stop};
@@ -71,12 +69,14 @@ impl Runner {
         };
         let answers = join_all(targets.iter().map(|target| {
             let path = "/api/v1/admin/restart";
-            orders.post::<_, OrderResponse>(&target.address, path, &test)
+            let request = orders.post::<_, OrderResponse>(&target.address, path, &test);
+            self.client
+                .using(Feature::RESTART_CHECK, &target.address, request)
         }));
         for answer in answers.await {
             match answer {
-                // earlier releases only test it when they restart
-                Err(error) if error.is(ErrorCode::BadRequest) => {}
+                // if such a node does not return, the restart stops before the next one
+                Err(error) if error.is_unsupported() => {}
                 answer => drop(answer?),
             }
         }

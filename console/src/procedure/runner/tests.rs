@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::{
-    fixture::server::{FakeNode, Reply, ok, refused},
+    fixture::server::{FakeNode, Reply, document, ok, refused},
     procedure::fixture::{id, status, survey},
 };
 
@@ -38,6 +38,7 @@ impl Fakes {
                     ("GET /api/v1/cluster", Some(all)) => ok(&all[n]),
                     ("GET /api/v1/status", Some(all)) => ok(&all[n].status),
                     ("GET /gossip/members", Some(all)) => ok(&all[n].members),
+                    ("GET /api/v1/openapi.json", _) => document(&[]),
                     _ => refused(ErrorCode::NotFound, "unknown path"),
                 })
             });
