@@ -1,7 +1,7 @@
 //! The console with real nodes: interactive in a pseudo terminal, and as a command in scripts.
 
 mod backup;
-mod bundle;
+pub mod bundle;
 mod changes;
 mod connection;
 mod data;
@@ -10,7 +10,7 @@ mod feed_proxy;
 mod import;
 mod incidents;
 mod keys;
-mod load;
+pub mod load;
 mod lock;
 mod refilled;
 mod remedies;
@@ -32,15 +32,15 @@ use crate::support::{binaries::binaries, cluster::Cluster, node::Node, pty::Term
 
 /// Timeout for procedures that wait for several nodes in turn.
 const LONG: Duration = Duration::from_secs(150);
-const ROWS: u16 = 40;
-const COLUMNS: u16 = 120;
+pub const ROWS: u16 = 40;
+pub const COLUMNS: u16 = 120;
 const STATES: [&str; 3] = ["Connected", "Fallback Mode", "Disconnected"];
 
 pub fn endpoints(cluster: &Cluster) -> Vec<String> {
     cluster.nodes.iter().map(Node::address).collect()
 }
 
-fn flags(endpoints: &[String]) -> Vec<&str> {
+pub fn flags(endpoints: &[String]) -> Vec<&str> {
     let pair = |e| ["--endpoint", e];
     endpoints
         .iter()

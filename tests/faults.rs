@@ -5,7 +5,7 @@ mod adopt;
 mod bites;
 mod campaign;
 mod changes;
-mod compare_and_set;
+pub mod compare_and_set;
 mod counter;
 mod crowd;
 pub mod disk;

@@ -4,7 +4,7 @@
 mod bootstrap;
 mod forming;
 mod machine;
-mod page;
+pub mod page;
 mod printed;
 mod recovery;
 mod restart;

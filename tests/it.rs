@@ -7,4 +7,5 @@ mod contract;
 mod discovery;
 mod faults;
 mod guide;
+mod releases;
 mod support;

@@ -18,6 +18,7 @@ pub mod pty;
 pub mod raw;
 #[allow(dead_code, reason = "the daemon's own tests use it too")]
 pub mod registry;
+pub mod released;
 pub mod skip;
 pub mod trace;
 pub mod wait;

@@ -16,7 +16,7 @@ use crate::support::{
 const KEY: &str = "customer-4711";
 const VALUE: &str = "value-of-a-customer";
 
-fn text_of(file: &Path) -> String {
+pub fn text_of(file: &Path) -> String {
     let unpacked = Command::new("gzip").arg("-dc").arg(file).output();
     let unpacked = unpacked.expect("gzip runs");
     assert!(unpacked.status.success(), "{unpacked:?}");

@@ -24,6 +24,18 @@ pub struct Tally {
     pub failed: Vec<String>,
 }
 
+impl Tally {
+    /// Also asserts that the clients noticed a restart.
+    pub fn assert_none_failed(&self) {
+        let (failed, done) = (&self.failed, self.done);
+        assert!(failed.is_empty(), "{} of {done}: {failed:#?}", failed.len());
+        assert!(
+            done > 0 && self.retried > 0,
+            "no request was retried: {self:?}"
+        );
+    }
+}
+
 pub struct Load {
     stop: watch::Sender<bool>,
     clients: Vec<JoinHandle<Tally>>,

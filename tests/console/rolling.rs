@@ -1,6 +1,4 @@
-//! Rolling restart and upgrade under load.
-
-use std::path::Path;
+//! Rolling restart under load.
 
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
@@ -8,11 +6,11 @@ use rustix::process::Signal;
 use super::{
     endpoints,
     load::Load,
-    restart::{restarted_with_data, start_with_keys, statuses, write_keys},
+    restart::{restarted_with_data, start_with_keys, statuses},
     run::{ringmaster, signal, wait},
     vanish::paused_when,
 };
-use crate::support::{binaries::binaries, cluster::Cluster};
+use crate::support::cluster::Cluster;
 
 /// Clients that retry a request once must see no failure.
 async fn restart_under_load(cluster: &mut Cluster) {
@@ -29,17 +27,7 @@ async fn restart_under_load(cluster: &mut Cluster) {
     assert!(steps.iter().all(|step| step["state"] == "done"), "{report}");
     assert_eq!(steps.len(), 4, "preflight and three nodes: {report}");
     restarted_with_data(cluster, &before).await;
-    assert!(
-        tally.failed.is_empty(),
-        "{} of {}: {:#?}",
-        tally.failed.len(),
-        tally.done,
-        tally.failed
-    );
-    assert!(
-        tally.done > 0 && tally.retried > 0,
-        "no request was retried: {tally:?}"
-    );
+    tally.assert_none_failed();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -83,26 +71,4 @@ async fn an_interrupted_restart_continues_where_it_was() {
     assert_eq!(statuses(&cluster).await[0].node.generation, first);
     let report = ringmaster(&all, &["doctor"]).await;
     assert!(!report.out.contains("RESTART_UNFINISHED"), "{report:?}");
-}
-
-/// As the manual says: replaces the binary, then restarts the nodes one after the other.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "RINGD_TEST_UPGRADE_FROM must name the ringd of an earlier version"]
-async fn a_rolling_upgrade_loses_no_request() {
-    let earlier = std::env::var_os("RINGD_TEST_UPGRADE_FROM");
-    let earlier = earlier.expect("RINGD_TEST_UPGRADE_FROM names an earlier ringd");
-    let mut cluster = Cluster::empty().await;
-    let installed = cluster.install(Path::new(&earlier));
-    cluster.add(&[]).await;
-    let seed = cluster.seed(0);
-    cluster.add(&seed).await;
-    cluster.add(&seed).await;
-    cluster.agree().await;
-    write_keys(&cluster).await;
-    cluster.install(&binaries().ringd);
-    restart_under_load(&mut cluster).await;
-    for status in statuses(&cluster).await {
-        let runs = std::fs::read_link(format!("/proc/{}/exe", status.node.pid));
-        assert_eq!(runs.expect("it runs"), installed, "it runs the new binary");
-    }
 }

@@ -1,6 +1,9 @@
 //! Runs `ringmaster` as a command.
 
-use std::process::{Output, Stdio};
+use std::{
+    path::Path,
+    process::{Output, Stdio},
+};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -28,10 +31,16 @@ impl Ended {
 
 /// Starts a command; killed when dropped.
 pub fn spawn(endpoints: &[String], args: &[&str]) -> Child {
-    spawn_with(endpoints, args, &[])
+    spawn_with(&binaries().ringmaster, endpoints, args, &[])
 }
 
-fn spawn_with(endpoints: &[String], args: &[&str], env: &[(&str, &str)]) -> Child {
+/// Like [`spawn`], with this console and additional environment variables.
+pub fn spawn_with(
+    program: &Path,
+    endpoints: &[String],
+    args: &[&str],
+    env: &[(&str, &str)],
+) -> Child {
     // tests may run below `nohup`, or in the background of a script, where these signals are ignored
     let mut command = Command::new("env");
     // what follows is a command that the verb runs
@@ -39,7 +48,7 @@ fn spawn_with(endpoints: &[String], args: &[&str], env: &[(&str, &str)]) -> Chil
     let (own, rest) = args.split_at(end.unwrap_or(args.len()));
     command
         .arg("--default-signal=HUP,INT")
-        .arg(&binaries().ringmaster)
+        .arg(program)
         .args(own)
         .args(super::flags(endpoints))
         .args(rest)
@@ -74,7 +83,7 @@ pub async fn ringmaster(endpoints: &[String], args: &[&str]) -> Ended {
 
 /// Like [`ringmaster`], with additional environment variables.
 pub async fn ringmaster_with(endpoints: &[String], args: &[&str], env: &[(&str, &str)]) -> Ended {
-    wait(spawn_with(endpoints, args, env)).await
+    wait(spawn_with(&binaries().ringmaster, endpoints, args, env)).await
 }
 
 /// Sends SIGINT, like Ctrl+C.

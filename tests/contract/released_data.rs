@@ -1,15 +1,30 @@
-//! Nodes open data directories of earlier releases.
+//! Nodes open the data directories of all releases, and the console opens their backup and bundle.
 //!
-//! `format-1.tar.xz` contains the data of three nodes: node-1 was stopped, the others were killed,
-//! and node-3 had missed the last 40 writes.
+//! Each `format-N.tar.xz` contains the data of three nodes, of which node-3 had missed the last 40 writes.
+//! In format 1, node-1 was stopped and the others were killed. `files-0.2.0.tar.xz` has a backup and a bundle
+//! of the cluster of format 3.
 
 use std::{path::Path, process::Command};
 
 use reqwest::Method;
-use ringmaster_shared::{api::data::ReadResponse, json_text::JsonText};
+use ringmaster_shared::{
+    api::data::{ReadResponse, ReplicasResponse},
+    json_text::JsonText,
+};
 use serde_json::json;
+use tempfile::TempDir;
 
-use crate::support::{client::Api, cluster::Cluster, node::Node};
+use crate::{
+    console::{COLUMNS, ROWS, endpoints, run::ringmaster},
+    support::{
+        binaries::binaries,
+        client::Api,
+        cluster::Cluster,
+        node::Node,
+        pty::Terminal,
+        wait::{GENEROUS, eventually, same},
+    },
+};
 
 /// The flags of the original nodes, for small disks.
 const SMALL: [&str; 3] = [
@@ -18,13 +33,17 @@ const SMALL: [&str; 3] = [
     "--storage-min-free-bytes=1048576",
 ];
 
-/// Unpacks to `node-1`, `node-2` and `node-3` below `root`.
-fn unpack(archive: &str, root: &Path) {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(archive);
+fn unpack(archive: &str) -> TempDir {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("contract/released_data");
     let mut tar = Command::new("tar");
-    tar.arg("-xJf").arg(archive).arg("-C").arg(root);
+    tar.arg("-xJf")
+        .arg(archives.join(archive))
+        .arg("-C")
+        .arg(root.path());
     let status = tar.status().expect("tar runs; this test also needs xz");
     assert!(status.success(), "tar: {status}");
+    root
 }
 
 async fn check_values(api: &Api) {
@@ -52,12 +71,41 @@ async fn check_values(api: &Api) {
     assert!(raw.expect("an answer").body == bytes.collect::<Vec<_>>());
 }
 
-#[tokio::test]
-async fn data_directories_of_format_1_are_complete() {
+/// `counter` was written by conditional writes, and the next one must succeed.
+async fn check_counter(api: &Api) {
+    let path = "/api/v1/data/counter";
+    let read: ReadResponse = api.get(path).await.expect("a quorum");
+    assert_eq!((read.value.to_value(), read.siblings), (json!(5), None));
+    let (headers, body) = ([("if-match", read.context.as_str())], json!({"value": 6}));
+    for status in [200, 412] {
+        let sent = api.send_with(Method::PUT, path, &headers, Some(&body));
+        let reply = sent.await.expect("an answer");
+        assert_eq!(reply.status, status, "{}", reply.text());
+    }
+    assert_eq!(
+        api.value("counter").await.expect("a quorum"),
+        Some(json!(6))
+    );
+}
+
+/// Looks at the replicas, because a read would repair them.
+async fn missed_writes_arrive(api: &Api) {
+    for n in 0..40 {
+        let path = format!("/api/v1/data/missed:{n:02}/replicas");
+        eventually(&path, GENEROUS, async || {
+            let found: ReplicasResponse = api.get(&path).await.map_err(|e| format!("{e:#}"))?;
+            let holders = found.replicas.iter().filter(|replica| replica.present);
+            same("replicas with the value", &holders.count(), &3)
+        })
+        .await;
+    }
+}
+
+/// Starts three nodes on the directories of an archive, and checks their data.
+async fn open(archive: &str) -> Cluster {
     let mut cluster = Cluster::empty().await;
     cluster.prepare(3);
-    let archive = tempfile::tempdir().expect("a temporary directory");
-    unpack("contract/released_data/format-1.tar.xz", archive.path());
+    let archive = unpack(archive);
     let addresses: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
     let mut flags: Vec<_> = SMALL.map(str::to_owned).into();
     // the ports are new, so the stored addresses are invalid
@@ -69,7 +117,52 @@ async fn data_directories_of_format_1_are_complete() {
         node.start(&flags);
     }
     cluster.agree().await;
+    missed_writes_arrive(&cluster.api(2)).await;
     for node in 0..3 {
         check_values(&cluster.api(node)).await;
     }
+    cluster
+}
+
+#[tokio::test]
+async fn data_directories_of_format_1_are_complete() {
+    open("format-1.tar.xz").await;
+}
+
+#[tokio::test]
+async fn data_directories_of_format_2_are_complete() {
+    open("format-2.tar.xz").await;
+}
+
+#[tokio::test]
+async fn data_directories_of_format_3_are_complete() {
+    let cluster = open("format-3.tar.xz").await;
+    check_counter(&cluster.api(2)).await;
+}
+
+#[tokio::test]
+async fn the_released_backup_restores() {
+    let files = unpack("files-0.2.0.tar.xz");
+    let backups = files.path().join("backups").display().to_string();
+    let cluster = Cluster::start(3).await;
+    for args in [&["verify", &backups][..], &["restore", &backups, "--yes"]] {
+        let ended = ringmaster(&endpoints(&cluster), args).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
+    }
+    check_values(&cluster.api(1)).await;
+    check_counter(&cluster.api(2)).await;
+}
+
+#[test]
+fn the_released_bundle_opens() {
+    let files = unpack("files-0.2.0.tar.xz");
+    let bundle = files.path().join("bundle").display().to_string();
+    let mut console = Terminal::spawn(&binaries().ringmaster, &["open", &bundle], ROWS, COLUMNS);
+    console.wait_for("the cluster", GENEROUS, |s| s.contains("2 of 3 serving"));
+    console.press("8");
+    console.wait_for("its finding", GENEROUS, |s| s.contains("node-3 is dead"));
+    console.press("6");
+    console.wait_for("its events", GENEROUS, |s| s.contains("MEMBER_DEAD"));
+    console.press("Q");
+    assert_eq!(console.wait_exit(GENEROUS), Some(0));
 }

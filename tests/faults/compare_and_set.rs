@@ -3,11 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    path::Path,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 
@@ -19,7 +15,6 @@ use serde_json::{Value, json};
 use tokio::{task::JoinSet, time::sleep};
 
 use crate::support::{
-    binaries::binaries,
     client::Api,
     cluster::Cluster,
     wait::{GENEROUS, eventually, same},
@@ -34,7 +29,7 @@ const ATTEMPTS_MAX: usize = 3000;
 /// Results of the clients. The value of the counter is the set of its increments, which shows each
 /// lost one.
 #[derive(Debug, Default)]
-struct Ledger {
+pub struct Ledger {
     /// Successful increments by the version that they replaced.
     won: BTreeMap<String, Vec<String>>,
     acknowledged: Vec<String>,
@@ -42,7 +37,7 @@ struct Ledger {
     unknown: usize,
     rejected: usize,
     /// Stored beside another write, as the first two releases do.
-    conflicts: usize,
+    pub conflicts: usize,
 }
 
 /// All increments in any sibling.
@@ -111,7 +106,7 @@ async fn client(n: usize, api: Api, path: String, ledger: Arc<Mutex<Ledger>>) {
 }
 
 /// `key` must be unused.
-async fn increments(apis: &[Api], key: &str) -> (Ledger, Vec<String>) {
+pub async fn increments(apis: &[Api], key: &str) -> (Ledger, Vec<String>) {
     let path = format!("/api/v1/data/{key}");
     eventually("the first value", GENEROUS, async || {
         let written = apis[0].put(key, &json!([])).await;
@@ -138,18 +133,21 @@ async fn increments(apis: &[Api], key: &str) -> (Ledger, Vec<String>) {
     (ledger, union(&end))
 }
 
-/// Of all writes on one version, one may have succeeded.
-fn check_versions(ledger: &Ledger) {
+/// Of all writes on one version, one may have succeeded, and none of these is lost.
+pub fn check_acknowledged(ledger: &Ledger, end: &[String]) {
     for (version, won) in &ledger.won {
         assert_eq!(won.len(), 1, "all of {won:?} replaced {version}");
     }
+    let lost = |mark: &&String| !end.contains(mark);
+    let lost: Vec<&String> = ledger.acknowledged.iter().filter(lost).collect();
+    assert!(lost.is_empty(), "acknowledged but lost: {lost:?}");
 }
 
-fn apis(cluster: &Cluster) -> Vec<Api> {
+pub fn apis(cluster: &Cluster) -> Vec<Api> {
     (0..3).map(|i| cluster.api(i)).collect()
 }
 
-fn check(ledger: &Ledger, end: &[String]) {
+pub fn check(ledger: &Ledger, end: &[String]) {
     eprintln!(
         "{} acknowledged, {} rejected, {} unknown",
         ledger.acknowledged.len(),
@@ -157,10 +155,7 @@ fn check(ledger: &Ledger, end: &[String]) {
         ledger.unknown
     );
     assert_eq!(ledger.conflicts, 0);
-    check_versions(ledger);
-    let lost = |mark: &&String| !end.contains(mark);
-    let lost: Vec<&String> = ledger.acknowledged.iter().filter(lost).collect();
-    assert!(lost.is_empty(), "acknowledged but lost: {lost:?}");
+    check_acknowledged(ledger, end);
     assert_eq!(ledger.acknowledged.len(), CLIENTS * ROUNDS);
     // other increments come from writes with unknown outcome
     assert!(
@@ -181,7 +176,7 @@ async fn no_increment_is_lost() {
 }
 
 /// All clients create the same key at once, through all nodes; whoever succeeds deletes it. Returns how often one did.
-async fn locks(apis: &[Api], key: &str) -> usize {
+pub async fn locks(apis: &[Api], key: &str) -> usize {
     let path = format!("/api/v1/data/{key}");
     let mut held = 0;
     for _ in 0..ROUNDS {
@@ -206,67 +201,6 @@ async fn locks(apis: &[Api], key: &str) -> usize {
         .await;
     }
     held
-}
-
-/// Earlier versions store a conditional write before they know whether it wins. `RINGD_BREAK` shortens the
-/// hour after which the new ones rely on each other.
-#[tokio::test]
-#[ignore = "RINGD_TEST_UPGRADE_FROM must name the ringd of an earlier version"]
-async fn no_version_is_replaced_twice_during_an_upgrade() {
-    let earlier = std::env::var_os("RINGD_TEST_UPGRADE_FROM");
-    let earlier = earlier.expect("RINGD_TEST_UPGRADE_FROM names an earlier ringd");
-    let new = &binaries().ringd;
-    let mut cluster = Cluster::empty().await;
-    cluster.set_env("RINGD_BREAK", "list-after");
-    cluster.install(Path::new(&earlier));
-    cluster.add(&[]).await;
-    let seed = cluster.seed(0);
-    cluster.add(&seed).await;
-    cluster.add(&seed).await;
-    cluster.agree().await;
-    let apis = apis(&cluster);
-    let is_over = AtomicBool::new(false);
-    let load = async {
-        let (mut all, mut holders) = (Vec::new(), 0);
-        while !is_over.load(Relaxed) {
-            let (counter, lock) = (
-                format!("counter-{}", all.len()),
-                format!("lock-{}", all.len()),
-            );
-            let ((ledger, _), held) =
-                tokio::join!(increments(&apis, &counter), locks(&apis, &lock));
-            all.push(ledger);
-            holders += held;
-        }
-        (all, holders)
-    };
-    let upgrade = async {
-        let epoch = apis[0].ring().await.expect("a ring").epoch;
-        cluster.install(new);
-        for i in 0..3 {
-            assert!(cluster.nodes[i].stop().await.success());
-            cluster.nodes[i].start(&seed);
-            cluster.agree().await;
-        }
-        eventually("data directories are listed", GENEROUS, async || {
-            let ring = apis[0].ring().await.map_err(|e| format!("{e:#}"))?;
-            (ring.epoch > epoch)
-                .then_some(())
-                .ok_or(format!("epoch {epoch}"))
-        })
-        .await;
-        is_over.store(true, Relaxed);
-    };
-    let ((ledgers, holders), ()) = tokio::join!(load, upgrade);
-    assert!(holders > 0, "no client got a lock");
-    ledgers.iter().for_each(check_versions);
-    let conflicts: usize = ledgers.iter().map(|ledger| ledger.conflicts).sum();
-    eprintln!(
-        "{} counters, {conflicts} conflicts, {holders} locks",
-        ledgers.len()
-    );
-    let (ledger, end) = increments(&apis, "afterwards").await;
-    check(&ledger, &end);
 }
 
 /// `RINGD_BREAK` has replicas accept conditional writes whatever they have promised. Only in debug builds.

@@ -14,7 +14,12 @@ use tempfile::TempDir;
 
 use crate::{
     console::{endpoints, restart::statuses, run::ringmaster},
-    support::{binaries::binaries, cluster::Cluster, wait::GENEROUS},
+    support::{
+        binaries::{binaries, install},
+        cluster::Cluster,
+        released::{FIRST, SECOND},
+        wait::GENEROUS,
+    },
 };
 
 const GOOD: &str = "[limits]\nrequests = 256\n";
@@ -146,15 +151,13 @@ async fn a_damaged_program_does_not_end_the_cluster_at_a_restart() {
 
 #[tokio::test]
 async fn a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_restart() {
+    let (Some(first), Some(second)) = (FIRST.programs(), SECOND.programs()) else {
+        return;
+    };
     let mut nodes = Installed::start().await;
     let before = statuses(&nodes.cluster).await;
-    // as the released versions answer
-    for commit in ["604e5a4f0a27", "7b3715237cd5"] {
-        let script = format!(
-            "#!/bin/sh\n[ $1 = --version ] && echo 'ringd 0.1.0 (commit {commit})' && exit\n\
-             echo 'ringd: unknown flag --check (see ringd --help)' >&2; exit 2\n"
-        );
-        replace(&nodes.program, script.as_bytes(), 0o755);
+    for release in [first, second] {
+        install(&release.ringd, &nodes.program);
         nodes
             .refuses("is too old for this data directory", &before)
             .await;

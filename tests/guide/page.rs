@@ -4,8 +4,13 @@ const PAGE: &str = include_str!("../../docs/operations-guide.md");
 
 /// All shell blocks under a heading.
 pub fn blocks(heading: &str) -> Vec<&'static str> {
+    blocks_in(PAGE, heading)
+}
+
+/// The same in another page, under the first heading with this text.
+pub fn blocks_in(page: &'static str, heading: &str) -> Vec<&'static str> {
     let mut found = Vec::new();
-    let mut rest = section(heading);
+    let mut rest = section(page, heading);
     while let Some((_, from)) = rest.split_once("```bash\n") {
         let (block, after) = from.split_once("```").expect("the block ends");
         found.push(block);
@@ -25,15 +30,15 @@ pub fn block(heading: &str) -> &'static str {
 
 /// The text from a heading to the next one. Ignores comments in shell blocks, which look like
 /// headings.
-fn section(heading: &str) -> &'static str {
+fn section(page: &'static str, heading: &str) -> &'static str {
     let mut in_block = false;
     let mut start = None;
     let mut at = 0;
-    for line in PAGE.split_inclusive('\n') {
+    for line in page.split_inclusive('\n') {
         in_block ^= line.starts_with("```");
         if line.starts_with('#') && !in_block {
             if let Some(start) = start {
-                return &PAGE[start..at];
+                return &page[start..at];
             }
             if line.trim_start_matches('#').trim() == heading {
                 start = Some(at);
@@ -41,7 +46,7 @@ fn section(heading: &str) -> &'static str {
         }
         at += line.len();
     }
-    &PAGE[start.unwrap_or_else(|| panic!("the page has no heading {heading:?}"))..]
+    &page[start.unwrap_or_else(|| panic!("the page has no heading {heading:?}"))..]
 }
 
 /// The commands of a block, without comments.

@@ -81,17 +81,22 @@ impl Cluster {
             let pair = ((*name).to_owned(), (*value).to_owned());
             cluster.environment.push(pair);
         }
-        cluster.add(&[]).await;
-        let seed = cluster.seed(0);
-        cluster.prepare(count - 1);
-        for node in &mut cluster.nodes[1..] {
+        cluster.form(count).await;
+        cluster
+    }
+
+    /// Starts the first `count` nodes of an empty cluster, as [`Self::start`] does.
+    pub async fn form(&mut self, count: usize) {
+        self.add(&[]).await;
+        let seed = self.seed(0);
+        self.prepare(count - 1);
+        for node in &mut self.nodes[1..] {
             node.start(&seed);
         }
         for i in 1..count {
-            cluster.finish_start(i, &seed).await;
+            self.finish_start(i, &seed).await;
         }
-        cluster.agree().await;
-        cluster
+        self.agree().await;
     }
 
     /// Starts `count` nodes that enforce access, and waits until they agree. The API is used as the
@@ -131,8 +136,13 @@ impl Cluster {
     pub fn install(&mut self, ringd: &Path) -> PathBuf {
         let installed = self.root.path().join("ringd");
         install(ringd, &installed);
-        self.program = Some(installed.clone());
+        self.set_program(&installed);
         installed
+    }
+
+    /// Nodes added later run this `ringd`.
+    pub fn set_program(&mut self, ringd: &Path) {
+        self.program = Some(ringd.to_owned());
     }
 
     /// The flag that names node `i` as a seed.

@@ -1,0 +1,47 @@
+//! `Feature` names everything that today's nodes accept and a release refuses, and the reverse never happens.
+
+use std::{collections::BTreeSet, path::Path};
+
+use ringmaster_shared::api::feature::{DOCUMENT_PATH, Feature, inputs};
+use serde_json::Value;
+
+use super::with_each_release;
+use crate::support::{
+    binaries::{Binaries, binaries},
+    cluster::Cluster,
+    released::Release,
+};
+
+/// The first release serves these, but its document leaves them out.
+const UNDOCUMENTED: [&str; 2] = ["get /api/v1/openapi.json", "get /ws"];
+
+with_each_release!(every_difference_is_a_feature);
+
+async fn inputs_of(ringd: &Path) -> BTreeSet<String> {
+    let mut cluster = Cluster::empty().await;
+    cluster.set_program(ringd);
+    cluster.add(&[]).await;
+    let document: Value = cluster.api(0).get(DOCUMENT_PATH).await.expect("served");
+    inputs(&document)
+}
+
+async fn every_difference_is_a_feature(_: Release, programs: &Binaries) {
+    let released = inputs_of(&programs.ringd).await;
+    let today = inputs_of(&binaries().ringd).await;
+    let dropped: Vec<_> = released.difference(&today).collect();
+    assert!(dropped.is_empty(), "released, but refused: {dropped:#?}");
+    for feature in Feature::ALL {
+        assert!(today.contains(feature.input), "{feature:?} does not exist");
+    }
+    // a feature that the release has does not cover a later addition to it
+    let lacked = Feature::ALL.iter().filter(|f| !released.contains(f.input));
+    let unnamed: Vec<_> = today
+        .difference(&released)
+        .filter(|input| !UNDOCUMENTED.contains(&input.as_str()))
+        .filter(|input| !lacked.clone().any(|feature| feature.includes(input)))
+        .collect();
+    assert!(
+        unnamed.is_empty(),
+        "add a feature to shared/src/api/feature.rs for each of {unnamed:#?}"
+    );
+}
