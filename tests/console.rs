@@ -1,5 +1,6 @@
 //! The console with real nodes: interactive in a pseudo terminal, and as a command in scripts.
 
+mod abandoned_lock;
 mod backup;
 pub mod bundle;
 mod changes;

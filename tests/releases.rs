@@ -2,6 +2,7 @@
 
 mod consoles;
 mod features;
+mod lock;
 mod upgrade;
 
 /// Runs each function as a test with each release. It gets the release and its programs.

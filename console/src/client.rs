@@ -20,7 +20,7 @@ pub use access::Access;
 pub use connection::{ConnectError, Stream};
 pub use error::{ClientError, SideEffect};
 pub use raw::Content;
-pub use routes::{Condition, EventMark, ObservationScope, keys_path};
+pub use routes::{Condition, EventMark, ObservationScope, keys_path, nothing_read};
 
 use std::{
     error::Error as StdError,

@@ -4,7 +4,7 @@ use ringmaster_shared::api::data::ListResponse;
 
 use super::{
     Output, explain,
-    lock::Lock,
+    lock::State,
     many, print_json, print_lines, print_text,
     table::{Align, Table},
 };
@@ -62,12 +62,14 @@ async fn locks(client: &Client, endpoints: &[String], wanted: ListArgs) -> anyho
             Ok(page) => page,
             Err(error) => return Ok(explain(&error)),
         };
-        let values = match many::values(client, endpoints, &page.keys).await {
-            Ok(values) => values,
+        let reads = match many::reads(client, endpoints, &page.keys).await {
+            Ok(reads) => reads,
             Err(error) => return Ok(explain(&error)),
         };
-        let locks = values.into_iter();
-        found.extend(locks.filter_map(|(key, value)| Some((key, Lock::read(&value)?))));
+        found.extend(reads.into_iter().filter_map(|read| {
+            let key = read.key.clone();
+            Some((key, State::of_read(read).other(&[])?.clone()))
+        }));
         cursor = page.cursor;
         if cursor.is_none() || found.len() >= limit {
             break;

@@ -11,7 +11,7 @@ use reqwest::Method;
 use ringmaster_shared::{
     api::data::{
         BATCH_MAX, BatchGetRequest, BatchPut, BatchPutRequest, BatchResponse, BatchResult,
-        Consistency, DeleteRequest,
+        Consistency, DeleteRequest, ReadResponse,
     },
     json_text::JsonText,
 };
@@ -82,12 +82,12 @@ pub async fn get(
     }
 }
 
-/// The values of those keys that have one.
-pub async fn values(
+/// The reads of those keys that have a value.
+pub async fn reads(
     client: &Client,
     endpoints: &[String],
     keys: &[String],
-) -> Result<Vec<(String, JsonText)>, ClientError> {
+) -> Result<Vec<ReadResponse>, ClientError> {
     let batch = Batch {
         path: "/api/v1/batch/get".to_owned(),
         is_read: true,
@@ -101,15 +101,12 @@ pub async fn values(
     if let Some(error) = gathered.cut {
         return Err(error);
     }
-    let value = |result: BatchResult| {
-        let found: Option<Found> = serde_json::from_str(result.answer.as_str()).ok();
-        found.map(|found| (result.key, found.value))
-    };
+    let read = |result: BatchResult| serde_json::from_str(result.answer.as_str()).ok();
     Ok(gathered
         .answer
         .results
         .into_iter()
-        .filter_map(value)
+        .filter_map(read)
         .collect())
 }
 

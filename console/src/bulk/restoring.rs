@@ -16,11 +16,9 @@ use ringmaster_shared::{
         BatchPut, BatchPutRequest, BatchResponse, BatchResult, DeleteRequest, PutRequest,
         WriteResponse,
     },
-    context,
     error::{ErrorBody, ErrorCode},
     id::ClusterId,
     key::Key,
-    version::VersionVector,
 };
 
 use super::{
@@ -29,7 +27,7 @@ use super::{
 };
 use crate::{
     archive::Entry,
-    client::{ClientError, Content, data_path},
+    client::{ClientError, Content, data_path, nothing_read},
 };
 
 /// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
@@ -356,15 +354,6 @@ fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
         }),
         Content::Raw(_) => None,
     })
-}
-
-/// The context of a read that found nothing: the write replaces no version.
-fn nothing_read(id: &ClusterId, key: &str) -> String {
-    let key = Key::new(key);
-    key.map_or_else(
-        |_| String::new(),
-        |key| context::encode(id, &key, &VersionVector::default()),
-    )
 }
 
 fn outcome<T>(answer: Result<T, ClientError>) -> anyhow::Result<Written> {

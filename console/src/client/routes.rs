@@ -17,8 +17,11 @@ use ringmaster_shared::{
             RingResponse,
         },
     },
+    context,
     event::Event,
-    id::Generation,
+    id::{ClusterId, Generation},
+    key::Key,
+    version::VersionVector,
 };
 use serde_json::{Value, json};
 
@@ -220,6 +223,15 @@ impl Client {
         let client = self.within(PATIENT_TIMEOUT);
         client.post(endpoint, "/api/v1/ring/apply", &body).await
     }
+}
+
+/// The context of a read that found nothing: the write replaces no version.
+pub fn nothing_read(id: &ClusterId, key: &str) -> String {
+    let key = Key::new(key);
+    key.map_or_else(
+        |_| String::new(),
+        |key| context::encode(id, &key, &VersionVector::default()),
+    )
 }
 
 /// The path of a page of keys.
