@@ -41,7 +41,7 @@ pub struct Ledger {
 }
 
 /// All increments in any sibling.
-fn union(read: &ReadResponse) -> Vec<String> {
+pub fn union(read: &ReadResponse) -> Vec<String> {
     let versions = read.siblings.as_ref().map_or_else(
         || vec![read.value.to_value()],
         |all| {

@@ -1,4 +1,4 @@
-//! `Feature` names everything that today's nodes accept and a release refuses, and the reverse never happens.
+//! Today's nodes accept every request of a release, and `Feature` names everything that they accept beyond it.
 
 use std::{collections::BTreeSet, path::Path};
 

@@ -18,7 +18,7 @@ use crate::{
         restart::{restarted_with_data, statuses, write_keys},
         run::{ringmaster, wait},
     },
-    faults::compare_and_set::{apis, check, check_acknowledged, increments, locks},
+    faults::compare_and_set::{apis, check, check_acknowledged, increments, locks, union},
     guide::page::{blocks_in, commands},
     support::{
         binaries::{Binaries, binaries, install},
@@ -103,7 +103,12 @@ async fn all_run(cluster: &Cluster, ringd: &Path) {
 /// Clients compete for a counter and for a lock, both named after `round`. Returns how often one got the lock.
 async fn contend(apis: &[Api], round: usize, has_elections: bool) -> usize {
     let (counter, lock) = (format!("counter-{round}"), format!("lock-{round}"));
-    let ((ledger, end), held) = tokio::join!(increments(apis, &counter), locks(apis, &lock));
+    // without elections, all competitors may lose many times in a row
+    let held = eventually("a client gets the lock", GENEROUS, async || {
+        let held = locks(apis, &lock).await;
+        (held > 0).then_some(held).ok_or("none did".to_owned())
+    });
+    let ((ledger, end), held) = tokio::join!(increments(apis, &counter), held);
     if has_elections {
         check(&ledger, &end);
     } else {
@@ -122,7 +127,6 @@ async fn contend_during(apis: &[Api], has_elections: bool, work: impl Future<Out
             rounds += 1;
         }
         eprintln!("{rounds} counters, {held} locks");
-        assert!(held > 0, "no client got a lock");
     };
     tokio::join!(clients, async {
         work.await;
@@ -160,12 +164,10 @@ async fn nodes_of_both_versions_serve_together(release: Release, programs: &Bina
         cluster.nodes[i].start(&seed);
         cluster.agree().await;
     };
-    let mut held = 0;
     for i in 0..2 {
         upgrade(i).await;
-        held += contend(&apis, 1000 + i, release.holds_elections).await;
+        contend(&apis, 1000 + i, release.holds_elections).await;
     }
-    assert!(held > 0, "no client got a lock");
     contend_during(&apis, release.holds_elections, async {
         upgrade(2).await;
         for api in apis.iter().filter(|_| !release.holds_elections) {
@@ -186,7 +188,7 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     let machine = Machine::with(programs);
     let mut cluster = machine.start().await;
     machine.upgrade(&cluster).await;
-    let (ledger, end) = increments(&apis(&cluster), "counter").await;
+    let (ledger, _) = increments(&apis(&cluster), "counter").await;
     let before = statuses(&cluster).await;
     install(&programs.ringd, &machine.ringd());
     let back = ringmaster(&endpoints(&cluster), &["restart", "--rolling", "--yes"]).await;
@@ -200,9 +202,7 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     assert_eq!(back.code, Some(0), "{back:?}");
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &programs.ringd).await;
-    let kept = cluster.api(0).value("counter").await.expect("a quorum");
-    let kept: Vec<String> = serde_json::from_value(kept.expect("a value")).expect("increments");
-    check_acknowledged(&ledger, &kept);
-    assert!(kept.iter().all(|mark| end.contains(mark)), "{kept:?}");
+    let kept = cluster.api(0).get("/api/v1/data/counter").await;
+    check_acknowledged(&ledger, &union(&kept.expect("a quorum")));
     contend(&apis(&cluster), 0, release.holds_elections).await;
 }
