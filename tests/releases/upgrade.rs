@@ -1,4 +1,4 @@
-//! Each release upgrades to today's build while clients go on, and serves beside it meanwhile.
+//! Each release upgrades to today's build while clients go on, and serves beside it during the upgrade.
 
 use std::{
     fs,

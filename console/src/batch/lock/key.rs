@@ -164,7 +164,7 @@ impl LockKey {
                 };
                 self.may_litter = true;
                 self.write(Method::PUT, None, &body).await?;
-                // the other process may have left meanwhile
+                // the other process may have left since the read
                 Ok(false)
             }
         }
