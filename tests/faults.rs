@@ -11,6 +11,7 @@ mod crowd;
 pub mod disk;
 mod durability;
 mod emptied;
+mod fairness;
 mod idle_clients;
 mod killed;
 mod linearizable;

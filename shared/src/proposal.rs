@@ -18,10 +18,29 @@ use crate::{
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct WriteBallot {
-    /// About the Unix time in milliseconds; later after others were outbid.
+    /// About the Unix time in milliseconds.
     pub round: u64,
     /// Random, so that no two attempts have the same ballot.
     pub tie: u64,
+}
+
+impl WriteBallot {
+    /// Above all ballots of `round`. No coordinator bids it; a replica names it to refuse the whole round.
+    pub fn end_of(round: u64) -> Self {
+        let tie = u64::MAX;
+        Self { round, tie }
+    }
+
+    pub fn ends_round(self) -> bool {
+        self.tie == u64::MAX
+    }
+
+    /// Whether a proposal with this ballot has won or lost, for a key with this version vector.
+    ///
+    /// The tie need not be compared: all ballots of one round that win, win with the same write.
+    pub fn is_decided_in(self, clock: &VersionVector) -> bool {
+        self.round <= clock.decided()
+    }
 }
 
 /// A conditional write that a replica has accepted, and that may or may not win.
@@ -64,22 +83,23 @@ impl VersionVector {
         self
     }
 
+    /// Whether it covers all writes that `other` covers, in whatever rounds they were decided.
+    pub fn covers_writes_of(&self, other: &Self) -> bool {
+        other.0.iter().all(|(actor, n)| {
+            Some(actor) == DECIDED.as_ref() || self.0.get(actor).is_some_and(|mine| mine >= n)
+        })
+    }
+
     /// Whether both cover the same writes.
     pub fn is_same_version(&self, other: &Self) -> bool {
-        let dots = |vector: &Self| {
-            let entries = vector.0.iter();
-            let dots = entries.filter(|(actor, _)| Some(*actor) != DECIDED.as_ref());
-            dots.map(|(actor, n)| (actor.clone(), *n))
-                .collect::<Vec<_>>()
-        };
-        self == other || dots(self) == dots(other)
+        self.covers_writes_of(other) && other.covers_writes_of(self)
     }
 }
 
 impl Proposal {
     /// Whether the key has decided this write, or another one after it was proposed.
     pub fn is_decided_in(&self, clock: &VersionVector) -> bool {
-        clock.decided() >= self.ballot.round
+        self.ballot.is_decided_in(clock)
     }
 }
 

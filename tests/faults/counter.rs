@@ -25,8 +25,6 @@ const CLIENTS: usize = 6;
 const INCREMENTS: u64 = 300;
 /// One in so many rounds of a client takes the lock.
 const LOCK_EVERY: u64 = 5;
-/// Until an unknown outcome is settled: replicas finish what is older than 5 s, while a node may be down.
-const SETTLED: Duration = Duration::from_secs(20);
 const COUNTER: &str = "/api/v1/data/counter";
 const LOCK: &str = "/api/v1/data/lock";
 
@@ -88,8 +86,7 @@ impl Client {
     /// Takes the lock if it is free, and releases it.
     async fn use_lock(&self, round: u64) {
         let me = json!(format!("{}-{round}", self.number));
-        let created = self.put(LOCK, ("if-none-match", "*"), me.clone()).await;
-        match created.map_or(0, |reply| reply.status) {
+        match self.create_lock(&me).await {
             200 => {}
             412 | 429 | 503 => return,
             _ if self.becomes_ours(&me).await => {}
@@ -105,6 +102,12 @@ impl Client {
             assert!(Instant::now() < until, "the lock is not released: {why}");
             sleep(Duration::from_millis(100)).await;
         }
+    }
+
+    /// The status; 0 without an answer.
+    async fn create_lock(&self, me: &Value) -> u16 {
+        let created = self.put(LOCK, ("if-none-match", "*"), me.clone()).await;
+        created.map_or(0, |reply| reply.status)
     }
 
     async fn release(&self, me: &Value) -> Result<(), String> {
@@ -133,16 +136,16 @@ impl Client {
         }
     }
 
-    /// After an unknown outcome: the write takes effect within seconds, or never.
+    /// After an unknown outcome: repeats the write until it gets 200 or 412, as the API reference says.
     async fn becomes_ours(&self, me: &Value) -> bool {
-        let until = Instant::now() + SETTLED;
-        while Instant::now() < until {
-            if self.lock().await.is_ok_and(|(value, _)| value == *me) {
-                return true;
+        eventually("the outcome is known", GENEROUS, async || {
+            match self.create_lock(me).await {
+                200 => Ok(true),
+                412 => Ok(self.lock().await?.0 == *me),
+                other => Err(format!("{other}")),
             }
-            sleep(Duration::from_millis(100)).await;
-        }
-        false
+        })
+        .await
     }
 }
 

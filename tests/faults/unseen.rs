@@ -1,8 +1,12 @@
-//! A client that uses the context of each write for the next one, without reads, must not supersede
-//! siblings that it has not read.
+//! A write with a context must not supersede versions that its client has not read.
 
 use reqwest::Method;
-use ringmaster_shared::api::data::{ReadResponse, WriteResponse};
+use ringmaster_shared::{
+    api::data::{ReadResponse, WriteResponse},
+    context,
+    id::ClusterId,
+    key::Key,
+};
 use serde_json::json;
 
 use crate::support::{client::Api, cluster::Cluster};
@@ -65,4 +69,64 @@ async fn chained_writes_keep_unread_siblings() {
         let (_, values) = read(&theirs, key).await;
         assert_eq!(values, [5], "{key}");
     }
+}
+
+/// Writes the key again with its context, and returns the number of actors that have written it.
+async fn actors_after_a_write(api: &Api, key: &str) -> usize {
+    let (token, _) = read(api, key).await;
+    let token = put(api, key, 1, Some(&token)).await;
+    let cluster = api.status().await.expect("a status").cluster.cluster_id;
+    let (cluster, key) = (ClusterId::new(&cluster), Key::new(key));
+    let version = context::decode(&cluster.expect("valid"), &key.expect("valid"), &token);
+    version.expect("a context").0.len()
+}
+
+/// A process that was killed may have left a write on one replica, which a dot of its actor would cover.
+#[tokio::test]
+async fn a_node_takes_a_new_actor_only_after_a_crash_and_only_when_it_needs_one() {
+    let mut cluster = Cluster::start(1).await;
+    put(&cluster.api(0), "k", 1, None).await;
+    let mut restart = async |kills: bool| {
+        if kills {
+            cluster.nodes[0].kill9();
+        } else {
+            cluster.nodes[0].stop().await;
+        }
+        cluster.nodes[0].start(&[]);
+        cluster.agree().await;
+        cluster.api(0)
+    };
+    restart(false).await;
+    let api = restart(true).await;
+    assert_eq!(
+        actors_after_a_write(&api, "k").await,
+        1,
+        "the killed process wrote nothing"
+    );
+    let api = restart(true).await;
+    // neither a plain write nor a clean stop resolves what the killed process left
+    put(&api, "k", 1, None).await;
+    let api = restart(false).await;
+    assert_eq!(actors_after_a_write(&api, "k").await, 2);
+    assert_eq!(actors_after_a_write(&api, "k").await, 2);
+    let api = restart(false).await;
+    assert_eq!(actors_after_a_write(&api, "k").await, 2);
+}
+
+#[tokio::test]
+async fn a_write_with_a_context_queries_a_quorum_at_every_consistency() {
+    let mut cluster = Cluster::start(3).await;
+    let api = cluster.api(0);
+    let token = put(&api, "k", 1, None).await;
+    let write = async |body| {
+        let reply = api.send(Method::PUT, "/api/v1/data/k?consistency=one", Some(&body));
+        reply.await.expect("a response").status
+    };
+    assert_eq!(write(json!({ "value": 2, "context": token })).await, 200);
+    for node in [1, 2] {
+        cluster.nodes[node].kill9();
+    }
+    cluster.sees_quorum(0, false).await;
+    assert_eq!(write(json!({ "value": 3, "context": token })).await, 503);
+    assert_eq!(write(json!({ "value": 4 })).await, 200);
 }

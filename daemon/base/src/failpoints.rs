@@ -25,7 +25,7 @@ mod active {
     use std::{cell::Cell, sync::OnceLock};
 
     /// The words that `RINGD_BREAK` accepts, separated by commas.
-    const WORDS: [&str; 27] = [
+    const WORDS: &[&str] = &[
         // reads return without writing their result back to a quorum
         "write-back",
         // writes are stamped without querying the current version
@@ -34,8 +34,42 @@ mod active {
         "last-question",
         // replicas accept conditional writes whatever they have promised
         "promises",
+        // a replica forgets its promises when it restarts
+        "promise-bound",
+        // a coordinator's own replica promises before another one has
+        "own-promise-last",
+        // a proposal wins once one replica has accepted it
+        "accept-quorum",
         // open proposals of others are not finished
         "open-proposals",
+        // the first open proposal is finished, and not the one with the highest ballot
+        "highest-proposal",
+        // proposals that have lost are finished
+        "decided-proposals",
+        // a ballot proposes in the round in which the stored record was decided
+        "decided-round",
+        // a write does not notice that another coordinator has finished it
+        "own-dot",
+        // a write that was outbid forgets its proposal
+        "same-record",
+        // a write that has lost proposes its record again
+        "lost-proposal",
+        // a write that another coordinator has finished is stored with the round of its last proposal
+        "found-round",
+        // a proposal is finished without the stored record that covers it
+        "merge-found",
+        // refusals are not confirmed by a quorum read
+        "refusal-read",
+        // a dot may cover a write with an unknown outcome that it has not seen
+        "new-actor",
+        // the same, for the writes of a process that crashed
+        "actor-after-crash",
+        // a write with a context and `consistency=one` queries one replica
+        "quorum-query",
+        // a tombstone is removed while a member is writing its key
+        "gc-despite-write",
+        // or while a proposal of its key is open
+        "gc-despite-proposal",
         // the first list of data directories is proposed at once
         "list-after",
         // a replica copies records without the conditional writes that may have won

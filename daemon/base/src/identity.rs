@@ -197,6 +197,7 @@ impl IdentityStore {
             },
             next,
             leased_to: state.dots_leased_to,
+            resolved: state.writes_resolved,
         };
         let inner = Inner {
             node_id: node_id.clone(),
@@ -483,6 +484,11 @@ impl IdentityStore {
 
     pub fn store_ballot_bound(&self, round: u64) -> anyhow::Result<()> {
         self.update(|state| state.ballot_bound = state.ballot_bound.max(round))
+    }
+
+    /// As [`Self::store_ballot_bound`], but also lowers the bound.
+    pub fn reset_ballot_bound(&self, round: u64) -> anyhow::Result<()> {
+        self.update(|state| state.ballot_bound = round)
     }
 
     fn state(&self) -> MutexGuard<'_, Persisted> {

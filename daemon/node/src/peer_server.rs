@@ -16,7 +16,9 @@ use std::sync::Arc;
 use axum::{extract::Request as HttpRequest, response::Response as HttpResponse};
 use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
 use ringd_gossip::{GossipHandle, encryption::Encryption};
-use ringd_replication::{clock::HybridClock, incoming_hints::IncomingHints, promises::Promises};
+use ringd_replication::{
+    clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
+};
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
     tls::Tls,
@@ -44,6 +46,8 @@ pub struct PeerServer {
     pub clock: HybridClock,
     pub promises: Promises,
     pub incoming_hints: IncomingHints,
+    /// The keys that the coordinator is writing.
+    pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.
     pub grace_ms: u64,
     /// What other members have written.

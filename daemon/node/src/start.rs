@@ -345,6 +345,7 @@ fn accept_peers(
         topology: node.topology.clone(),
         promises: Promises::of_this_node(&node.identity),
         incoming_hints: IncomingHints::default(),
+        own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
         gossip: node.gossip.clone(),
@@ -424,6 +425,7 @@ fn run_parts(
         clock: server.clock.clone(),
         promises: server.promises.clone(),
         incoming_hints: server.incoming_hints.clone(),
+        own_writes: server.own_writes.clone(),
         repair: repair_settings(node),
         stop: node.stop.clone(),
     });

@@ -4,7 +4,7 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `round`, `write` and `read` decide without I/O; `drive` runs them; `listing` lists keys, `records`
+//! `operation`, `election`, `write`, `read` and `round` decide without I/O; `drive` runs them; `listing` lists keys, `records`
 //! reads whole partitions.
 
 mod calls;
@@ -13,6 +13,7 @@ mod election;
 mod finishing;
 mod latency;
 mod listing;
+mod operation;
 mod read;
 mod records;
 mod replica_selector;
@@ -22,6 +23,7 @@ pub mod round;
 #[path = "../tests/coordinator_simulation/mod.rs"]
 mod simulation;
 mod unresolved;
+mod wire;
 mod write;
 
 use std::{
@@ -59,6 +61,7 @@ use super::{
     incoming_hints::IncomingHints,
     key_locks::KeyLocks,
     network::{LiveNetwork, Network},
+    promise_repair,
     promises::Promises,
     replica::LocalReplica,
     settings::RepairSettings,
@@ -238,6 +241,8 @@ pub struct CoordinatorParts {
     pub promises: Promises,
     /// Shared with the server for other nodes.
     pub incoming_hints: IncomingHints,
+    /// Shared with the server for other nodes.
+    pub own_writes: Arc<KeyLocks>,
     pub repair: RepairSettings,
     pub stop: CancellationToken,
 }
@@ -269,11 +274,10 @@ pub struct RepairStatus {
 struct Inner {
     ctx: Arc<ReplicationContext>,
     hints: Hints,
-    locks: Arc<KeyLocks>,
     unresolved: UnresolvedWrites,
     selector: ReplicaSelector,
-    /// The round of this node's latest ballot.
-    rounds: AtomicU64,
+    /// A replica has refused all rounds up to this one, as it does after a start.
+    ended_round: AtomicU64,
     operations: Arc<Semaphore>,
     tails: Arc<Semaphore>,
 }
@@ -291,6 +295,7 @@ impl Coordinator {
             clock: parts.clock,
             promises: parts.promises,
             incoming_hints: parts.incoming_hints,
+            own_writes: parts.own_writes,
             grace_ms: parts.repair.grace_ms(),
         };
         let network = LiveNetwork {
@@ -313,15 +318,15 @@ impl Coordinator {
         ));
         let hints = Hints::start(ctx.clone());
         let repair = AntiEntropy::start(ctx.clone());
+        promise_repair::start(ctx.clone());
         let (recovery, scans) = transfer::start(ctx.clone());
         let tombstones = tombstones::start(ctx.clone(), repair.clone());
         let inner = Inner {
+            unresolved: UnresolvedWrites::of_this_node(&ctx.replica.identity),
             ctx,
             hints,
-            locks: Arc::default(),
-            unresolved: UnresolvedWrites::default(),
             selector: ReplicaSelector::new(),
-            rounds: AtomicU64::new(0),
+            ended_round: AtomicU64::new(0),
             operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
             tails: Arc::new(Semaphore::new(TAIL_KIB_MAX)),
         };
@@ -458,6 +463,23 @@ impl Coordinator {
         let all = self.inner.tails.clone();
         let all = all.try_acquire_many_owned(TAIL_KIB_MAX as u32);
         all.expect("no tail is under way")
+    }
+
+    /// Admits no further operation, if none is running. Unless a write is unresolved, the next process then
+    /// keeps the actor. Blocks while that is saved.
+    pub fn close(&self) -> anyhow::Result<()> {
+        let operations = &self.inner.operations;
+        let Ok(all) = operations.try_acquire_many(OPERATIONS_MAX as u32) else {
+            return Ok(());
+        };
+        operations.close();
+        drop(all);
+        let identity = &self.inner.ctx.replica.identity;
+        let actor = identity.actor();
+        if self.inner.unresolved.dots().is_resolved(&actor) {
+            identity.mark_writes_resolved()?;
+        }
+        Ok(())
     }
 
     /// Number of running client operations, for draining.

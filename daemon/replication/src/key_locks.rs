@@ -54,6 +54,12 @@ impl KeyLocks {
         })
     }
 
+    /// Whether an operation holds the key's lock, or waits for it.
+    pub fn is_locked(&self, key: &Key) -> bool {
+        let keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        keys.contains_key(key)
+    }
+
     fn enter(
         self: &Arc<Self>,
         key: &Key,

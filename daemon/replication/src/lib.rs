@@ -10,12 +10,14 @@ mod context;
 pub mod coordinator;
 pub mod hints;
 pub mod incoming_hints;
-mod key_locks;
+pub mod key_locks;
 pub mod network;
+mod promise_repair;
 pub mod promises;
 mod reach;
 pub mod replica;
 mod replica_client;
+mod rounds;
 pub mod settings;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

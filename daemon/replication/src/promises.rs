@@ -12,13 +12,13 @@ use std::{
 use ringd_base::{failpoints::broken, identity::IdentityStore};
 use ringmaster_shared::{key::Key, proposal::WriteBallot};
 
-use super::key_locks::{KeyGuard, KeyLocks, TooManyWaiters};
+use super::{
+    key_locks::{KeyGuard, KeyLocks, TooManyWaiters},
+    rounds::LEASE,
+};
 
 /// Keys whose promises are remembered.
 const KEYS_MAX: usize = 65_536;
-/// Rounds that are reserved in `identity.json` at a time: a minute of them, so that it is rarely written. Each
-/// start skips what is left, so a crash loop must not use them up.
-const LEASE: u64 = 60_000;
 
 /// Clones share the promises.
 #[derive(Clone)]
@@ -26,14 +26,19 @@ pub struct Promises {
     identity: IdentityStore,
     table: Arc<Mutex<PromiseTable>>,
     locks: Arc<KeyLocks>,
+    /// Held while the bound is saved ahead of time.
+    saving: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Promises {
     pub fn of_this_node(identity: &IdentityStore) -> Self {
         Self {
             identity: identity.clone(),
-            table: Arc::new(Mutex::new(PromiseTable::above(identity.ballot_bound()))),
+            table: Arc::new(Mutex::new(PromiseTable::after_start(
+                identity.ballot_bound(),
+            ))),
             locks: Arc::default(),
+            saving: Arc::default(),
         }
     }
 
@@ -49,14 +54,12 @@ impl Promises {
         key: &Key,
         ballot: WriteBallot,
     ) -> anyhow::Result<Result<(), WriteBallot>> {
-        self.reserve(ballot.round)?;
-        Ok(self.table().promise(key.hash(), ballot))
+        Ok(self.reserve(ballot.round)?.promise(key.hash(), ballot))
     }
 
     /// Takes over what a replica has promised whose data this one copies.
     pub fn raise(&self, round: u64) -> anyhow::Result<()> {
-        self.reserve(round)?;
-        self.table().raise(round);
+        self.reserve(round)?.raise(round);
         Ok(())
     }
 
@@ -65,12 +68,32 @@ impl Promises {
         self.table().latest()
     }
 
-    fn reserve(&self, round: u64) -> anyhow::Result<()> {
-        if round > self.identity.ballot_bound() {
-            self.identity
-                .store_ballot_bound(round.saturating_add(LEASE))?;
-        }
+    /// Promises all rounds up to `round` instead of what it has promised: see `promise_repair`.
+    pub fn withdraw_above(&self, round: u64) -> anyhow::Result<()> {
+        let mut table = self.table();
+        self.identity.reset_ballot_bound(round)?;
+        *table = PromiseTable::after_start(round);
         Ok(())
+    }
+
+    /// The table, once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
+    /// so that no request waits for the disk.
+    fn reserve(&self, round: u64) -> anyhow::Result<MutexGuard<'_, PromiseTable>> {
+        let table = self.table();
+        let (bound, next) = (self.identity.ballot_bound(), round.saturating_add(LEASE));
+        if round > bound {
+            self.identity.store_ballot_bound(next)?;
+        } else if bound - round < LEASE / 2
+            && let Ok(saving) = self.saving.clone().try_lock_owned()
+        {
+            let identity = self.identity.clone();
+            tokio::task::spawn_blocking(move || {
+                // if it fails, the request that needs the bound reports that
+                drop(identity.store_ballot_bound(next));
+                drop(saving);
+            });
+        }
+        Ok(table)
     }
 
     fn table(&self) -> MutexGuard<'_, PromiseTable> {
@@ -87,9 +110,10 @@ pub struct PromiseTable {
 }
 
 impl PromiseTable {
-    pub fn above(least: u64) -> Self {
+    /// The promises of a new process. No earlier one has promised a round above `bound`.
+    pub fn after_start(bound: u64) -> Self {
         Self {
-            least,
+            least: if broken("promise-bound") { 0 } else { bound },
             highest: HashMap::new(),
         }
     }
@@ -100,10 +124,7 @@ impl PromiseTable {
             return Ok(());
         }
         if ballot.round <= self.least {
-            return Err(WriteBallot {
-                round: self.least,
-                tie: u64::MAX,
-            });
+            return Err(WriteBallot::end_of(self.least));
         }
         if self.highest.len() >= KEYS_MAX && !self.highest.contains_key(&key_hash) {
             self.raise(self.latest());
@@ -139,7 +160,7 @@ mod tests {
 
     #[test]
     fn lower_ballots_are_refused() {
-        let mut table = PromiseTable::above(10);
+        let mut table = PromiseTable::after_start(10);
         assert_eq!(table.promise(1, ballot(10, 0)), Err(ballot(10, u64::MAX)));
         assert_eq!(table.promise(1, ballot(20, 5)), Ok(()));
         assert_eq!(table.promise(1, ballot(20, 5)), Ok(()), "repeated");

@@ -5,10 +5,13 @@
 //! - Writes are acknowledged only after they are synced.
 //! - Every response fits into a frame.
 
+pub(crate) mod rules;
 mod votes;
 
+use std::sync::Arc;
+
 use ringd_base::{identity::IdentityStore, lifecycle::LifecycleHandle, time::unix_ms};
-use ringd_rpc::frames::{FRAME_BYTES_MAX, RefusalCode, Request, Response, TombstoneState};
+use ringd_rpc::frames::{FRAME_BYTES_MAX, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
 use ringd_topology::{EpochGuard, EpochMismatch, TopologyHandle};
 use ringmaster_shared::{
@@ -18,9 +21,13 @@ use ringmaster_shared::{
     version::Record,
 };
 
+use self::rules::KeyFacts;
 use super::{
-    clock::HybridClock, incoming_hints::IncomingHints, key_locks::TooManyWaiters,
-    promises::Promises, traffic::wire_bytes,
+    clock::HybridClock,
+    incoming_hints::IncomingHints,
+    key_locks::{KeyLocks, TooManyWaiters},
+    promises::Promises,
+    traffic::wire_bytes,
 };
 
 /// Maximum bytes of records per response; a single larger record is still sent.
@@ -46,6 +53,8 @@ pub struct LocalReplica {
     pub promises: Promises,
     /// From other nodes; clones share them.
     pub incoming_hints: IncomingHints,
+    /// The keys that this node's coordinator is writing.
+    pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.
     pub grace_ms: u64,
 }
@@ -322,20 +331,22 @@ impl LocalReplica {
         self.must_have_data()?;
         let is_replica = guard.topology.is_replica(partition, &self.node_id);
         let (clock, grace_ms) = (self.clock.clone(), self.grace_ms);
+        let own_writes = self.own_writes.clone();
         let answer = self
             .off_thread(move |store| {
                 let state = |(key, fingerprint): &(Key, u64)| {
-                    Ok(if store.is_hinted(key)? {
-                        TombstoneState::Hinted
-                    } else if !is_replica {
-                        TombstoneState::Gone
-                    } else if !store.has_proposal(key)
-                        && store.fingerprint(key)? == Some(*fingerprint)
-                    {
-                        TombstoneState::Holds
-                    } else {
-                        TombstoneState::Differs
-                    })
+                    let facts = KeyFacts {
+                        is_writing: own_writes.is_locked(key),
+                        has_hint: store.is_hinted(key)?,
+                        is_replica,
+                        has_proposal: store.has_proposal(key),
+                        fingerprint: if is_replica {
+                            store.fingerprint(key)?
+                        } else {
+                            None
+                        },
+                    };
+                    Ok(facts.tombstone_state(*fingerprint))
                 };
                 let states = keys.iter().take(KEYS_MAX).map(state);
                 let states = states.collect::<Result<_, StorageError>>()?;
@@ -369,7 +380,7 @@ impl LocalReplica {
             ));
         }
         let mut going = keys;
-        going.retain(|(key, _)| !self.store.has_proposal(key));
+        going.retain(|(key, _)| rules::may_drop_tombstone(self.store.has_proposal(key)));
         self.store
             .forget_tombstones(partition, going, watermark)
             .await?;

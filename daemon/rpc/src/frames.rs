@@ -342,7 +342,7 @@ pub enum TombstoneState {
     Gone,
     /// Holds a different record or none.
     Differs,
-    /// Has a pending hint for the key.
+    /// Has a pending hint for the key, or is coordinating a write of it.
     Hinted,
 }
 

@@ -86,7 +86,7 @@ impl Proposals {
             && self
                 .lock()
                 .get(key)
-                .is_some_and(|open| open.ballot.round <= clock.decided())
+                .is_some_and(|open| open.ballot.is_decided_in(clock))
     }
 
     fn in_partition(&self, partition: PartitionId, through: &Key) -> Vec<Key> {

@@ -17,6 +17,8 @@ pub(super) struct Dots {
     pub next: u64,
     /// The last counter that may be used before the file is written again.
     pub leased_to: u64,
+    /// The file says that all writes are resolved, and must be written before the next dot is used.
+    pub resolved: bool,
 }
 
 impl Dots {
@@ -50,10 +52,28 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// A dot never issued before, not even before a restart. Writes the file once in a million
-    /// calls, and fails only if that write does.
+    /// The actor, if it has issued a dot since [`Self::mark_writes_resolved`], in this process or an earlier one.
+    pub fn unresolved_actor(&self) -> Option<Actor> {
+        let dots = self.dots();
+        (!dots.resolved).then(|| dots.actor.clone())
+    }
+
+    /// Records that each dot of the actor is on a write quorum, or on no replica.
+    pub fn mark_writes_resolved(&self) -> anyhow::Result<()> {
+        let mut dots = self.dots();
+        self.update(|state| state.writes_resolved = true)?;
+        dots.resolved = true;
+        Ok(())
+    }
+
+    /// A dot never issued before, not even before a restart. Writes the file for the first one and then once
+    /// in a million calls, and fails only if that write does.
     pub fn next_dot(&self) -> anyhow::Result<Dot> {
         let mut dots = self.dots();
+        if dots.resolved {
+            self.update(|state| state.writes_resolved = false)?;
+            dots.resolved = false;
+        }
         if dots.next > dots.leased_to {
             let to = dots.leased_to.saturating_add(DOT_LEASE);
             // the file may already hold the lease of the next actor

@@ -51,6 +51,9 @@ pub(super) struct Persisted {
     pub actor_epoch: u64,
     /// No dot of this actor has a higher counter.
     pub dots_leased_to: u64,
+    /// Each dot of this actor is on a write quorum, or on no replica. Earlier versions drop the field.
+    #[serde(default)]
+    pub writes_resolved: bool,
     /// Upper bound of the timestamps that ran ahead of the wall clock, Unix ms.
     #[serde(default)]
     pub clock_bound: u64,
@@ -113,6 +116,7 @@ impl Persisted {
             cluster_id: None,
             actor_epoch: if broken("reuse-actor") { 1 } else { now_ms },
             dots_leased_to: 0,
+            writes_resolved: true,
             clock_bound: 0,
             ballot_bound: 0,
             needs_refill: false,

@@ -54,6 +54,7 @@ impl Dispatch {
             clock: node.clock.clone(),
             promises: node.promises.clone(),
             incoming_hints: node.incoming_hints.clone(),
+            own_writes: node.own_writes.clone(),
             grace_ms: node.grace_ms,
         };
         Self { node, replica }

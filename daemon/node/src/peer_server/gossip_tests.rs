@@ -174,6 +174,7 @@ async fn start_node_in(
         clock: HybridClock::default(),
         promises: Promises::of_this_node(&identity),
         incoming_hints: IncomingHints::default(),
+        own_writes: Arc::default(),
         grace_ms: 600_000,
         gossip: Arc::new(OnceLock::from(handle.clone())),
         formation: FormationParts::for_tests(),

@@ -54,6 +54,7 @@ impl TestServer {
             clock: HybridClock::default(),
             promises,
             incoming_hints: IncomingHints::default(),
+            own_writes: Arc::default(),
             grace_ms: 600_000,
             gossip: Arc::new(OnceLock::new()),
             formation: FormationParts::for_tests(),

@@ -2,7 +2,7 @@
 //! replicas, so all are polled whenever one wakes.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     future::poll_fn,
     task::{Context, Poll},
 };
@@ -64,6 +64,17 @@ impl Calls {
     /// Takes a response that was added by [`Self::settled`].
     pub fn take_settled(&mut self) -> Option<(NodeId, CallOutcome)> {
         self.ready.pop_front()
+    }
+
+    /// Replicas with a pending request.
+    pub fn replicas(&self) -> impl Iterator<Item = &NodeId> {
+        self.pending.iter().map(|call| &call.replica)
+    }
+
+    /// Whether a response is awaited, and only from these replicas.
+    pub fn waits_only_for(&self, replicas: &BTreeSet<NodeId>) -> bool {
+        let waits = self.ready.is_empty() && !self.pending.is_empty();
+        waits && self.replicas().all(|id| replicas.contains(id))
     }
 
     /// Replicas with a pending read.

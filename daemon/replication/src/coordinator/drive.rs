@@ -5,24 +5,23 @@
 //! share; their own steps, and the work left after the client has its answer, are in [`writing`]
 //! and [`reading`]. Except for the key's lock, no lock is held across an await.
 
-mod electing;
 mod reading;
 mod writing;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use ringd_base::{failpoints::broken, large::LARGE_BYTES};
-use ringd_rpc::{
-    frames::{Held, Request, Response},
-    peers::Class,
-};
+use ringd_rpc::{frames::Response, peers::Class};
 use ringmaster_shared::{
     clock::Hlc,
     id::{NodeId, PartitionId},
     key::Key,
-    proposal::Proposal,
     topology::{Access, Topology},
-    version::{Dot, Record},
+    version::Record,
 };
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -34,17 +33,15 @@ use super::{
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
     round::{
-        FailureKind, OperationFailure, Promise, Reach, ReplicaFailure, ReplicaRequest,
-        ReplicaResponse,
+        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
     },
     write::Needs,
 };
 use crate::{replica::weight, replica_client::AskError};
 
 pub use self::{
-    electing::finish_proposal,
     reading::read,
-    writing::{Reply, write},
+    writing::{Reply, finish_proposal, write},
 };
 
 /// How long an operation still serves late replicas after the client has its answer.
@@ -81,9 +78,12 @@ struct ClientOperation {
     hedge_at: Option<Instant>,
     topology_changes: u32,
     read_only: BTreeSet<NodeId>,
+    /// Replicas that were late and have not answered since. The operation waits for each only once.
+    silent: BTreeSet<NodeId>,
+    /// Nothing has happened since the hedge timer fired.
+    has_hedged: bool,
     /// This node's clock at the start of the attempt, before it reads what it may write.
     issued: Hlc,
-    dot: Option<Dot>,
 }
 
 /// The next input for a state machine.
@@ -112,7 +112,8 @@ impl ClientOperation {
             hedge_at: None,
             topology_changes: 0,
             read_only: BTreeSet::new(),
-            dot: None,
+            silent: BTreeSet::new(),
+            has_hedged: false,
         })
     }
 
@@ -122,7 +123,7 @@ impl ClientOperation {
             // promises may wait for other writes of the key, which says nothing about the replica
             let is_read = matches!(ask, ReplicaRequest::Version | ReplicaRequest::Record);
             let class = class(&ask);
-            let request = request(&self.key, self.issued, ask);
+            let request = ask.into_wire(&self.key, self.issued);
             if is_read && to == *self.inner.ctx.me() {
                 let answer = self.inner.ctx.client.read_here(epoch, &request);
                 let outcome = answer.and_then(|response| self.inner.interpret(&to, response));
@@ -141,8 +142,11 @@ impl ClientOperation {
 
     /// Starts the hedge timer; restarts it after requests were `sent`.
     fn arm(&mut self, can_hedge: bool, sent: bool) {
+        self.has_hedged &= !sent;
         if !can_hedge || broken("hedging") {
             self.hedge_at = None;
+        } else if !self.has_hedged && self.calls.waits_only_for(&self.silent) {
+            self.hedge_at = Some(Instant::now());
         } else if sent || self.hedge_at.is_none() {
             let asked: Vec<NodeId> = self.calls.reads().cloned().collect();
             let patience = if asked.is_empty() {
@@ -166,6 +170,8 @@ impl ClientOperation {
                 () = sleep_until(until) => return Ok(self.time_is_up(until)),
             }
         };
+        self.silent.remove(&replica);
+        self.has_hedged = false;
         match outcome {
             Ok(response) => Ok(Turn::Response(replica, response)),
             Err(AskError::Failed(failure)) => {
@@ -220,6 +226,8 @@ impl ClientOperation {
         for replica in self.calls.reads() {
             self.inner.selector.late(replica);
         }
+        self.silent.extend(self.calls.replicas().cloned());
+        self.has_hedged = true;
         Turn::Late
     }
 
@@ -291,6 +299,7 @@ impl OperationFailure {
             Self::Precondition { clock, present } => {
                 ReplicationError::Precondition { clock, present }
             }
+            Self::Contended => ReplicationError::TooBusy,
             Self::NotAlone { clock } => ReplicationError::ConcurrentWrite { clock },
             Self::Siblings { clock, count } => ReplicationError::Siblings { clock, count },
         }
@@ -323,41 +332,36 @@ impl Inner {
 
     /// Converts a response of `to` for the state machines.
     fn interpret(&self, to: &NodeId, response: Response) -> Result<ReplicaResponse, AskError> {
-        let (stamp, interpreted) = match response {
-            Response::Version { version } => {
-                let stamp = version.as_ref().map(|v| v.hlc);
-                (stamp, ReplicaResponse::Version(version))
-            }
-            Response::Record { record } => {
-                let stamp = record.as_ref().map(Record::max_hlc);
-                (stamp, ReplicaResponse::Record(record))
-            }
-            Response::Done => (None, ReplicaResponse::Stored),
-            Response::Outbid { promised } => (
-                Some(Hlc::from_parts(promised.round, 0)),
-                ReplicaResponse::Outbid(promised),
-            ),
-            Response::Promised { held, proposal } => {
-                let stamp = match &held {
-                    Held::Version(version) => version.as_ref().map(|v| v.hlc),
-                    Held::Record(record) => record.as_ref().map(Record::max_hlc),
-                };
-                (stamp, ReplicaResponse::Promised(Promise { held, proposal }))
-            }
-            _ => {
-                return Err(AskError::Failed(ReplicaFailure {
-                    kind: FailureKind::Unknown,
-                    why: "unexpected response".into(),
-                }));
-            }
+        let failed = |kind, why: &str| {
+            let why = why.to_owned();
+            AskError::Failed(ReplicaFailure { kind, why })
         };
-        if stamp.is_some_and(|stamp| self.ctx.is_absurd(to, stamp)) {
-            return Err(AskError::Failed(ReplicaFailure {
-                kind: FailureKind::NotDone,
-                why: "holds a version stamped more than a year in the future".into(),
-            }));
+        let Some(response) = ReplicaResponse::from_wire(response) else {
+            return Err(failed(FailureKind::Unknown, "unexpected response"));
+        };
+        if let ReplicaResponse::Outbid(promised) = &response {
+            // also for this node's own promise: a ballot above it would be refused everywhere
+            if self.ctx.replica.is_round_too_far_ahead(promised.round) {
+                let why = "has promised a ballot more than a year in the future";
+                // a repeated request may have been accepted before
+                return Err(failed(FailureKind::Unknown, why));
+            }
+            if promised.ends_round() {
+                self.ended_round.fetch_max(promised.round, Relaxed);
+            }
         }
-        Ok(interpreted)
+        if response
+            .hlc()
+            .is_some_and(|hlc| self.ctx.is_absurd(to, hlc))
+        {
+            let why = "holds a version stamped more than a year in the future";
+            return Err(failed(FailureKind::NotDone, why));
+        }
+        Ok(response)
+    }
+
+    fn ended_round(&self) -> u64 {
+        self.ended_round.load(Relaxed)
     }
 }
 
@@ -369,28 +373,6 @@ fn class(ask: &ReplicaRequest) -> Class {
             Class::Large
         }
         _ => Class::Data,
-    }
-}
-
-fn request(key: &Key, issued: Hlc, ask: ReplicaRequest) -> Request {
-    let key = key.clone();
-    match ask {
-        ReplicaRequest::Version => Request::ReadVersion { key },
-        ReplicaRequest::Record => Request::ReadRecord { key },
-        ReplicaRequest::Store(record) => Request::Write {
-            key,
-            issued,
-            record: Arc::unwrap_or_clone(record),
-        },
-        ReplicaRequest::Prepare { ballot, whole } => Request::Prepare { key, ballot, whole },
-        ReplicaRequest::Propose { ballot, record } => Request::Propose {
-            key,
-            issued,
-            proposal: Proposal {
-                ballot,
-                record: Arc::unwrap_or_clone(record),
-            },
-        },
     }
 }
 

@@ -1,19 +1,19 @@
 //! Decides which of several conditional writes of a key wins, before any of them is stored: Paxos on the
-//! key's own replicas. Pure; the driver supplies ballots, dots and timestamps, and sends the requests.
+//! key's own replicas. Pure; [`operation`](super::operation) runs its ballots one after the other.
 //!
 //! 1. `Prepare` asks a write quorum to promise a ballot. The answers tell what is stored and proposed.
 //! 2. An open proposal is finished first, the one with the highest ballot: it may have won already.
 //! 3. Otherwise the condition is evaluated, and the write is proposed to all replicas. Once a write quorum
-//!    has accepted it, it has won, and the driver stores it like any other write.
+//!    has accepted it, it has won, and it is stored like any other write.
 //!
-//! **One write for each version.** A record has the round in which it was decided. A ballot counts only if it
-//! is later than the round of the record that it builds on. So a proposal of an earlier round than the
-//! record has won or lost, wherever a copy of it is, and never becomes visible. This also holds after tombstone
-//! GC has removed the record, because replicas remember their promises.
+//! **One write for each version.** A stored record has only a round in which a write quorum accepted it, or a
+//! record that it covers. A ballot counts only if it is later than the round of the record that it builds on. So a
+//! proposal up to the round of a stored record has won or lost, wherever a copy of it is. This also holds after
+//! tombstone GC has removed the record, because replicas remember their promises.
 //!
 //! **The same record again.** A write that was outbid may still win, because another coordinator can
-//! finish it. So it stays the same record. Its dot in the version vector tells that it has won; a later
-//! round without the dot, that it has lost.
+//! finish it. So it stays the same record. Its dot in a version vector tells that it has won; its round or a
+//! later one without the dot, that it has lost. Tombstone GC keeps this evidence while the write runs.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -23,7 +23,8 @@ use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
     proposal::{Proposal, WriteBallot},
-    version::{Dot, Record},
+    quorum::QuorumRequirement,
+    version::{Dot, Record, VersionVector},
 };
 
 use super::{
@@ -35,321 +36,394 @@ use super::{
     write::{Needs, Seen, needs_at},
 };
 
-/// What the driver has to do when a ballot has ended.
+/// How a ballot has ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Decision {
-    /// The write has won: store it, and answer.
+    /// The write has won: store this record, which covers it, and answer.
     Won(Arc<Record>),
     /// The write of another coordinator has won: store it, then begin again.
     Other(Arc<Record>),
-    /// Begin again with a later ballot than this one, after a random pause.
+    /// Begin again with a later round than this one.
     Outbid(WriteBallot),
     /// Nothing is open, and there is nothing to write.
     Idle,
 }
 
-#[derive(Debug)]
-enum Phase {
-    Prepare,
-    /// Waits for a dot and a timestamp.
-    Stamping,
-    Propose(Arc<Record>),
+/// What a stored version shows about the write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fate {
+    Won,
+    /// It was proposed, and may still win.
+    Open,
+    /// No proposal of it can win, so it may be refused, or begin anew.
+    NotProposed,
 }
 
-/// The record of this write, from its first proposal on.
-#[derive(Debug)]
+/// What a conditional write keeps from one ballot to the next.
+#[derive(Debug, Clone)]
+pub struct Election {
+    /// `None`: only finishes what is open.
+    request: Option<WriteRequest>,
+    own: Option<Own>,
+    /// Promises must have the stored values, and not only the version.
+    needs_values: bool,
+}
+
+/// The record of this write, while a replica may have accepted it.
+#[derive(Debug, Clone)]
 struct Own {
     record: Arc<Record>,
     dot: Dot,
     /// The round of its latest proposal.
     round: u64,
-    /// Replicas that may accept it in this ballot.
-    possible: BTreeSet<NodeId>,
-    /// A replica may have accepted it in an earlier one.
-    earlier: bool,
 }
 
-#[derive(Debug)]
-pub struct Election {
-    /// `None`: only finishes what is open.
-    request: Option<WriteRequest>,
-    needs: Needs,
-    ballot: WriteBallot,
-    phase: Phase,
+/// One attempt to decide a write: both phases of Paxos.
+#[derive(Debug, Clone)]
+pub struct Ballot {
+    number: WriteBallot,
+    need: QuorumRequirement,
     round: Round,
-    seen: Seen,
-    /// The open proposal with the highest ballot.
-    open: Option<Proposal>,
-    own: Option<Own>,
+    phase: Phase,
+    /// The highest ballot that a replica has promised instead.
     outbid: Option<WriteBallot>,
+    /// A replica refused the proposal as stale.
     stale: bool,
 }
 
+#[derive(Debug, Clone)]
+enum Phase {
+    Prepare {
+        whole: bool,
+        seen: Seen,
+        /// The open proposal with the highest ballot.
+        open: Option<Proposal>,
+        /// The coordinator's own replica, until another one has promised. It shares the clock that chose the
+        /// round, so alone it would save a promise that all others refuse.
+        held_back: Option<NodeId>,
+    },
+    /// Waits for a dot and a timestamp.
+    Stamping(Seen),
+    Propose {
+        record: Arc<Record>,
+        /// For the first proposal of the write: the replicas that may accept it.
+        first: Option<BTreeSet<NodeId>>,
+    },
+}
+
 impl Election {
-    pub fn new(request: Option<WriteRequest>, needs: Needs) -> Self {
-        let round = Round::reserved(needs.read.clone(), Vec::new(), &Reach::default());
+    pub fn new(request: Option<WriteRequest>) -> Self {
         Self {
+            needs_values: request.as_ref().is_none_or(WriteRequest::needs_values),
             request,
-            needs,
-            ballot: WriteBallot::default(),
-            phase: Phase::Prepare,
-            round,
-            seen: Seen::default(),
-            open: None,
             own: None,
-            outbid: None,
-            stale: false,
         }
     }
 
-    /// Begins a ballot. The driver must drop responses to earlier requests.
+    /// Begins a ballot of the coordinator `me`.
     pub fn begin(
-        &mut self,
-        needs: Needs,
+        &self,
         ballot: WriteBallot,
+        needs: &Needs,
         reach: &Reach,
-    ) -> RoundStep<Decision> {
-        if let Some(own) = &mut self.own {
-            own.earlier |= !own.possible.is_empty();
-            own.possible.clear();
-        }
-        // a record that no replica has accepted never wins
-        self.own.take_if(|own| !own.earlier);
-        self.ballot = ballot;
-        self.phase = Phase::Prepare;
-        self.seen = Seen::default();
-        self.open = None;
-        (self.outbid, self.stale) = (None, false);
+        me: &NodeId,
+    ) -> (Ballot, RoundStep<Decision>) {
         // the new replicas of a ring change promise too, so that they know what the old ones do
-        self.round = Round::choose(needs.write.clone(), reach);
+        let round = Round::choose(needs.write.clone(), reach);
+        let mut first = round.waiting().to_vec();
+        let own_place = first.iter().position(|id| id == me);
+        let own_place = own_place.filter(|_| first.len() > 1 && !broken("own-promise-last"));
+        let phase = Phase::Prepare {
+            // a write that has won meanwhile stores what it finds
+            whole: self.needs_values || self.own.is_some(),
+            seen: Seen::default(),
+            open: None,
+            held_back: own_place.map(|place| first.remove(place)),
+        };
+        let ballot = Ballot {
+            number: ballot,
+            need: needs.write.clone(),
+            round,
+            phase,
+            outbid: None,
+            stale: false,
+        };
         // fail before the first proposal if the record could not be stored anyway
         let store = match &self.request {
             Some(request) => needs_at(request, needs.clone()).write,
             None => needs.write.clone(),
         };
-        let write = Round::open(store.clone(), &store.replicas(), reach);
-        self.needs = needs;
-        if !write.can_be_met() {
-            return RoundStep::Failed(self.failure(write.quorum_unmet()));
-        }
-        if !self.round.can_be_met() {
-            return RoundStep::Failed(self.failure(self.round.quorum_unmet()));
-        }
-        self.prepare(self.round.waiting().to_vec())
+        let store = Round::open(store.clone(), &store.replicas(), reach);
+        let step = match [&store, &ballot.round]
+            .into_iter()
+            .find(|r| !r.can_be_met())
+        {
+            Some(unmet) => RoundStep::Failed(unmet.quorum_unmet()),
+            None => ballot.prepare(first),
+        };
+        (ballot, step)
     }
 
+    /// Judges the write by the version vector of a stored record, and forgets a record that has lost.
+    pub fn fate(&mut self, stored: &VersionVector) -> Fate {
+        match &self.own {
+            Some(own) if stored.covers(&own.dot) && !broken("own-dot") => Fate::Won,
+            Some(own) if own.round > stored.decided() && !broken("same-record") => Fate::Open,
+            Some(_) if broken("lost-proposal") => Fate::Open,
+            _ => {
+                self.own = None;
+                Fate::NotProposed
+            }
+        }
+    }
+
+    /// Whether the write may still win, or has.
+    pub fn may_have_won(&self) -> bool {
+        self.own.is_some()
+    }
+
+    /// The record of the write, as it was first proposed.
+    pub fn own_record(&self) -> Option<Arc<Record>> {
+        self.own.as_ref().map(|own| own.record.clone())
+    }
+
+    fn is_in(&self, record: &Record) -> bool {
+        self.own
+            .as_ref()
+            .is_some_and(|own| record.clock.covers(&own.dot))
+    }
+}
+
+impl Ballot {
     fn prepare(&self, to: Vec<NodeId>) -> RoundStep<Decision> {
-        if to.is_empty() {
-            return RoundStep::Wait;
-        }
-        let (ballot, request) = (self.ballot, self.request.as_ref());
-        let whole = request.is_some_and(WriteRequest::needs_values);
-        let ask = |id| (id, ReplicaRequest::Prepare { ballot, whole });
-        RoundStep::Ask(to.into_iter().map(ask).collect())
-    }
-
-    /// Promises are late: asks further replicas, if any are left.
-    pub fn on_late(&mut self) -> RoundStep<Decision> {
         match self.phase {
-            Phase::Prepare => {
-                let more = self.round.ask_for_late();
-                self.prepare(more)
+            Phase::Prepare { whole, .. } if !to.is_empty() => {
+                let ballot = self.number;
+                let ask = |id| (id, ReplicaRequest::Prepare { ballot, whole });
+                RoundStep::Ask(to.into_iter().map(ask).collect())
             }
             _ => RoundStep::Wait,
         }
     }
 
+    /// Responses are late: asks further replicas for a promise. A proposal that was outbid waits no longer.
+    pub fn on_late(&mut self) -> RoundStep<Decision> {
+        if let Some(promised) = self.outbid {
+            return RoundStep::Done(Decision::Outbid(promised));
+        }
+        let more = self.round.ask_for_late();
+        self.prepare(more)
+    }
+
     pub fn can_hedge(&self) -> bool {
-        matches!(self.phase, Phase::Prepare) && self.round.has_reserve()
+        let may_wait = self.outbid.is_some() && !broken("hedging");
+        may_wait || self.round.has_reserve()
     }
 
     pub fn on_response(
         &mut self,
+        election: &mut Election,
         replica: &NodeId,
         response: ReplicaResponse,
     ) -> RoundStep<Decision> {
-        match (&self.phase, response) {
-            (Phase::Prepare, ReplicaResponse::Promised(promise)) => self.note(promise),
-            (Phase::Propose(_), ReplicaResponse::Stored) => {}
-            (Phase::Prepare | Phase::Propose(_), ReplicaResponse::Outbid(promised)) => {
+        match (&mut self.phase, response) {
+            (Phase::Prepare { seen, open, .. }, ReplicaResponse::Promised(promise)) => {
+                note(promise, seen, open);
+            }
+            // nothing is proposed yet, so going on could only disturb the other ballot
+            (Phase::Prepare { .. }, ReplicaResponse::Outbid(promised)) => {
+                return RoundStep::Done(Decision::Outbid(promised));
+            }
+            (Phase::Propose { .. }, ReplicaResponse::Stored) => {}
+            (Phase::Propose { .. }, ReplicaResponse::Outbid(promised)) => {
                 // it may have accepted the record all the same, if the request was repeated
                 self.outbid = self.outbid.max(Some(promised));
                 let why = "has promised a later attempt".to_owned();
                 self.round.failed(replica, why);
-                return self.judge();
+                return self.judge(election);
             }
-            // a late response to the previous phase
             _ => return RoundStep::Wait,
         }
         self.round.answered(replica);
-        self.judge()
+        self.judge(election)
     }
 
-    fn note(&mut self, promise: Promise) {
-        match promise.held {
-            Held::Version(Some(version)) => self.seen.version(&version),
-            Held::Record(Some(record)) => self.seen.record(&record),
-            Held::Version(None) | Held::Record(None) => {}
-        }
-        let ballot = |proposal: &Option<Proposal>| proposal.as_ref().map(|p| p.ballot);
-        if ballot(&promise.proposal) > ballot(&self.open) {
-            self.open = promise.proposal;
-        }
-    }
-
-    pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> RoundStep<Decision> {
-        if !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage)
-            && let Some(own) = &mut self.own
+    pub fn on_failure(
+        &mut self,
+        election: &mut Election,
+        replica: &NodeId,
+        failure: ReplicaFailure,
+    ) -> RoundStep<Decision> {
+        if let Phase::Propose {
+            first: Some(possible),
+            ..
+        } = &mut self.phase
+            && !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage)
         {
-            own.possible.remove(replica);
+            possible.remove(replica);
+            // a record that no replica has accepted never wins
+            election.own.take_if(|_| possible.is_empty());
         }
         self.stale |= failure.kind == FailureKind::Stale;
         self.round.failed(replica, failure.why);
-        self.judge()
+        self.judge(election)
     }
 
-    fn judge(&mut self) -> RoundStep<Decision> {
-        if matches!(self.phase, Phase::Stamping) {
-            return RoundStep::Wait;
-        }
-        if self.round.is_met() {
-            return match &self.phase {
-                Phase::Propose(record) if self.is_own(record) => {
-                    RoundStep::Done(Decision::Won(record.clone()))
-                }
-                Phase::Propose(record) => RoundStep::Done(Decision::Other(record.clone())),
-                _ => self.decide(),
+    fn judge(&mut self, election: &mut Election) -> RoundStep<Decision> {
+        if !self.round.can_be_met() {
+            return match self.outbid {
+                Some(promised) => RoundStep::Done(Decision::Outbid(promised)),
+                None if self.stale => RoundStep::Again,
+                None => RoundStep::Failed(self.round.quorum_unmet()),
             };
         }
-        if self.round.can_be_met() {
-            let more = match self.phase {
-                Phase::Prepare => self.round.ask_for_failed(),
-                _ => Vec::new(),
-            };
-            return self.prepare(more);
+        let is_met = self.round.is_met();
+        match &mut self.phase {
+            Phase::Prepare {
+                whole, seen, open, ..
+            } if is_met => {
+                let (whole, seen, open) = (*whole, std::mem::take(seen), open.take());
+                self.decide(election, seen, open, whole)
+            }
+            Phase::Prepare { held_back, .. } => {
+                let mut more = self.round.ask_for_failed();
+                more.extend(held_back.take_if(|_| !self.round.responders().is_empty()));
+                self.prepare(more)
+            }
+            Phase::Propose { record, .. } if is_met => RoundStep::Done(if election.is_in(record) {
+                Decision::Won(record.clone())
+            } else {
+                Decision::Other(record.clone())
+            }),
+            Phase::Propose { .. } | Phase::Stamping(_) => RoundStep::Wait,
         }
-        if let Some(promised) = self.outbid {
-            return RoundStep::Done(Decision::Outbid(promised));
+    }
+
+    /// A write quorum has promised the ballot. `whole`: `seen` has the values too.
+    fn decide(
+        &mut self,
+        election: &mut Election,
+        seen: Seen,
+        open: Option<Proposal>,
+        whole: bool,
+    ) -> RoundStep<Decision> {
+        let stored = &seen.base.clock;
+        if election.fate(stored) == Fate::Won {
+            // not its own record, whose latest round it may never have won
+            let own = election.own.as_ref().filter(|_| broken("found-round"));
+            let found = own.map_or(seen.base, |own| in_round((*own.record).clone(), own.round));
+            return RoundStep::Done(Decision::Won(Arc::new(found)));
         }
-        if self.stale {
+        let request = election.request.as_ref();
+        let refusal = request.and_then(|request| request.refusal(&seen.base, seen.present));
+        let refusal = refusal.filter(|_| !election.may_have_won());
+        if self.number.is_decided_in(stored) && !broken("decided-round") {
+            let outbid = Decision::Outbid(WriteBallot::end_of(stored.decided()));
+            return refusal.map_or(RoundStep::Done(outbid), RoundStep::Failed);
+        }
+        let open = open.filter(|open| !open.is_decided_in(stored) || broken("decided-proposals"));
+        let open = open.filter(|_| !broken("open-proposals"));
+        let own = election.own_record().map(Arc::unwrap_or_clone);
+        if let Some(record) = open.map(|open| open.record).or(own) {
+            // A stored tombstone may cover the proposal, and be gone from other replicas already. It has to
+            // go along, or the deleted value would return there.
+            if record.clock.covers_writes_of(stored) || broken("merge-found") {
+                return self.propose(election, record, false);
+            }
+            if whole {
+                return self.propose(election, record.merge(&seen.base), false);
+            }
+            election.needs_values = true;
             return RoundStep::Again;
         }
-        RoundStep::Failed(self.failure(self.round.quorum_unmet()))
-    }
-
-    fn is_own(&self, record: &Record) -> bool {
-        let own = self.own.as_ref();
-        own.is_some_and(|own| own.record.clock.is_same_version(&record.clock))
-    }
-
-    /// A write quorum has promised the ballot.
-    fn decide(&mut self) -> RoundStep<Decision> {
-        let clock = &self.seen.base.clock;
-        let decided = clock.decided();
-        if let Some(own) = &self.own {
-            if clock.covers(&own.dot) {
-                return RoundStep::Done(Decision::Won(own.record.clone()));
-            }
-            if own.round <= decided {
-                self.own = None;
-            }
-        }
-        if self.ballot.round <= decided {
-            return RoundStep::Done(Decision::Outbid(WriteBallot {
-                round: decided,
-                tie: u64::MAX,
-            }));
-        }
-        let open = self.open.take().filter(|p| !p.is_decided_in(clock));
-        if let Some(open) = open.filter(|_| !broken("open-proposals")) {
-            return self.propose(open.record);
-        }
-        if let Some(own) = &self.own {
-            return self.propose((*own.record).clone());
-        }
-        let Some(request) = &self.request else {
+        if election.request.is_none() {
             return RoundStep::Done(Decision::Idle);
-        };
-        if let Some(unmet) = request.refusal(&self.seen.base, self.seen.present) {
-            return RoundStep::Failed(unmet);
         }
-        self.phase = Phase::Stamping;
-        RoundStep::Stamp {
-            seen: self.seen.hlc,
+        if let Some(refusal) = refusal {
+            return RoundStep::Failed(refusal);
         }
+        let hlc = seen.hlc;
+        self.phase = Phase::Stamping(seen);
+        RoundStep::Stamp { seen: hlc }
     }
 
     /// Continues after [`RoundStep::Stamp`].
-    pub fn stamp(&mut self, dot: Dot, hlc: Hlc) -> RoundStep<Decision> {
-        let Some(request) = &self.request else {
+    pub fn stamp(&mut self, election: &mut Election, dot: Dot, hlc: Hlc) -> RoundStep<Decision> {
+        let (Phase::Stamping(seen), Some(request)) = (&self.phase, &election.request) else {
             return RoundStep::Wait;
         };
-        let record = request.over(&self.seen.base, dot.clone(), hlc);
-        self.own = Some(Own {
+        let record = request.over(&seen.base, dot.clone(), hlc);
+        election.own = Some(Own {
             record: Arc::new(record.clone()),
             dot,
-            round: 0,
-            possible: BTreeSet::new(),
-            earlier: false,
+            round: self.number.round,
         });
-        self.propose(record)
+        self.propose(election, record, true)
     }
 
-    /// Proposes a record in the round of this ballot.
-    fn propose(&mut self, mut record: Record) -> RoundStep<Decision> {
-        record.clock = record.clock.decided_in(self.ballot.round);
-        let record = Arc::new(record);
-        let need = self.needs.write.clone();
-        // those that promised a later ballot would refuse
-        let reach = Reach {
-            unreachable: self.round.missing().clone(),
-            ..Reach::default()
-        };
-        let replicas = need.replicas();
-        self.round = Round::open(need, &replicas, &reach);
-        let to = if self.round.can_be_met() {
-            self.round.waiting().to_vec()
-        } else {
-            Vec::new()
-        };
-        if self.is_own(&record)
-            && let Some(own) = &mut self.own
+    /// Proposes a record in the round of this ballot, to all replicas that have not failed.
+    fn propose(
+        &mut self,
+        election: &mut Election,
+        record: Record,
+        is_first: bool,
+    ) -> RoundStep<Decision> {
+        if election.is_in(&record)
+            && let Some(own) = &mut election.own
         {
-            own.record = record.clone();
-            own.round = self.ballot.round;
-            own.possible = to.iter().cloned().collect();
+            own.round = self.number.round;
         }
-        self.phase = Phase::Propose(record.clone());
-        if to.is_empty() {
-            return self.judge();
-        }
-        let ballot = self.ballot;
+        let (ballot, record) = (self.number, Arc::new(in_round(record, self.number.round)));
+        let reach = self.round.missing().clone().into_iter().collect();
+        let need = if broken("accept-quorum") {
+            self.need.clone().one()
+        } else {
+            self.need.clone()
+        };
+        self.round = Round::open(need, &self.need.replicas(), &reach);
+        let to = self.round.waiting().iter().cloned();
         let ask = |id| {
             let record = record.clone();
             (id, ReplicaRequest::Propose { ballot, record })
         };
-        RoundStep::Ask(to.into_iter().map(ask).collect())
+        let asks = to.clone().map(ask).collect();
+        let first = is_first.then(|| to.collect());
+        self.phase = Phase::Propose { record, first };
+        RoundStep::Ask(asks)
     }
 
-    /// Whether the write may still win, or has.
-    pub fn may_have_won(&self) -> bool {
-        let own = self.own.as_ref();
-        own.is_some_and(|own| own.earlier || !own.possible.is_empty())
-    }
-
+    /// Whether the promises returned this dot.
     pub fn has_seen(&self, dot: &Dot) -> bool {
-        self.seen.base.clock.covers(dot)
+        matches!(&self.phase, Phase::Stamping(seen) if seen.base.clock.covers(dot))
     }
 
     pub fn on_deadline(&self) -> OperationFailure {
-        self.round.unanswered(self.may_have_won())
-    }
-
-    fn failure(&self, unmet: OperationFailure) -> OperationFailure {
-        if self.may_have_won() {
-            self.on_deadline()
-        } else {
-            unmet
+        let mut failure = self.round.unanswered(false);
+        if let OperationFailure::Unanswered { missing, .. } = &mut failure
+            && let Phase::Prepare {
+                held_back: Some(me),
+                ..
+            } = &self.phase
+        {
+            missing.remove(me);
         }
+        failure
+    }
+}
+
+fn in_round(mut record: Record, round: u64) -> Record {
+    record.clock = record.clock.decided_in(round);
+    record
+}
+
+fn note(promise: Promise, seen: &mut Seen, open: &mut Option<Proposal>) {
+    match promise.held {
+        Held::Version(Some(version)) => seen.version(&version),
+        Held::Record(Some(record)) => seen.record(&record),
+        Held::Version(None) | Held::Record(None) => {}
+    }
+    let ballot = |proposal: &Option<Proposal>| proposal.as_ref().map(|p| p.ballot);
+    if ballot(&promise.proposal) > ballot(open) && (open.is_none() || !broken("highest-proposal")) {
+        *open = promise.proposal;
     }
 }

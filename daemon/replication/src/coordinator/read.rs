@@ -43,7 +43,7 @@ pub struct ReadDone {
     pub quorum_achieved: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum ReadPhase {
     Query,
     /// Waits until a write quorum holds `merged`.
@@ -52,7 +52,7 @@ enum ReadPhase {
     Settled,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct ReadMachine {
     consistency: Consistency,
     /// The requirement of a quorum read, whatever consistency the client asked for.

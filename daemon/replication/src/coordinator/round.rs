@@ -129,6 +129,40 @@ pub enum OperationFailure {
     NotAlone { clock: VersionVector },
     /// The write would leave too many siblings; nothing was stored.
     Siblings { clock: VersionVector, count: usize },
+    /// Other writes changed the key during each attempt; nothing was stored.
+    Contended,
+}
+
+impl OperationFailure {
+    /// Whether the write is refused for what the key holds.
+    pub fn is_refusal(&self) -> bool {
+        matches!(self, Self::Precondition { .. } | Self::Siblings { .. })
+    }
+
+    /// The same failure, of an operation that may or may not have written.
+    #[must_use]
+    pub fn with_outcome(self, may_have_written: bool) -> Self {
+        let (needed, answered, missing) = match self {
+            Self::Unanswered {
+                needed,
+                answered,
+                missing,
+                ..
+            } => (needed, answered, missing),
+            Self::Quorum {
+                needed,
+                available,
+                missing,
+            } if may_have_written => (needed, available, missing),
+            other => return other,
+        };
+        Self::Unanswered {
+            needed,
+            answered,
+            missing,
+            may_have_written,
+        }
+    }
 }
 
 /// What the state machine needs next.

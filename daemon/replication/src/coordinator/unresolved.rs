@@ -6,10 +6,12 @@
 //! context or a condition would otherwise drop, unseen, what a client may have read. So it takes
 //! its dot from a new actor.
 //!
-//! Memory is bounded: with too many unresolved writes, every key counts as unresolved until the
-//! actor changes. Each actor adds a permanent entry to the version vectors of the keys written
-//! under it, and a context holds only some hundreds. So the actor changes rarely, and a write that
-//! would need more changes is refused.
+//! The list is in memory, and bounded. With too many unresolved writes, or after a process that did not
+//! stop with an empty list, every key counts as unresolved until the actor changes.
+//!
+//! Each actor adds a permanent entry to the version vectors of the keys written under it, and a context
+//! holds only some hundreds. So the actor changes only when a write needs it, and a write that would need
+//! too many changes is refused.
 
 use std::{
     collections::HashMap,
@@ -17,12 +19,14 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::identity::IdentityStore;
+use ringd_base::{failpoints::broken, identity::IdentityStore};
 use ringmaster_shared::{
     key::Key,
     version::{Actor, Dot},
 };
 use tokio::time::Instant;
+
+use super::operation::DotState;
 
 /// Maximum number of tracked keys.
 const KEYS_MAX: usize = 64 * 1024;
@@ -32,7 +36,7 @@ const CHANGE_EVERY: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Default)]
 pub struct UnresolvedWrites {
-    state: Mutex<UnresolvedState>,
+    dots: Mutex<UnresolvedDots>,
     /// Held while the actor is changed.
     changes: Arc<tokio::sync::Mutex<Changes>>,
 }
@@ -63,13 +67,15 @@ impl Changes {
     }
 }
 
-#[derive(Debug, Default)]
-struct UnresolvedState {
+/// The pure part of [`UnresolvedWrites`].
+#[derive(Debug, Clone, Default)]
+pub struct UnresolvedDots {
     /// The actor of the tracked dots. Dots of earlier actors are safe: no new dot can cover them.
     actor: Option<Actor>,
     /// The highest unresolved counter, by key hash: a write that has seen or superseded it has
     /// dealt with the lower ones.
     counters: HashMap<u64, u64>,
+    /// Every key counts as unresolved.
     full: bool,
 }
 
@@ -82,52 +88,81 @@ pub enum ActorChangeError {
     Storage(String),
 }
 
-impl UnresolvedWrites {
+impl UnresolvedDots {
+    /// For a new process. `unresolved`: the actor of which an earlier process may have left such writes, of
+    /// any key.
+    pub fn after_start(unresolved: Option<Actor>) -> Self {
+        Self {
+            full: unresolved.is_some() && !broken("actor-after-crash"),
+            actor: unresolved,
+            counters: HashMap::new(),
+        }
+    }
+
+    /// Whether no write of this actor is unresolved.
+    pub fn is_resolved(&self, actor: &Actor) -> bool {
+        self.actor.as_ref() != Some(actor) || (!self.full && self.counters.is_empty())
+    }
+
+    /// Records how a write of `key` has ended.
+    pub fn record(&mut self, key: &Key, state: &DotState) {
+        match state {
+            DotState::OnQuorum(dot) => self.settle(key, dot),
+            DotState::Unresolved(dot) => self.note(key, dot),
+        }
+    }
+
     /// Records that the write of `key` with `dot` ended without being confirmed by a write quorum.
-    pub fn note(&self, key: &Key, dot: &Dot) {
-        let mut state = self.state();
-        let known = state.actor.as_ref().map(|a| a.epoch);
+    fn note(&mut self, key: &Key, dot: &Dot) {
+        let known = self.actor.as_ref().map(|a| a.epoch);
         if known.is_some_and(|epoch| epoch > dot.actor.epoch) {
             return;
         }
-        if state.actor.as_ref() != Some(&dot.actor) {
-            *state = UnresolvedState {
+        if self.actor.as_ref() != Some(&dot.actor) {
+            *self = Self {
                 actor: Some(dot.actor.clone()),
-                ..UnresolvedState::default()
+                ..Self::default()
             };
         }
         let hash = key.hash();
-        if state.counters.len() >= KEYS_MAX && !state.counters.contains_key(&hash) {
-            state.full = true;
+        if self.counters.len() >= KEYS_MAX && !self.counters.contains_key(&hash) {
+            self.full = true;
             return;
         }
-        let counter = state.counters.entry(hash).or_default();
+        let counter = self.counters.entry(hash).or_default();
         *counter = dot.counter.max(*counter);
     }
 
     /// Records that `dot` is on a write quorum after all, where every later query sees it.
-    pub fn settle(&self, key: &Key, dot: &Dot) {
-        let mut state = self.state();
+    fn settle(&mut self, key: &Key, dot: &Dot) {
         let hash = key.hash();
-        let same = state.actor.as_ref() == Some(&dot.actor);
+        let same = self.actor.as_ref() == Some(&dot.actor);
         // a higher counter belongs to a later write, which has seen or superseded this one
-        if same && state.counters.get(&hash).is_some_and(|n| *n <= dot.counter) {
-            state.counters.remove(&hash);
+        if same && self.counters.get(&hash).is_some_and(|n| *n <= dot.counter) {
+            self.counters.remove(&hash);
         }
     }
 
     /// Whether the next dot of `actor` for `key` would cover an unresolved one that is `unseen`.
     pub fn is_at_risk(&self, actor: &Actor, key: &Key, unseen: impl Fn(&Dot) -> bool) -> bool {
-        let state = self.state();
-        if state.actor.as_ref() != Some(actor) {
+        if self.is_resolved(actor) || broken("new-actor") {
             return false;
         }
         let dot = |counter: &u64| Dot {
             actor: actor.clone(),
             counter: *counter,
         };
-        let kept = state.counters.get(&key.hash());
-        state.full || kept.is_some_and(|counter| unseen(&dot(counter)))
+        let kept = self.counters.get(&key.hash());
+        self.full || kept.is_some_and(|counter| unseen(&dot(counter)))
+    }
+}
+
+impl UnresolvedWrites {
+    pub fn of_this_node(identity: &IdentityStore) -> Self {
+        Self {
+            dots: Mutex::new(UnresolvedDots::after_start(identity.unresolved_actor())),
+            changes: Arc::default(),
+        }
     }
 
     /// Ensures that the next dot of `identity` covers no unresolved and `unseen` one of `key`;
@@ -138,12 +173,12 @@ impl UnresolvedWrites {
         key: &Key,
         unseen: impl Fn(&Dot) -> bool,
     ) -> Result<(), ActorChangeError> {
-        if !self.is_at_risk(&identity.actor(), key, &unseen) {
+        if !self.dots().is_at_risk(&identity.actor(), key, &unseen) {
             return Ok(());
         }
         let mut budget = self.changes.clone().lock_owned().await;
         // another write may have changed the actor while this one waited
-        if !self.is_at_risk(&identity.actor(), key, &unseen) {
+        if !self.dots().is_at_risk(&identity.actor(), key, &unseen) {
             return Ok(());
         }
         if !budget.take(Instant::now()) {
@@ -162,8 +197,8 @@ impl UnresolvedWrites {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, UnresolvedState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn dots(&self) -> MutexGuard<'_, UnresolvedDots> {
+        self.dots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

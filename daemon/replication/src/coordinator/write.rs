@@ -19,10 +19,6 @@
 //! query of the first began after the second was stored, it sees the second. Otherwise the final
 //! query of the second began after the first was stored, and sees the first. The write that fails
 //! stays stored, as a sibling, and is reported as `OperationFailure::NotAlone`.
-//!
-//! **A refusal** (condition false, or too many siblings) may rest on a record that only one replica
-//! holds, but every later read must agree with it. So the driver first runs a quorum read, which
-//! writes that record back, and then decides again ([`WriteRequest::refusal`]).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -64,7 +60,7 @@ pub struct Written {
     pub quorum_achieved: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 enum WritePhase {
     Query,
     /// The query is done; waits for a dot and a timestamp from the driver.
@@ -81,13 +77,13 @@ enum WritePhase {
 }
 
 /// The final query of a conditional write, for concurrent writes.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Check {
     round: Round,
     clock: VersionVector,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct WriteMachine {
     request: WriteRequest,
     /// For the consistency that the client asked for.
@@ -118,7 +114,7 @@ enum Exclusion {
 }
 
 /// The merged responses of the version query.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Seen {
     pub base: Record,
     pub hlc: Hlc,
@@ -529,12 +525,6 @@ impl WriteMachine {
         } else {
             self.round.quorum_unmet()
         }
-    }
-
-    /// Whether this write must keep versions that it has not seen, because it has a context or a
-    /// condition.
-    pub fn must_keep_unseen(&self) -> bool {
-        self.request.context.is_some() || self.request.condition != Condition::Always
     }
 
     /// Whether the version query returned this dot.

@@ -3,13 +3,13 @@
 use ringd_rpc::frames::{Held, RefusalCode, Response};
 use ringd_storage::ProposalPage;
 use ringmaster_shared::{
-    clock::Hlc,
+    clock::{Hlc, MAX_DRIFT_MS},
     id::{Epoch, PartitionId},
     key::Key,
     proposal::{Proposal, WriteBallot},
 };
 
-use super::{LocalReplica, PAGE_BYTES_MAX, ReplicaRefusal, refusal};
+use super::{LocalReplica, PAGE_BYTES_MAX, ReplicaRefusal, SKEWED, refusal, rules};
 
 fn outbid(promised: WriteBallot) -> ReplicaRefusal {
     ReplicaRefusal::with(Response::Outbid { promised })
@@ -56,20 +56,22 @@ impl LocalReplica {
         self.promise(&key, proposal.ballot)?;
         self.must_not_be_far_ahead(proposal.record.max_hlc())?;
         let stored = self.store.version(&key)?.unwrap_or_default();
-        if proposal.is_decided_in(&stored.clock) {
-            let round = stored.clock.decided();
-            return Err(outbid(WriteBallot {
-                round,
-                tie: u64::MAX,
-            }));
-        }
+        rules::check_undecided(&proposal, &stored.clock).map_err(outbid)?;
         self.store.propose(key, proposal, issued).await?;
         Ok(Response::Done)
     }
 
+    /// Whether only a wrong clock can have chosen this round.
+    pub(crate) fn is_round_too_far_ahead(&self, round: u64) -> bool {
+        let now_ms = self.identity.least_time_ms().max(self.clock.wall_ms());
+        round > now_ms.saturating_add(MAX_DRIFT_MS)
+    }
+
     /// Refuses if a later ballot was promised for the key.
     fn promise(&self, key: &Key, ballot: WriteBallot) -> Result<(), ReplicaRefusal> {
-        self.must_not_be_far_ahead(Hlc::from_parts(ballot.round, 0))?;
+        if self.is_round_too_far_ahead(ballot.round) {
+            return Err(refusal(RefusalCode::BadRequest, SKEWED));
+        }
         let promised = self.promises.promise(key, ballot);
         promised.map_err(not_saved)?.map_err(outbid)
     }
@@ -108,7 +110,7 @@ impl LocalReplica {
             let lock = self.promises.lock(&key).await;
             let _lock = lock.map_err(|_| anyhow::anyhow!("too many requests for one key"))?;
             let own = self.store.proposal(&key)?;
-            if own.is_none_or(|own| own.ballot < proposal.ballot) {
+            if rules::replaces(&proposal, own.as_ref()) {
                 // a tombstone of the key is kept while it is open anywhere
                 self.store.propose(key, proposal, Hlc(u64::MAX)).await?;
             }

@@ -3,7 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -61,7 +64,14 @@ pub enum Wire {
     WritesStalled,
 }
 
+/// Picks requests by their receiver and their content.
+pub type Rule = fn(&str, &Request) -> bool;
+
 pub struct Wires {
+    /// The requests that are delayed, whatever their wire.
+    holding: watch::Sender<Rule>,
+    /// How many the rules have delayed so far.
+    held: AtomicUsize,
     nodes: Mutex<BTreeMap<NodeId, (LocalReplica, Wire)>>,
     changes: watch::Sender<()>,
     members: watch::Sender<Members>,
@@ -101,6 +111,12 @@ impl Wires {
             address: address.clone(),
             why: why.to_owned(),
         };
+        let is_held = |rule: &Rule| rule(node.as_str(), &request);
+        if is_held(&self.holding.borrow()) {
+            self.held.fetch_add(1, Ordering::Relaxed);
+            let mut rules = self.holding.subscribe();
+            drop(rules.wait_for(|rule| !is_held(rule)).await);
+        }
         let (replica, wire) = self
             .wire_to(&node)
             .await
@@ -168,14 +184,16 @@ pub struct TestNode {
     pub replica: LocalReplica,
     pub coordinator: Coordinator,
     pub events: Events,
+    stop: CancellationToken,
 }
 
 pub struct TestCluster {
     pub nodes: BTreeMap<NodeId, TestNode>,
     wires: Arc<Wires>,
+    settings: RepairSettings,
     stop: CancellationToken,
     /// Removed with the lab.
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Drop for TestCluster {
@@ -255,6 +273,7 @@ fn open_replica(
         clock: HybridClock::default(),
         promises,
         incoming_hints: IncomingHints::default(),
+        own_writes: Arc::default(),
         grace_ms: settings.grace_ms(),
     };
     let forget = transfer::dropping::drop_old_copies(replica.store.clone(), settings);
@@ -299,6 +318,8 @@ fn wires(names: &[&str]) -> Arc<Wires> {
         .collect();
     let (sender, _) = watch::channel(Arc::new(members));
     Arc::new(Wires {
+        holding: watch::Sender::new(|_, _| false),
+        held: AtomicUsize::new(0),
         nodes: Mutex::default(),
         changes: watch::Sender::new(()),
         members: sender,
@@ -313,35 +334,60 @@ impl TestCluster {
 
     pub fn start_with(topology: &Topology, names: &[&str], settings: RepairSettings) -> Self {
         let root = tempfile::tempdir().expect("temp dir");
-        let wires = wires(names);
-        let stop = CancellationToken::new();
-        let mut nodes = BTreeMap::new();
+        let mut lab = Self {
+            nodes: BTreeMap::new(),
+            wires: wires(names),
+            settings,
+            stop: CancellationToken::new(),
+            dir: root,
+        };
         for name in names {
-            let (replica, events) = open_replica(root.path(), name, topology, settings);
-            wires.attach(&replica);
-            let network = Arc::new(TestNetwork(wires.clone()));
-            let coordinator = Coordinator::over(
-                replica.clone(),
-                network,
-                events.clone(),
-                settings,
-                stop.clone(),
-            );
-            nodes.insert(
-                id(name),
-                TestNode {
-                    replica,
-                    coordinator,
-                    events,
-                },
-            );
+            let (replica, events) = open_replica(lab.dir.path(), name, topology, settings);
+            lab.run(replica, events);
         }
-        Self {
-            nodes,
-            wires,
+        lab
+    }
+
+    fn run(&mut self, replica: LocalReplica, events: Events) {
+        self.wires.attach(&replica);
+        let network = Arc::new(TestNetwork(self.wires.clone()));
+        let stop = self.stop.child_token();
+        let coordinator = Coordinator::over(
+            replica.clone(),
+            network,
+            events.clone(),
+            self.settings,
+            stop.clone(),
+        );
+        let node = TestNode {
+            replica,
+            coordinator,
+            events,
             stop,
-            _dir: root,
-        }
+        };
+        self.nodes.insert(node.replica.node_id.clone(), node);
+    }
+
+    /// Replaces what a node has in memory, apart from its store. Its clock is then ahead by `skew_ms`.
+    pub fn restart(&mut self, name: &str, skew_ms: i64) {
+        let before = self.nodes.remove(&id(name)).expect("a node");
+        before.stop.cancel();
+        let replica = LocalReplica {
+            clock: HybridClock::new(skew_ms),
+            promises: Promises::of_this_node(&before.replica.identity),
+            ..before.replica
+        };
+        self.run(replica, before.events);
+    }
+
+    /// Delays the requests between nodes that `rule` picks, until another rule does not pick them.
+    pub fn hold(&self, rule: Rule) {
+        self.wires.holding.send_replace(rule);
+    }
+
+    /// The number of requests that were delayed so far.
+    pub fn held(&self) -> usize {
+        self.wires.held.load(Ordering::Relaxed)
     }
 
     pub fn node(&self, name: &str) -> &TestNode {

@@ -2,6 +2,7 @@
 //! network.
 
 mod damage;
+mod elections;
 mod repairing;
 pub(super) mod ring_changes;
 mod serving;

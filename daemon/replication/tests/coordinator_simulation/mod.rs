@@ -3,9 +3,16 @@
 //! Coordinators crash too. Replica order and hedge times are random per operation; the same seed
 //! gives the same run.
 //!
+//! Rounds are usually equal, and some records and proposals arrive long after their operation has ended.
+//!
 //! Every history is checked for linearizability. An acknowledged write may only disappear if a
 //! write that had seen it superseded it.
+//!
+//! `exhaustive` runs small cases in every order instead, and `schedules` in a fixed one.
 
+mod conformance;
+mod exhaustive;
+mod replica;
 mod schedules;
 mod world;
 
@@ -106,6 +113,8 @@ fn elections_decide_each_version_once() {
         sum.finished += counters.finished;
         sum.collected += counters.collected;
         sum.losses += counters.losses;
+        sum.equal_rounds += counters.equal_rounds;
+        sum.late_writes += counters.late_writes;
     }
     for (what, count) in [
         ("conditional writes", sum.conditional_writes),
@@ -114,6 +123,8 @@ fn elections_decide_each_version_once() {
         ("writes finished by others", sum.finished),
         ("collected tombstones", sum.collected),
         ("lost replicas", sum.losses),
+        ("ballots in the round of another one", sum.equal_rounds),
+        ("late writes", sum.late_writes),
     ] {
         assert!(count > 100, "too few {what}: {sum:?}");
     }
@@ -121,8 +132,8 @@ fn elections_decide_each_version_once() {
 
 #[test]
 fn the_checks_notice_each_missing_rule_of_elections() {
-    // `schedules` has those that hardly any random run depends on
-    for rule in ["promises", "open-proposals"] {
+    // `exhaustive` has all of them
+    for rule in ["promises", "open-proposals", "own-dot", "same-record"] {
         let fails = |seed: &u64| fault(&Simulation::with_elections(*seed).run()).is_some();
         let broken = || (0..1000).find(fails);
         let seed = while_broken(rule, broken);

@@ -10,15 +10,17 @@ use ringmaster_shared::{
     version::{Record, VersionVector},
 };
 
-use super::world::{Node, needs, request_for};
+use super::{
+    replica::{Replica, index_of, needs, node_id},
+    world::request_for,
+};
 use crate::{
     coordinator::{
-        election::{Decision, Election},
+        election::{Ballot, Decision, Election},
         round::{Reach, ReplicaRequest, ReplicaResponse, RoundStep},
         write::Condition,
     },
-    promises::PromiseTable,
-    testing::{dot, found, sibling},
+    testing::{dot, found, id, sibling},
 };
 
 const A: usize = 0;
@@ -30,12 +32,27 @@ const ALL: [usize; 3] = [A, B, C];
 struct Attempt {
     name: &'static str,
     election: Election,
+    ballot: Option<Ballot>,
     requests: Vec<(usize, ReplicaRequest)>,
     decision: Option<Decision>,
     refused: bool,
+    begins_again: bool,
 }
 
 impl Attempt {
+    fn new(name: &'static str, condition: Condition) -> Self {
+        let request = request_for(2, condition);
+        Self {
+            name,
+            election: Election::new(Some(request)),
+            ballot: None,
+            requests: Vec::new(),
+            decision: None,
+            refused: false,
+            begins_again: false,
+        }
+    }
+
     fn record(&self) -> Arc<Record> {
         match self.decision.clone() {
             Some(Decision::Won(record) | Decision::Other(record)) => record,
@@ -49,7 +66,7 @@ impl Attempt {
 }
 
 struct Trio {
-    nodes: Vec<Node>,
+    nodes: Vec<Replica>,
     now: u64,
     epoch: u64,
 }
@@ -58,7 +75,7 @@ impl Trio {
     /// All replicas hold a first value, written without a condition.
     fn new() -> Self {
         let mut trio = Self {
-            nodes: ["n0", "n1", "n2"].map(Node::new).into(),
+            nodes: vec![Replica::default(); 3],
             now: 100,
             epoch: 1,
         };
@@ -71,35 +88,31 @@ impl Trio {
     /// A write that replaces the version on `A`.
     fn replace(&self, name: &'static str) -> Attempt {
         let version = self.nodes[A].stored.clock.clone();
-        self.write(name, Condition::Exactly(version))
-    }
-
-    fn write(&self, name: &'static str, condition: Condition) -> Attempt {
-        let request = request_for(2, condition);
-        Attempt {
-            name,
-            election: Election::new(Some(request), needs(&self.nodes)),
-            requests: Vec::new(),
-            decision: None,
-            refused: false,
-        }
+        Attempt::new(name, Condition::Exactly(version))
     }
 
     /// Begins a ballot, later than all before, that asks two replicas for a promise.
     fn ballot(&mut self, attempt: &mut Attempt, asked: [usize; 2]) {
+        let round = self.now + 1;
+        self.ballot_with(attempt, asked, WriteBallot { round, tie: 0 });
+    }
+
+    fn ballot_with(&mut self, attempt: &mut Attempt, asked: [usize; 2], ballot: WriteBallot) {
         self.now += 1;
-        let ballot = WriteBallot {
-            round: self.now,
-            tie: 0,
-        };
         let reach = Reach {
-            order: asked.map(|n| self.nodes[n].id.clone()).into(),
+            order: asked.map(node_id).into(),
             ..Reach::default()
         };
         attempt.decision = None;
-        let step = attempt.election.begin(needs(&self.nodes), ballot, &reach);
+        let (ballot, step) = attempt
+            .election
+            .begin(ballot, &needs(), &reach, &id(attempt.name));
+        attempt.ballot = Some(ballot);
         self.take(attempt, step);
         self.deliver(attempt, &asked);
+        if std::mem::take(&mut attempt.begins_again) {
+            self.ballot(attempt, asked);
+        }
     }
 
     /// Delivers requests of an attempt to these replicas, and their answers.
@@ -107,12 +120,13 @@ impl Trio {
         for at in to {
             let pending = attempt.requests.iter().position(|(to, _)| to == at);
             let (_, ask) = attempt.requests.remove(pending.expect("it was asked"));
-            let replica = self.nodes[*at].id.clone();
+            let replica = node_id(*at);
             let answer = self.nodes[*at].answer(ask, self.now, self.epoch);
             let Ok(response) = answer else {
                 panic!("{replica} refused {}", attempt.name)
             };
-            let step = attempt.election.on_response(&replica, response);
+            let ballot = attempt.ballot.as_mut().expect("begun");
+            let step = ballot.on_response(&mut attempt.election, &replica, response);
             self.take(attempt, step);
         }
     }
@@ -120,18 +134,22 @@ impl Trio {
     fn take(&mut self, attempt: &mut Attempt, step: RoundStep<Decision>) {
         match step {
             RoundStep::Ask(asks) => {
-                let at = |id| self.nodes.iter().position(|n| n.id == id).expect("known");
-                attempt.requests = asks.into_iter().map(|(id, ask)| (at(id), ask)).collect();
+                attempt.requests = asks
+                    .into_iter()
+                    .map(|(id, ask)| (index_of(&id), ask))
+                    .collect();
             }
             RoundStep::Stamp { seen } => {
                 self.now += 1;
                 let hlc = Hlc::from_parts(self.now, 0).max(Hlc(seen.0 + 1));
-                let step = attempt.election.stamp(dot(attempt.name, 1), hlc);
+                let ballot = attempt.ballot.as_mut().expect("begun");
+                let step = ballot.stamp(&mut attempt.election, dot(attempt.name, 1), hlc);
                 self.take(attempt, step);
             }
             RoundStep::Done(decision) => attempt.decision = Some(decision),
             RoundStep::Failed(_) => attempt.refused = true,
-            RoundStep::Wait | RoundStep::Again => {}
+            RoundStep::Again => attempt.begins_again = true,
+            RoundStep::Wait => {}
         }
     }
 
@@ -183,7 +201,7 @@ fn a_lost_proposal() -> (Trio, Attempt, Attempt) {
 fn a_lost_proposal_is_not_finished() {
     let (mut trio, _, won) = a_lost_proposal();
     trio.store(&won.record(), &[B]);
-    let mut next = trio.write("w2", Condition::Exactly(won.record().clock.clone()));
+    let mut next = Attempt::new("w2", Condition::Exactly(won.record().clock.clone()));
     trio.ballot(&mut next, [A, B]);
     trio.deliver(&mut next, &[A, B]);
     assert!(next.has_won(), "{:?}", next.decision);
@@ -211,7 +229,7 @@ fn promises_outlast_a_restart() {
         trio.ballot(&mut won, [B, C]);
         trio.deliver(&mut won, &[B, C]);
         trio.store(&won.record(), stored);
-        trio.nodes[B].promises = PromiseTable::above(trio.nodes[B].promises.latest());
+        trio.nodes[B].restart();
         trio.deliver(&mut late, &[B]);
         late.has_won()
     };
@@ -260,11 +278,11 @@ fn both_create(lack: &[usize], accept: &[usize], remove: &[usize]) -> bool {
     let forget = |trio: &mut Trio, all: &[usize]| {
         for at in all {
             let fingerprint = trio.nodes[*at].stored.fingerprint();
-            trio.nodes[*at].forget(fingerprint, watermark);
+            trio.nodes[*at].drop_tombstone(fingerprint, watermark);
         }
     };
-    let mut first = trio.write("w1", Condition::Absent);
-    let mut second = trio.write("w2", Condition::Absent);
+    let mut first = Attempt::new("w1", Condition::Absent);
+    let mut second = Attempt::new("w2", Condition::Absent);
     forget(&mut trio, lack);
     trio.ballot(&mut first, [A, B]);
     trio.deliver(&mut first, accept);
@@ -309,18 +327,18 @@ fn both_win_around_a_loss(again: bool) -> bool {
     trio.deliver(&mut first, &[A, C]);
     assert!(first.has_won());
     trio.epoch += 1;
-    trio.nodes[C] = Node::new("n2");
+    trio.nodes[C] = Replica::wiped(C, trio.epoch);
     if again {
         let mut finishing = Attempt {
-            election: Election::new(None, needs(&trio.nodes)),
+            election: Election::new(None),
             ..trio.replace("finishing")
         };
         trio.ballot(&mut finishing, [A, B]);
         trio.deliver(&mut finishing, &[A]);
     }
     for from in [A, B] {
-        let source = trio.nodes[from].clone();
-        trio.nodes[C].copy_from(&source);
+        let mut source = trio.nodes[from].clone();
+        trio.nodes[C].copy_from(from, &mut source);
     }
     trio.ballot(&mut second, [B, C]);
     if !second.refused {
@@ -334,4 +352,38 @@ fn a_lost_vote_does_not_let_two_writes_replace_a_version() {
     assert!(!both_win_around_a_loss(false) && !both_win_around_a_loss(true));
     let broken = || both_win_around_a_loss(false);
     assert!(while_broken("copied-proposals", broken));
+}
+
+/// Whether two writes replace one version, when a third one is proposed again in the round in which the first
+/// of them wins, and then learns that it has won before.
+fn both_win_in_the_round_of_a_repeated_proposal() -> bool {
+    let mut trio = Trio::new();
+    let (mut early, mut helper) = (trio.replace("w0"), trio.replace("helper"));
+    trio.ballot(&mut early, [A, C]);
+    trio.deliver(&mut early, &[A]);
+    trio.ballot(&mut helper, [A, B]);
+    trio.deliver(&mut helper, &[A, B]);
+    trio.store(&helper.record(), &[B]);
+    // it finds its record open, and proposes it again; no quorum accepts that
+    let round = trio.now + 1;
+    trio.ballot_with(&mut early, [A, C], WriteBallot { round, tie: 0 });
+    let version = Condition::Exactly(helper.record().clock.clone());
+    let mut first = Attempt::new("w1", version.clone());
+    trio.ballot_with(&mut first, [B, C], WriteBallot { round, tie: 1 });
+    trio.deliver(&mut first, &[B, C]);
+    assert!(first.has_won());
+    trio.ballot(&mut early, [A, B]);
+    assert!(early.has_won());
+    trio.store(&early.record(), &[A, C]);
+    let mut second = Attempt::new("w2", version);
+    trio.ballot(&mut second, [A, C]);
+    trio.deliver(&mut second, &[A, C]);
+    second.has_won()
+}
+
+#[test]
+fn a_record_is_stored_only_with_a_round_that_it_has_won() {
+    let schedule = both_win_in_the_round_of_a_repeated_proposal;
+    assert!(!schedule());
+    assert!(while_broken("found-round", schedule));
 }

@@ -1,10 +1,10 @@
 //! The simulated cluster: nodes with clocks and stores, messages, operations and faults.
 
 mod changes;
-mod elections;
 mod messages;
 mod operations;
 mod verdict;
+mod writes;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,31 +14,31 @@ use ringmaster_shared::{
     api::data::Consistency,
     clock::Hlc,
     id::NodeId,
-    proposal::Proposal,
-    quorum::{QuorumRequirement, ReplicaGroup},
     version::{Dot, Record, VersionVector},
 };
 
-use super::super::{
-    election::Election,
-    read::{ReadDone, ReadMachine},
-    round::{
-        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
-        RoundStep,
+use super::{
+    super::{
+        operation::WriteOperation,
+        read::{ReadDone, ReadMachine},
+        round::{FailureKind, Reach, ReplicaRequest, RoundStep},
+        unresolved::UnresolvedDots,
+        write::Condition,
     },
-    write::{Condition, Needs, WriteMachine, Written},
+    replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id},
 };
 use crate::{
-    clock::{bound_to_store, first_of_process},
+    clock::first_of_process,
     coordinator::WriteRequest,
-    promises::PromiseTable,
-    testing::{dot, id, number},
+    testing::{dot_of, number},
 };
 
 const CLIENTS: usize = 4;
 const OPERATIONS: usize = 8;
 /// Timeout of an operation, in ticks; a message takes 1 to 30.
-const PATIENCE: u64 = 150;
+const PATIENCE: u64 = 300;
+/// The longest time that a late record or proposal takes.
+const LATE: u64 = 400;
 /// Upper bound of the random hedge delay, in ticks: from before the first response can arrive to
 /// after the last.
 const HEDGE: u64 = 70;
@@ -49,11 +49,9 @@ const END: u64 = 50_000;
 type OpId = usize;
 
 enum Machine {
-    Write(WriteMachine),
-    Read(ReadMachine),
-    /// A conditional write that has not won yet.
-    Election,
-    /// The coordinator crashed.
+    Write(Box<WriteOperation>),
+    Read(Box<ReadMachine>),
+    /// It has not begun, or the coordinator crashed.
     Gone,
 }
 
@@ -65,10 +63,6 @@ struct Op {
     value: u64,
     /// It writes a tombstone.
     deletes: bool,
-    /// Of a conditional write, also while it stores or reads something.
-    election: Option<Election>,
-    /// The machine serves the election, and not the client.
-    assists: bool,
     /// No client waits for it: a replica finishes an old proposal.
     finishes: bool,
     /// The epoch that its requests have.
@@ -103,12 +97,11 @@ enum Event {
         op: OpId,
         round: u32,
         from: usize,
-        response: Result<ReplicaResponse, Refusal>,
+        response: Answer,
     },
-    /// The next ballot of a conditional write, above this round.
-    Ballot {
+    /// The pause of a write that was outbid ends.
+    Resume {
         op: OpId,
-        above: u64,
     },
     /// A replica finishes the proposal that it has held for long.
     Finish {
@@ -152,54 +145,43 @@ enum Event {
     },
 }
 
-/// Why a replica did not do what it was asked.
-pub enum Refusal {
-    Failed(ReplicaFailure),
-    /// It is at this later epoch.
-    Newer(u64),
-}
-
-#[derive(Clone)]
-pub struct Node {
-    pub id: NodeId,
-    pub stored: Record,
-    epoch: u64,
-    pub promises: PromiseTable,
-    proposal: Option<Proposal>,
-    /// Replicas that it has to copy the key from before it answers reads.
-    refills_from: Vec<usize>,
-    /// The GC watermark: writes issued up to it are refused if they would change the record.
-    watermark: u64,
+struct Node {
+    id: NodeId,
+    replica: Replica,
     up: bool,
     clock: Hlc,
     /// The bound of its timestamps on disk.
     clock_bound: u64,
     /// Added to the virtual time.
     skew: u64,
+    actor_epoch: u64,
     counter: u64,
+    unresolved: UnresolvedDots,
     /// The write that holds the key's lock, and those that wait for it.
     holder: Option<OpId>,
     queue: VecDeque<OpId>,
 }
 
 impl Node {
-    pub fn new(name: &str) -> Self {
+    fn new(index: usize, skew: u64) -> Self {
         Self {
-            id: id(name),
-            stored: Record::default(),
-            epoch: 1,
-            promises: PromiseTable::default(),
-            proposal: None,
-            refills_from: Vec::new(),
-            watermark: 0,
+            id: node_id(index),
+            replica: Replica::default(),
             up: true,
             clock: Hlc(0),
             clock_bound: 0,
-            skew: 0,
+            skew,
+            actor_epoch: 1,
             counter: 0,
+            unresolved: UnresolvedDots::default(),
             holder: None,
             queue: VecDeque::new(),
         }
+    }
+
+    /// Its latest dot.
+    fn dot(&self) -> Dot {
+        dot_of(self.id.as_str(), self.actor_epoch, self.counter)
     }
 }
 
@@ -226,6 +208,8 @@ pub struct Counters {
     pub finished: usize,
     pub collected: usize,
     pub losses: usize,
+    pub equal_rounds: usize,
+    pub late_writes: usize,
 }
 
 pub struct Simulation {
@@ -239,12 +223,15 @@ pub struct Simulation {
     contexts: Vec<Option<VersionVector>>,
     pub history: Vec<Operation>,
     loss: f64,
+    /// The share of records and proposals that are late.
+    lateness: f64,
+    /// The operation that last asked for a promise of each round.
+    bidders: BTreeMap<u64, OpId>,
     /// The cluster decides conditional writes by elections.
     elections: bool,
     pub counters: Counters,
 }
 
-const REPLICAS: usize = 3;
 /// One more than the replicas: a coordinator that does not hold the key.
 const NODES: usize = 4;
 
@@ -252,12 +239,10 @@ impl Simulation {
     pub fn new(seed: u64) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let nodes = (0..NODES)
-            .map(|n| Node {
-                skew: random.random_range(0..400),
-                ..Node::new(&format!("n{n}"))
-            })
+            .map(|n| Node::new(n, random.random_range(0..400)))
             .collect();
         let loss = [0.0, 0.05, 0.2][random.random_range(0..3)];
+        let lateness = [0.0, 0.1, 0.3][random.random_range(0..3)];
         let mut simulation = Self {
             random,
             now: 0,
@@ -269,6 +254,8 @@ impl Simulation {
             contexts: vec![None; CLIENTS],
             history: Vec::new(),
             loss,
+            lateness,
+            bidders: BTreeMap::new(),
             elections: false,
             counters: Counters::default(),
         };
@@ -337,7 +324,7 @@ impl Simulation {
                     self.reply(op, from, response);
                 }
             }
-            Event::Ballot { op, above } => self.ballot(op, above),
+            Event::Resume { op } => self.resume(op),
             Event::Finish { replica } => self.finish(replica),
             Event::Collect => self.collect(),
             Event::Drop {
@@ -352,13 +339,14 @@ impl Simulation {
             Event::Deadline { op } => self.deadline(op),
             Event::Crash { node } => self.crash(node),
             Event::Forget { replica, watermark } => {
-                let node = &mut self.nodes[replica];
-                node.watermark = node.watermark.max(watermark);
+                let replica = &mut self.nodes[replica].replica;
+                replica.watermark = replica.watermark.max(watermark);
             }
             Event::Recover { node } => {
                 let node = &mut self.nodes[node];
                 node.up = true;
-                node.promises = PromiseTable::above(node.promises.latest());
+                node.replica.restart();
+                node.unresolved = UnresolvedDots::after_start(Some(node.dot().actor));
                 node.clock = first_of_process(self.now + node.skew, node.clock_bound);
             }
         }
@@ -379,7 +367,6 @@ impl Simulation {
                 continue;
             }
             op.machine = Machine::Gone;
-            op.election = None;
             if !op.decided {
                 let action = op.dot.is_some().then_some(Action::Write(op.value));
                 self.counters.unknown += usize::from(action.is_some());
@@ -407,16 +394,5 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         consistency: Consistency::Quorum,
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
-    }
-}
-
-pub fn needs(nodes: &[Node]) -> Needs {
-    let replicas = nodes[..REPLICAS].iter().map(|n| n.id.clone()).collect();
-    let need = QuorumRequirement {
-        groups: vec![ReplicaGroup::majority_of(replicas)],
-    };
-    Needs {
-        read: need.clone(),
-        write: need,
     }
 }

@@ -46,6 +46,7 @@ pub async fn shutdown(
         ending.during(lookup.remove()).await;
     }
     node.stop.cancel();
+    ending.during(close_coordinator(node)).await;
     let closed = ending.during(close_store(node)).await;
     ending.during(server.close(LAST_ANSWERS)).await;
     let end = match ending.decide().await {
@@ -199,6 +200,17 @@ async fn send_leave_message(node: &SharedNode) {
         tracing::info!("stopping: notified the other nodes");
     } else {
         tracing::warn!("stopping: could not notify the other nodes in time");
+    }
+}
+
+/// If this fails, the next process takes a new actor, as after a crash.
+async fn close_coordinator(node: &SharedNode) {
+    let Some(coordinator) = node.coordinator.get().cloned() else {
+        return;
+    };
+    let closing = tokio::task::spawn_blocking(move || coordinator.close());
+    if let Ok(Ok(Err(error))) = timeout(CLOSE, closing).await {
+        tracing::warn!("stopping: cannot record that all writes have ended: {error:#}");
     }
 }
 

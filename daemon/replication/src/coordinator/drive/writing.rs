@@ -1,28 +1,37 @@
 //! Runs a write until the client has its answer. Then, for at most `TAIL`, it waits for the
 //! remaining replicas and stores hints for those that do not confirm the record.
 //!
-//! The key's lock is held from the version query until the write is acknowledged or has failed.
+//! The key's lock is held from the first request until the write is acknowledged or has failed.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use rand::Rng;
 use ringmaster_shared::{
-    api::data::Consistency,
     clock::Hlc,
+    key::Key,
+    proposal::WriteBallot,
     version::{Dot, Record},
 };
 use tokio::{
     sync::oneshot,
-    time::{Instant, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{ClientOperation, TAIL, Turn};
-use crate::coordinator::{
-    Ended, Inner, ReplicationError, WriteOutcome, WriteRequest,
-    election::Election,
-    round::{FailureKind, OperationFailure, ReplicaFailure, RoundStep},
-    unresolved::ActorChangeError,
-    write::{AGAIN_MAX, WriteMachine, Written},
+use crate::{
+    coordinator::{
+        Ended, Inner, ReplicationError, WriteOutcome, WriteRequest,
+        operation::{Replicas, Requests, Step, WriteOperation},
+        round::{FailureKind, ReplicaFailure},
+        unresolved::ActorChangeError,
+        write::{WriteMachine, Written},
+    },
+    rounds,
 };
+
+/// The longest first pause after a ballot was outbid; doubles each time.
+const PAUSE: Duration = Duration::from_millis(8);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The caller of a write, and the callback that runs even if the caller is gone.
 pub struct Reply {
@@ -41,8 +50,9 @@ impl Reply {
 pub async fn write(inner: Arc<Inner>, request: WriteRequest, reply: Reply) {
     let began = Instant::now();
     let deadline = began + request.timeout;
+    let locking = inner.ctx.replica.own_writes.lock(&request.key);
     // waiting for the key until the deadline counts as too busy, like too many waiters
-    let Ok(Ok(lock)) = timeout_at(deadline, inner.locks.lock(&request.key)).await else {
+    let Ok(Ok(lock)) = timeout_at(deadline, locking).await else {
         return reply.send(Err(ReplicationError::TooBusy));
     };
     let waited = began.elapsed();
@@ -51,183 +61,184 @@ pub async fn write(inner: Arc<Inner>, request: WriteRequest, reply: Reply) {
         Ok(drive) => drive,
         Err(error) => return reply.send(Err(error)),
     };
-    drive.avoid_read_only();
-    let (machine, result) = if drive.is_elected(&request) {
-        drive.run_elected(&request).await
-    } else {
-        let (machine, result) = drive.run_confirmed(&request).await;
-        (Some(machine), result)
-    };
-    if let Some(machine) = &machine {
-        drive.note_outcome(machine);
+    if request.condition.excludes_others() {
+        drive.end_before_tombstone_gc();
     }
+    let context = request.context.clone();
+    let me = drive.inner.ctx.me().clone();
+    let mut operation = WriteOperation::new(request, drive.replicas_for_write(), me);
+    let result = drive.run_write(&mut operation).await;
+    drive.note_outcome(&operation);
     // acknowledged or failed: the next write of the key may issue its dot
     drop(lock);
-    reply.send(result.map(|written| WriteOutcome {
+    let written = result.and_then(|written| written.ok_or(ReplicationError::TooBusy));
+    reply.send(written.map(|written| WriteOutcome {
         partition: drive.view.partition,
         replicas: drive.replicas(),
         successful: written.successful,
         failed: written.failed,
         quorum_achieved: written.quorum_achieved,
         record: Record {
-            clock: written.record.context_for_writer(request.context.as_ref()),
+            clock: written.record.context_for_writer(context.as_ref()),
             siblings: written.record.siblings.clone(),
         },
         waited,
     }));
-    if let Some(machine) = machine {
-        drive.write_tail(machine).await;
-    }
+    drive.write_tail(operation).await;
+}
+
+/// Finishes the open proposal of a key, and repairs this node's copy.
+pub async fn finish_proposal(
+    inner: Arc<Inner>,
+    key: Key,
+    timeout: Duration,
+) -> Result<(), ReplicationError> {
+    let locking = inner.ctx.replica.own_writes.lock(&key);
+    let Ok(Ok(_lock)) = tokio::time::timeout(timeout, locking).await else {
+        return Err(ReplicationError::TooBusy);
+    };
+    let me = inner.ctx.me().clone();
+    let mut drive = ClientOperation::new(inner, key.clone(), timeout)?;
+    let mut operation = WriteOperation::finishing(key, drive.replicas_for_write(), me);
+    drive.run_write(&mut operation).await.map(drop)
 }
 
 impl ClientOperation {
-    fn is_elected(&self, request: &WriteRequest) -> bool {
-        request.condition.excludes_others()
-            && request.consistency != Consistency::One
-            && self.view.topology.holds_elections()
-    }
-
-    /// Runs a write, and confirms a refusal by a quorum read before returning it: see `write`.
-    async fn run_confirmed(
-        &mut self,
-        request: &WriteRequest,
-    ) -> (WriteMachine, Result<Written, ReplicationError>) {
-        let mut again_left = AGAIN_MAX;
-        loop {
-            let (needs, reach) = (self.view.needs(), &self.view.reach);
-            let (mut machine, first) = WriteMachine::start(request.clone(), needs, reach);
-            let result = self.run_write(&mut machine, first).await;
-            let refused = matches!(
-                result,
-                Err(ReplicationError::Precondition { .. } | ReplicationError::Siblings { .. })
-            );
-            if !refused || request.consistency == Consistency::One {
-                return (machine, result);
-            }
-            self.begin_again();
-            let (_, read) = self.run_read(Consistency::Quorum).await;
-            let held = match read {
-                Ok(done) => done.record,
-                Err(error) => return (machine, Err(error)),
-            };
-            let present = held.winner().is_some_and(|s| s.value.is_some());
-            if let Some(unmet) = request.refusal(&held, present) {
-                return (machine, Err(self.error(unmet)));
-            }
-            // the reason for the refusal is gone: another write superseded it
-            if again_left == 0 {
-                return (machine, Err(ReplicationError::TooBusy));
-            }
-            again_left -= 1;
-            self.begin_again();
-            self.avoid_read_only();
+    fn replicas_for_write(&mut self) -> Replicas {
+        self.avoid_read_only();
+        Replicas {
+            needs: self.view.needs(),
+            reach: self.view.reach.clone(),
+            hold_elections: self.view.topology.holds_elections(),
         }
     }
 
-    /// A dot and a timestamp above `seen`, for a new record.
-    pub(super) fn issue(&mut self, seen: Hlc) -> Result<(Dot, Hlc), ReplicationError> {
+    /// Tombstone GC waits for the writes of members only. A conditional write through another node must end
+    /// before a tombstone that covers it can be removed, which takes a whole grace period.
+    fn end_before_tombstone_gc(&mut self) {
+        if !self.view.topology.contains(self.inner.ctx.me()) {
+            let longest = Duration::from_millis(self.inner.ctx.replica.grace_ms / 2);
+            self.deadline = self.deadline.min(Instant::now() + longest);
+        }
+    }
+
+    async fn run_write(
+        &mut self,
+        operation: &mut WriteOperation,
+    ) -> Result<Option<Written>, ReplicationError> {
+        let mut longest_pause = PAUSE;
+        let mut attempt_began = Instant::now();
+        let mut step = operation.attempt(self.least_ballot());
+        loop {
+            match step {
+                Step::Wait => self.arm(operation.can_hedge(), false),
+                Step::Ask(requests) => self.ask(operation, requests),
+                Step::Begin(requests) => {
+                    self.calls.clear();
+                    self.ask(operation, requests);
+                }
+                Step::Publish { round, requests } => {
+                    self.calls.clear();
+                    if rounds::is_paced(round, self.inner.ctx.replica.clock.wall_ms()) {
+                        sleep_until(attempt_began + rounds::PACE).await;
+                    }
+                    self.ask(operation, requests);
+                }
+                Step::Stamp { seen } => {
+                    self.calls.clear();
+                    let (dot, hlc) = self.issue(operation, seen).await?;
+                    step = operation.stamp(dot, hlc);
+                    continue;
+                }
+                Step::BackOff => {
+                    self.calls.clear();
+                    let pause = rand::rng().random_range(rounds::PACE..longest_pause);
+                    longest_pause = (longest_pause * 2).min(PAUSE_MAX);
+                    sleep_until((Instant::now() + pause).min(self.deadline)).await;
+                    step = Step::Attempt;
+                    continue;
+                }
+                Step::Attempt => {
+                    self.begin_again();
+                    attempt_began = Instant::now();
+                    if attempt_began >= self.deadline {
+                        return Err(self.error(operation.on_deadline()));
+                    }
+                    self.avoid_read_only();
+                    operation.avoid(&self.view.reach);
+                    step = operation.attempt(self.least_ballot());
+                    continue;
+                }
+                Step::Done(written) => return Ok(written),
+                Step::Failed(failure) => return Err(self.error(failure)),
+            }
+            step = match self.turn().await? {
+                Turn::Response(replica, response) => operation.on_response(&replica, response),
+                Turn::Failed(replica, failure) => operation.on_failure(&replica, failure),
+                Turn::TopologyChanged(refuser) => {
+                    operation.on_topology_change(refuser.as_ref(), self.replicas_for_write())
+                }
+                Turn::Late => operation.on_late(),
+                Turn::Deadline => Step::Failed(operation.on_deadline()),
+            };
+        }
+    }
+
+    fn ask(&mut self, operation: &WriteOperation, requests: Requests) {
+        self.send(requests, self.deadline);
+        self.arm(operation.can_hedge(), true);
+    }
+
+    fn least_ballot(&self) -> WriteBallot {
+        let now_ms = self.inner.ctx.replica.clock.wall_ms();
+        WriteBallot {
+            round: rounds::least(now_ms, self.inner.ended_round()),
+            tie: rand::rng().random_range(..u64::MAX),
+        }
+    }
+
+    /// A dot and a timestamp above `seen`, for a new record. The dot covers no write that the operation has
+    /// neither seen nor superseded.
+    async fn issue(
+        &mut self,
+        operation: &WriteOperation,
+        seen: Hlc,
+    ) -> Result<(Dot, Hlc), ReplicationError> {
+        let identity = &self.inner.ctx.replica.identity;
+        if operation.must_keep_unseen() {
+            let unseen = |dot: &Dot| !operation.has_seen(dot);
+            let unresolved = &self.inner.unresolved;
+            let protecting = unresolved.protect_unseen(identity, &self.key, unseen);
+            let Ok(protected) = timeout_at(self.deadline, protecting).await else {
+                return Err(self.error(operation.on_deadline()));
+            };
+            protected.map_err(|why| match why {
+                ActorChangeError::TooOften => ReplicationError::TooManyUnknownOutcomes,
+                ActorChangeError::Storage(why) => ReplicationError::Storage(why),
+            })?;
+        }
         let failed = |error: anyhow::Error| ReplicationError::Storage(error.to_string());
-        let dot = self.inner.ctx.replica.identity.next_dot().map_err(failed)?;
-        self.dot = Some(dot.clone());
+        let dot = identity.next_dot().map_err(failed)?;
         let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
         Ok((dot, hlc))
     }
 
-    pub(super) async fn run_write(
-        &mut self,
-        machine: &mut WriteMachine,
-        mut step: RoundStep<Written>,
-    ) -> Result<Written, ReplicationError> {
-        loop {
-            match step {
-                RoundStep::Wait => self.arm(machine.can_hedge(), false),
-                RoundStep::Ask(asks) => {
-                    self.send(asks, self.deadline);
-                    self.arm(machine.can_hedge(), true);
-                }
-                RoundStep::Stamp { seen } => {
-                    // late answers to the query no longer matter
-                    self.calls.clear();
-                    if machine.must_keep_unseen() {
-                        let unseen = |dot: &Dot| !machine.has_seen(dot);
-                        self.protect_unseen(unseen, || machine.on_deadline())
-                            .await?;
-                    }
-                    let (dot, hlc) = self.issue(seen)?;
-                    step = machine.stamp(dot, hlc, &self.view.reach);
-                    continue;
-                }
-                RoundStep::Again => {
-                    self.begin_again();
-                    step = machine.begin_again(&self.view.reach);
-                    continue;
-                }
-                RoundStep::Done(written) => return Ok(written),
-                RoundStep::Failed(unmet) => return Err(self.error(unmet)),
-            }
-            step = match self.turn().await? {
-                Turn::Response(replica, response) => machine.on_response(&replica, response),
-                Turn::Failed(replica, failure) => machine.on_failure(&replica, failure),
-                Turn::TopologyChanged(refuser) => {
-                    self.avoid_read_only();
-                    let needs = self.view.needs();
-                    if self.view.topology.holds_elections() {
-                        machine.supersede();
-                    }
-                    machine.on_topology_change(refuser.as_ref(), needs, &self.view.reach)
-                }
-                Turn::Late => machine.on_late(),
-                Turn::Deadline => RoundStep::Failed(machine.on_deadline()),
-            };
-        }
-    }
-
     /// See [`unresolved`](crate::coordinator::unresolved).
-    pub(super) fn note_election(&self, election: &Election) {
-        if let Some(dot) = self.dot.as_ref().filter(|_| election.may_have_won()) {
-            self.inner.unresolved.note(&self.key, dot);
-        }
-    }
-
-    /// See [`unresolved`](crate::coordinator::unresolved).
-    fn note_outcome(&self, machine: &WriteMachine) {
-        let Some(dot) = &self.dot else {
-            return;
-        };
-        if machine.is_on_quorum() {
-            self.inner.unresolved.settle(&self.key, dot);
-        } else if machine.may_have_written() {
-            self.inner.unresolved.note(&self.key, dot);
-        }
-    }
-
-    /// Ensures, before a dot is issued, that it covers no write that this one has neither seen nor
-    /// superseded.
-    pub(super) async fn protect_unseen(
-        &mut self,
-        unseen: impl Fn(&Dot) -> bool,
-        late: impl Fn() -> OperationFailure,
-    ) -> Result<(), ReplicationError> {
-        let inner = self.inner.clone();
-        let identity = &inner.ctx.replica.identity;
-        let sparing = inner.unresolved.protect_unseen(identity, &self.key, unseen);
-        match timeout_at(self.deadline, sparing).await {
-            Ok(spared) => spared.map_err(|why| match why {
-                ActorChangeError::TooOften => ReplicationError::TooManyUnknownOutcomes,
-                ActorChangeError::Storage(why) => ReplicationError::Storage(why),
-            }),
-            Err(_) => Err(self.error(late())),
+    fn note_outcome(&self, operation: &WriteOperation) {
+        if let Some(state) = operation.dot_state() {
+            self.inner.unresolved.dots().record(&self.key, &state);
         }
     }
 
     /// Waits for the remaining replicas, then stores hints for those that did not confirm the
     /// record.
-    async fn write_tail(mut self, mut machine: WriteMachine) {
-        if machine.replicas_without_record().is_none() {
+    async fn write_tail(mut self, mut operation: WriteOperation) {
+        let storing = operation.storing();
+        let Some(machine) = storing.filter(|m| m.replicas_without_record().is_some()) else {
             return;
-        }
+        };
         let Some(room) = self.inner.tail_room(machine.record()) else {
-            return self.write_without_tail(&machine);
+            return self.write_without_tail(machine);
         };
         let until = Instant::now() + TAIL;
         while let Ok(Some(answer)) = timeout_at(until, self.calls.next()).await {
@@ -245,8 +256,9 @@ impl ClientOperation {
         }
         // a pending request to the local replica holds its epoch
         self.calls.clear();
-        self.note_outcome(&machine);
-        let Some((record, behind)) = machine.replicas_without_record() else {
+        let unconfirmed = machine.replicas_without_record();
+        self.note_outcome(&operation);
+        let Some((record, behind)) = unconfirmed else {
             return;
         };
         for target in behind {

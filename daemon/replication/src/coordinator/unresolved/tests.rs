@@ -17,7 +17,9 @@ use crate::{
 
 fn at_risk(unresolved: &UnresolvedWrites, epoch: u64, k: &str, seen: &VersionVector) -> bool {
     let actor = dot_of("me", epoch, 1).actor;
-    unresolved.is_at_risk(&actor, &key(k), |dot| !seen.covers(dot))
+    unresolved
+        .dots()
+        .is_at_risk(&actor, &key(k), |dot| !seen.covers(dot))
 }
 
 #[test]
@@ -25,9 +27,9 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
     let unresolved = UnresolvedWrites::default();
     let nothing = VersionVector::default();
     let clock = |counter| alone(sibling(dot_of("me", 5, counter), 1, 1)).clock;
-    unresolved.note(&key("k"), &dot_of("me", 5, 7));
-    unresolved.note(&key("k"), &dot_of("me", 5, 9));
-    unresolved.note(&key("k"), &dot_of("me", 5, 8));
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 7));
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 9));
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 8));
     let cases = [
         (5, "k", nothing.clone(), true),
         (5, "k", clock(8), true),
@@ -39,12 +41,12 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
     for (epoch, k, seen, wants) in cases {
         assert_eq!(at_risk(&unresolved, epoch, k, &seen), wants, "{epoch} {k}");
     }
-    unresolved.settle(&key("k"), &dot_of("me", 5, 8));
+    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 8));
     assert!(
         at_risk(&unresolved, 5, "k", &nothing),
         "9 is still unresolved"
     );
-    unresolved.settle(&key("k"), &dot_of("me", 5, 9));
+    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 9));
     assert!(!at_risk(&unresolved, 5, "k", &nothing));
 }
 
@@ -52,13 +54,13 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
 fn a_new_actor_has_no_unresolved_writes() {
     let unresolved = UnresolvedWrites::default();
     let nothing = VersionVector::default();
-    unresolved.note(&key("a"), &dot_of("me", 5, 7));
-    unresolved.note(&key("b"), &dot_of("me", 6, 1));
+    unresolved.dots().note(&key("a"), &dot_of("me", 5, 7));
+    unresolved.dots().note(&key("b"), &dot_of("me", 6, 1));
     // took its dot before the change and ended after it
-    unresolved.note(&key("c"), &dot_of("me", 5, 8));
+    unresolved.dots().note(&key("c"), &dot_of("me", 5, 8));
     let risks = ["a", "b", "c"].map(|k| at_risk(&unresolved, 6, k, &nothing));
     assert_eq!(risks, [false, true, false]);
-    unresolved.settle(&key("b"), &dot_of("me", 5, 9));
+    unresolved.dots().settle(&key("b"), &dot_of("me", 5, 9));
     assert!(at_risk(&unresolved, 6, "b", &nothing));
 }
 
@@ -67,14 +69,18 @@ fn with_too_many_unresolved_writes_every_key_is_at_risk() {
     let unresolved = UnresolvedWrites::default();
     let clock = alone(sibling(dot_of("me", 5, u64::MAX), 1, 1)).clock;
     for n in 0..KEYS_MAX as u64 {
-        unresolved.note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
+        unresolved
+            .dots()
+            .note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
     }
     assert!(!at_risk(&unresolved, 5, "more", &VersionVector::default()));
-    unresolved.note(&key("more"), &dot_of("me", 5, 1 << 40));
+    unresolved
+        .dots()
+        .note(&key("more"), &dot_of("me", 5, 1 << 40));
     for k in ["more", "7", "never"] {
         assert!(at_risk(&unresolved, 5, k, &clock), "{k}");
     }
-    unresolved.note(&key("k"), &dot_of("me", 6, 1));
+    unresolved.dots().note(&key("k"), &dot_of("me", 6, 1));
     assert!(!at_risk(&unresolved, 6, "7", &VersionVector::default()));
 }
 
@@ -104,7 +110,7 @@ async fn a_write_that_needs_too_many_actor_changes_is_refused() {
     let unresolved = UnresolvedWrites::default();
     for n in 0..=CHANGES_MAX {
         let dot = identity.next_dot().expect("given");
-        unresolved.note(&key("k"), &dot);
+        unresolved.dots().note(&key("k"), &dot);
         let spared = unresolved
             .protect_unseen(&identity, &key("k"), |_| true)
             .await;
@@ -167,7 +173,7 @@ fn retried(
     let lost = dot_of("me", 5, 1);
     let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
     let unresolved = UnresolvedWrites::default();
-    unresolved.note(&key("k"), &lost);
+    unresolved.dots().note(&key("k"), &lost);
 
     let mut second = begin(condition, context.cloned());
     for who in ["b", "c"] {
@@ -177,8 +183,9 @@ fn retried(
         };
         second.on_response(&id(who), said);
     }
-    let at_risk = second.must_keep_unseen()
-        && unresolved.is_at_risk(&lost.actor, &key("k"), |dot| !second.has_seen(dot));
+    let at_risk = unresolved
+        .dots()
+        .is_at_risk(&lost.actor, &key("k"), |dot| !second.has_seen(dot));
     assert!(at_risk);
     let own = if new_actor {
         dot_of("me", 6, 1)

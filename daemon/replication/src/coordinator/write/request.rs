@@ -8,7 +8,7 @@ use ringmaster_shared::{
     version::{Dot, Record, Sibling, VersionVector},
 };
 
-use super::super::WriteRequest;
+use super::{super::WriteRequest, Condition};
 
 /// The requirements of the current topology.
 #[derive(Debug, Clone)]
@@ -29,6 +29,12 @@ impl WriteRequest {
         Record::after_write(base, &covered, Sibling { dot, hlc, value })
     }
 
+    /// Whether this write must keep versions that it has not seen, because it has a context or a
+    /// condition.
+    pub fn must_keep_unseen(&self) -> bool {
+        self.context.is_some() || self.condition != Condition::Always
+    }
+
     /// What to ask a replica for before the write.
     pub fn needs_values(&self) -> bool {
         // siblings that the context does not cover must be kept
@@ -39,6 +45,11 @@ impl WriteRequest {
 pub(in super::super) fn needs_at(request: &WriteRequest, needs: Needs) -> Needs {
     match request.consistency {
         Consistency::Quorum if broken("early-ack") => Needs {
+            write: needs.write.one(),
+            ..needs
+        },
+        // its dot covers all earlier ones of the actor, so it must see those that were acknowledged
+        Consistency::One if request.must_keep_unseen() && !broken("quorum-query") => Needs {
             write: needs.write.one(),
             ..needs
         },

@@ -1,41 +1,16 @@
 //! Tombstone GC, new epochs, and replicas that lose their data.
 
-use ringd_base::failpoints::broken;
+use ringd_rpc::frames::TombstoneState;
 
 use super::*;
+use crate::replica::rules::KeyFacts;
 
 /// Ticks in which the changes begin.
-const SPAN: u64 = 1500;
-
-impl Node {
-    /// Removes a tombstone that is unchanged since all replicas held it.
-    pub fn forget(&mut self, fingerprint: u64, watermark: u64) {
-        self.watermark = self.watermark.max(watermark);
-        if self.proposal.is_none() && self.stored.fingerprint() == fingerprint {
-            self.stored = Record::default();
-        }
-    }
-
-    /// Copies what another replica holds, has accepted and has promised.
-    pub fn copy_from(&mut self, source: &Node) {
-        self.stored = self.stored.merge(&source.stored);
-        self.watermark = self.watermark.max(source.watermark);
-        if broken("copied-proposals") {
-            return;
-        }
-        self.promises.raise(source.promises.latest());
-        let ballot = |proposal: &Option<Proposal>| proposal.as_ref().map(|p| p.ballot);
-        if ballot(&source.proposal) > ballot(&self.proposal) {
-            self.proposal.clone_from(&source.proposal);
-        }
-        let clock = &self.stored.clock;
-        self.proposal.take_if(|open| open.is_decided_in(clock));
-    }
-}
+const SPAN: u64 = 2500;
 
 impl Simulation {
     pub(super) fn plan_changes(&mut self) {
-        for _ in 0..self.random.random_range(0..20) {
+        for _ in 0..self.random.random_range(0..40) {
             self.within(SPAN, Event::Collect);
         }
         if self.random.random_bool(0.4) {
@@ -49,25 +24,30 @@ impl Simulation {
         }
     }
 
-    /// The check before a tombstone is removed: all replicas hold the same one, and nothing is open.
+    /// The check before a tombstone is removed, at all members at once.
     pub(super) fn collect(&mut self) {
-        let replicas = &self.nodes[..REPLICAS];
-        let held = &replicas[0];
-        let same = |node: &Node| {
+        let held = &self.nodes[0].replica;
+        let (Some(fingerprint), epoch) = (held.tombstone(), held.epoch) else {
+            return;
+        };
+        let confirms = |(n, node): (usize, &Node)| {
+            let facts = KeyFacts {
+                is_replica: n < REPLICAS,
+                is_writing: node.holder.is_some(),
+                ..node.replica.facts()
+            };
+            let state = facts.tombstone_state(fingerprint);
             node.up
-                && node.refills_from.is_empty()
-                && node.proposal.is_none()
-                && node.epoch == held.epoch
-                && node.stored == held.stored
+                && !node.replica.is_recovering()
+                && (n >= REPLICAS || node.replica.epoch == epoch)
+                && matches!(state, TombstoneState::Holds | TombstoneState::Gone)
         };
         // the grace period is longer than clocks differ
         let is_old = held.stored.max_hlc().unix_ms() < self.now;
-        let is_tombstone = !held.stored.clock.is_empty() && held.stored.is_deleted();
-        if !is_old || !is_tombstone || !replicas.iter().all(same) {
+        if !is_old || !self.nodes.iter().enumerate().all(confirms) {
             return;
         }
         self.counters.collected += 1;
-        let (fingerprint, epoch) = (held.stored.fingerprint(), held.epoch);
         let watermark = self.now;
         for replica in 0..REPLICAS {
             // some requests are repeated
@@ -90,61 +70,51 @@ impl Simulation {
         watermark: u64,
     ) {
         let node = &mut self.nodes[replica];
-        if node.up && node.epoch == epoch && node.refills_from.is_empty() {
-            node.forget(fingerprint, watermark);
+        if node.up && node.replica.epoch == epoch && !node.replica.is_recovering() {
+            node.replica.drop_tombstone(fingerprint, watermark);
         }
     }
 
     /// Only while the others have their data.
     pub(super) fn lose(&mut self, replica: usize) {
-        let others: Vec<usize> = (0..REPLICAS).filter(|n| *n != replica).collect();
-        if others
-            .iter()
-            .any(|n| !self.nodes[*n].refills_from.is_empty())
-        {
+        if self.nodes.iter().any(|node| node.replica.is_recovering()) {
             return;
         }
         self.counters.losses += 1;
-        let epochs = self.nodes.iter().map(|n| n.epoch);
-        let epoch = epochs.max().unwrap_or_default() + 1;
-        let node = &mut self.nodes[replica];
-        node.stored = Record::default();
-        node.proposal = None;
-        node.promises = PromiseTable::default();
-        node.watermark = 0;
-        node.epoch = epoch;
-        node.refills_from.clone_from(&others);
-        for from in others {
+        let epochs = self.nodes.iter().map(|n| n.replica.epoch);
+        let wiped = Replica::wiped(replica, epochs.max().unwrap_or_default() + 1);
+        for from in wiped.recovers_from.clone() {
             self.within(60, Event::Refill { replica, from });
         }
+        self.nodes[replica].replica = wiped;
     }
 
     pub(super) fn refill(&mut self, replica: usize, from: usize) {
         if !self.nodes[from].up || !self.nodes[replica].up {
             return self.within(60, Event::Refill { replica, from });
         }
-        self.nodes[from].epoch = self.nodes[from].epoch.max(self.nodes[replica].epoch);
-        let source = self.nodes[from].clone();
-        self.nodes[replica].copy_from(&source);
-        self.nodes[replica].refills_from.retain(|n| *n != from);
+        let [to, source] = self
+            .nodes
+            .get_disjoint_mut([replica, from])
+            .expect("two nodes");
+        to.replica.copy_from(from, &mut source.replica);
     }
 
     /// Continues an operation at a later epoch.
     pub(super) fn enter(&mut self, id: OpId, refuser: &NodeId, epoch: u64) {
-        let (off, needs) = (self.unreachable(), needs(&self.nodes));
+        let replicas = self.replicas();
         let op = &mut self.ops[id];
-        let home = &mut self.nodes[op.home];
+        let home = &mut self.nodes[op.home].replica;
         home.epoch = home.epoch.max(epoch);
         op.epoch = op.epoch.max(epoch);
         op.round += 1;
         match &mut op.machine {
             _ if op.decided => {}
             Machine::Write(machine) => {
-                let step = machine.on_topology_change(Some(refuser), needs, &off);
+                let step = machine.on_topology_change(Some(refuser), replicas);
                 self.write_step(id, step);
             }
             Machine::Read(_) => self.start_read(id),
-            Machine::Election => self.ballot(id, 0),
             Machine::Gone => {}
         }
     }

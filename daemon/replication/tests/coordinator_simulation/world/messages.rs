@@ -1,19 +1,18 @@
-//! Messages between coordinators and replicas, and what a replica does with them.
+//! Messages between coordinators and replicas.
 
-use ringd_rpc::frames::Held;
-use ringmaster_shared::proposal::WriteBallot;
-
-use super::{super::super::round::Promise, elections::KEY, *};
+use super::{super::replica::index_of, *};
+use crate::testing::fails;
 
 impl Simulation {
     pub(super) fn send(&mut self, op: OpId, asks: Vec<(NodeId, ReplicaRequest)>) {
         for (to, ask) in asks {
-            let at = self.nodes.iter().position(|n| n.id == to).expect("a node");
+            let at = index_of(&to);
             let round = self.ops[op].round;
             if self.lost() {
                 self.maybe_report((op, round), at);
                 continue;
             }
+            let longest = self.longest_delay(op, &ask);
             let (issued, epoch) = (self.ops[op].issued, self.ops[op].epoch);
             let event = Event::Asked {
                 op,
@@ -23,15 +22,33 @@ impl Simulation {
                 issued,
                 epoch,
             };
-            self.within(30, event);
+            self.within(longest, event);
         }
+        self.arm(op);
+    }
+
+    fn longest_delay(&mut self, op: OpId, ask: &ReplicaRequest) -> u64 {
+        match ask {
+            ReplicaRequest::Prepare { ballot, .. } => {
+                let before = self.bidders.insert(ballot.round, op);
+                self.counters.equal_rounds += usize::from(before.is_some_and(|other| other != op));
+            }
+            ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
+                if self.random.random_bool(self.lateness) =>
+            {
+                self.counters.late_writes += 1;
+                return LATE;
+            }
+            _ => {}
+        }
+        30
+    }
+
+    /// Starts the hedge timer.
+    pub(super) fn arm(&mut self, op: OpId) {
         let hedges = match &self.ops[op].machine {
             Machine::Write(machine) => machine.can_hedge(),
             Machine::Read(machine) => machine.can_hedge(),
-            Machine::Election => {
-                let election = self.ops[op].election.as_ref();
-                election.is_some_and(Election::can_hedge)
-            }
             Machine::Gone => false,
         };
         if hedges {
@@ -48,7 +65,7 @@ impl Simulation {
     /// Some lost messages are reported as a lost connection; the others only cause a timeout.
     fn maybe_report(&mut self, (op, round): (OpId, u32), from: usize) {
         if self.random.random_bool(0.5) {
-            let response = Err(refused(FailureKind::Unknown));
+            let response = Err(Refusal::Failed(fails(FailureKind::Unknown)));
             let event = Event::Replied {
                 op,
                 round,
@@ -69,7 +86,7 @@ impl Simulation {
         if !self.nodes[at].up {
             return self.maybe_report((op, round), at);
         }
-        let response = self.nodes[at].answer(ask, issued, epoch);
+        let response = self.nodes[at].replica.answer(ask, issued, epoch);
         if let Err(Refusal::Failed(failure)) = &response {
             self.counters.stale += usize::from(failure.kind == FailureKind::Stale);
         }
@@ -87,12 +104,7 @@ impl Simulation {
         );
     }
 
-    pub(super) fn reply(
-        &mut self,
-        id: OpId,
-        from: usize,
-        response: Result<ReplicaResponse, Refusal>,
-    ) {
+    pub(super) fn reply(&mut self, id: OpId, from: usize, response: Answer) {
         let replica = self.nodes[from].id.clone();
         let response = match response {
             Ok(response) => Ok(response),
@@ -112,7 +124,7 @@ impl Simulation {
             Machine::Read(_)
                 if !op.decided && matches!(&response, Err(f) if f.kind == FailureKind::Stale) =>
             {
-                self.begin_again(id);
+                self.read_again(id);
             }
             Machine::Read(machine) => {
                 let step = match response {
@@ -123,86 +135,7 @@ impl Simulation {
                     self.read_step(id, step);
                 }
             }
-            Machine::Election => self.election_reply(id, &replica, response),
             Machine::Gone => {}
         }
-    }
-}
-
-fn refused(kind: FailureKind) -> Refusal {
-    Refusal::Failed(ReplicaFailure {
-        kind,
-        why: "refused".into(),
-    })
-}
-
-impl Node {
-    /// What `replica.rs` does.
-    pub fn answer(
-        &mut self,
-        ask: ReplicaRequest,
-        issued: u64,
-        epoch: u64,
-    ) -> Result<ReplicaResponse, Refusal> {
-        if epoch < self.epoch {
-            return Err(Refusal::Newer(self.epoch));
-        }
-        self.epoch = epoch;
-        if !self.refills_from.is_empty() && !matches!(ask, ReplicaRequest::Store(_)) {
-            return Err(refused(FailureKind::Recovering));
-        }
-        let held = |node: &Self, whole| {
-            let known = !node.stored.clock.is_empty();
-            if whole {
-                Held::Record(known.then(|| node.stored.clone()))
-            } else {
-                Held::Version(known.then(|| node.stored.version()))
-            }
-        };
-        Ok(match ask {
-            ReplicaRequest::Version | ReplicaRequest::Record => {
-                match held(self, ask == ReplicaRequest::Record) {
-                    Held::Version(version) => ReplicaResponse::Version(version),
-                    Held::Record(record) => ReplicaResponse::Record(record),
-                }
-            }
-            ReplicaRequest::Store(record) => {
-                let merged = self.stored.merge(&record);
-                if issued <= self.watermark && merged != self.stored {
-                    return Err(refused(FailureKind::Stale));
-                }
-                self.stored = merged;
-                let clock = &self.stored.clock;
-                self.proposal.take_if(|open| open.is_decided_in(clock));
-                ReplicaResponse::Stored
-            }
-            ReplicaRequest::Prepare { ballot, whole } => {
-                if let Err(promised) = self.promises.promise(KEY, ballot) {
-                    return Ok(ReplicaResponse::Outbid(promised));
-                }
-                ReplicaResponse::Promised(Promise {
-                    held: held(self, whole),
-                    proposal: self.proposal.clone(),
-                })
-            }
-            ReplicaRequest::Propose { ballot, record } => {
-                if let Err(promised) = self.promises.promise(KEY, ballot) {
-                    return Ok(ReplicaResponse::Outbid(promised));
-                }
-                let record = (*record).clone();
-                let proposal = Proposal { ballot, record };
-                if proposal.is_decided_in(&self.stored.clock) {
-                    return Ok(ReplicaResponse::Outbid(WriteBallot {
-                        round: self.stored.clock.decided(),
-                        tie: u64::MAX,
-                    }));
-                }
-                if issued <= self.watermark {
-                    return Err(refused(FailureKind::Stale));
-                }
-                self.proposal = Some(proposal);
-                ReplicaResponse::Stored
-            }
-        })
     }
 }

@@ -1,6 +1,7 @@
-//! The steps of an operation: what the driver does with the state machines of reads and writes.
+//! The steps of an operation: its start and its end, and what the driver does with a read.
 
 use super::*;
+use crate::coordinator::operation::Step;
 
 impl Simulation {
     pub(super) fn begin(&mut self, client: usize) {
@@ -28,10 +29,8 @@ impl Simulation {
         };
         self.ops.push(Op {
             deletes,
-            election: None,
-            assists: false,
             finishes: false,
-            epoch: self.nodes[*home].epoch,
+            epoch: self.nodes[*home].replica.epoch,
             client,
             home: *home,
             machine: Machine::Gone,
@@ -57,39 +56,17 @@ impl Simulation {
     }
 
     pub(super) fn start_read(&mut self, id: OpId) {
-        let (machine, step) =
-            ReadMachine::start(Consistency::Quorum, needs(&self.nodes), &self.unreachable());
-        self.ops[id].machine = Machine::Read(machine);
+        let (machine, step) = ReadMachine::start(Consistency::Quorum, needs(), &self.unreachable());
+        self.ops[id].machine = Machine::Read(Box::new(machine));
         self.read_step(id, step);
     }
 
-    /// Restarts an operation; like the driver, drops responses to earlier requests.
-    pub(super) fn begin_again(&mut self, id: OpId) {
+    /// Restarts a read; like the driver, drops responses to earlier requests.
+    pub(super) fn read_again(&mut self, id: OpId) {
         self.counters.restarts += 1;
-        let off = self.unreachable();
-        let op = &mut self.ops[id];
-        op.round += 1;
-        op.issued = self.now;
-        match &mut op.machine {
-            Machine::Write(machine) => {
-                let step = machine.begin_again(&off);
-                self.write_step(id, step);
-            }
-            Machine::Read(_) => self.start_read(id),
-            Machine::Election | Machine::Gone => {}
-        }
-    }
-
-    pub(super) fn start_write(&mut self, id: OpId) {
-        let op = &self.ops[id];
-        self.nodes[op.home].holder = Some(id);
-        let intent = request(op);
-        if self.elections && intent.condition.excludes_others() {
-            return self.elect(id, Some(intent));
-        }
-        let (machine, step) = WriteMachine::start(intent, needs(&self.nodes), &self.unreachable());
-        self.ops[id].machine = Machine::Write(machine);
-        self.write_step(id, step);
+        self.ops[id].round += 1;
+        self.ops[id].issued = self.now;
+        self.start_read(id);
     }
 
     /// The coordinator's view: sometimes crashed nodes are known to be dead, and the order is
@@ -117,7 +94,7 @@ impl Simulation {
         match &mut op.machine {
             Machine::Write(machine) => {
                 let step = machine.on_late();
-                if let RoundStep::Ask(more) = &step {
+                if let Step::Ask(more) = &step {
                     self.counters.hedged += more.len();
                 }
                 self.write_step(id, step);
@@ -129,93 +106,14 @@ impl Simulation {
                 }
                 self.read_step(id, step);
             }
-            Machine::Election => self.late_election(id),
             Machine::Gone => {}
         }
-    }
-
-    pub(super) fn write_step(&mut self, id: OpId, step: RoundStep<Written>) {
-        match step {
-            RoundStep::Wait => {}
-            RoundStep::Ask(asks) => self.send(id, asks),
-            RoundStep::Stamp { seen } => self.stamp(id, seen),
-            RoundStep::Again => self.begin_again(id),
-            RoundStep::Done(_) | RoundStep::Failed(_) if self.ops[id].assists => {
-                self.ballot(id, 0);
-            }
-            RoundStep::Failed(_) if self.is_stale_winner(id) => self.ballot(id, 0),
-            RoundStep::Done(written) => {
-                self.counters.acknowledged += 1;
-                self.counters.siblings += usize::from(written.record.siblings.len() > 1);
-                self.ops[id].acknowledged = true;
-                let conditional = self.ops[id].condition != Condition::Always;
-                self.counters.conditional_writes += usize::from(conditional);
-                let client = self.ops[id].client;
-                self.contexts[client] = Some(written.record.clock.clone());
-                self.decide(id, Some(Action::Write(self.ops[id].value)), true);
-            }
-            RoundStep::Failed(unmet) => self.fail_write(id, &unmet),
-        }
-    }
-
-    pub(super) fn fail_write(&mut self, id: OpId, unmet: &OperationFailure) {
-        let unknown = matches!(
-            unmet,
-            OperationFailure::Unanswered {
-                may_have_written: true,
-                ..
-            }
-        );
-        self.counters.unknown += usize::from(unknown);
-        self.counters.refused += usize::from(!unknown);
-        let not_alone = matches!(unmet, OperationFailure::NotAlone { .. });
-        self.counters.not_alone += usize::from(not_alone);
-        self.counters.false_conditions +=
-            usize::from(matches!(unmet, OperationFailure::Precondition { .. }));
-        let stored = unknown || not_alone;
-        let action = stored.then_some(Action::Write(self.ops[id].value));
-        self.decide(id, action, false);
-    }
-
-    /// Issues a dot and a timestamp for a new record.
-    pub(super) fn issue(&mut self, id: OpId, seen: Hlc) -> (Dot, Hlc) {
-        let op = &mut self.ops[id];
-        let node = &mut self.nodes[op.home];
-        node.counter += 1;
-        let wall = self.now + node.skew;
-        node.clock = node.clock.next(seen, wall);
-        if let Some(bound) = bound_to_store(node.clock, wall, node.clock_bound) {
-            node.clock_bound = bound;
-        }
-        let dot = dot(node.id.as_str(), node.counter);
-        op.dot = Some(dot.clone());
-        op.round += 1;
-        (dot, node.clock)
-    }
-
-    pub(super) fn stamp(&mut self, id: OpId, seen: Hlc) {
-        let off = self.unreachable();
-        let (dot, hlc) = self.issue(id, seen);
-        let op = &mut self.ops[id];
-        let Machine::Write(machine) = &mut op.machine else {
-            panic!("only writes stamp");
-        };
-        let step = machine.stamp(dot, hlc, &off);
-        if let RoundStep::Ask(asks) = &step
-            && let Some((_, ReplicaRequest::Store(record))) = asks.first()
-        {
-            op.covered = op.context.clone().unwrap_or_else(|| record.clock.clone());
-        }
-        self.write_step(id, step);
     }
 
     pub(super) fn read_step(&mut self, id: OpId, step: RoundStep<ReadDone>) {
         match step {
             RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
             RoundStep::Ask(asks) => self.send(id, asks),
-            RoundStep::Done(_) | RoundStep::Failed(_) if self.ops[id].assists => {
-                self.ballot(id, 0);
-            }
             RoundStep::Done(done) => {
                 self.counters.repaired += done.repaired.len();
                 let client = self.ops[id].client;
@@ -223,7 +121,6 @@ impl Simulation {
                 let found = self.value_of(&done.record);
                 // tombstone GC may turn a deleted key into a missing one
                 let is_told = found.is_some() || !self.elections;
-                let is_told = is_told && !self.ops[id].finishes;
                 self.decide(id, is_told.then_some(Action::Read(found)), true);
                 if let Machine::Read(machine) = &mut self.ops[id].machine {
                     let asks = machine.leftovers();
@@ -247,6 +144,13 @@ impl Simulation {
             });
         }
         let (client, home) = (op.client, op.home);
+        if let Machine::Write(operation) = &op.machine
+            && let Some(state) = operation.dot_state()
+        {
+            self.nodes[home]
+                .unresolved
+                .record(&crate::testing::key("k"), &state);
+        }
         if !op.finishes {
             self.within(40, Event::Begin { client });
         }
@@ -263,12 +167,11 @@ impl Simulation {
             return;
         }
         match &self.ops[id].machine {
-            _ if self.ops[id].election.is_some() => self.late_for_client(id),
             Machine::Write(machine) => {
                 let unmet = machine.on_deadline();
                 self.fail_write(id, &unmet);
             }
-            Machine::Read(_) | Machine::Election => self.decide(id, None, false),
+            Machine::Read(_) => self.decide(id, None, false),
             Machine::Gone => {
                 // the write never got the key's lock
                 let home = self.ops[id].home;

@@ -7,7 +7,7 @@ impl Simulation {
     pub fn lost_writes(&self) -> usize {
         let end = self.nodes[..REPLICAS]
             .iter()
-            .fold(Record::default(), |all, n| all.merge(&n.stored));
+            .fold(Record::default(), |all, n| all.merge(&n.replica.stored));
         let gone = |op: &&Op| {
             // GC removes tombstones
             let Some(dot) = op.dot.as_ref().filter(|_| op.acknowledged && !op.deletes) else {

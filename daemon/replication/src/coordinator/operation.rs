@@ -1,0 +1,541 @@
+//! One write from its request to its answer: which state machine runs next, and what its result means. Pure;
+//! the driver sends the requests, supplies dots and timestamps, and pauses.
+//!
+//! - A plain write is a [`WriteMachine`].
+//! - A conditional write first looks at one replica, so that a write that cannot succeed outbids no other.
+//!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
+//! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
+//!   So a quorum read, which writes that record back, decides it.
+
+use std::{sync::Arc, time::Duration};
+
+use ringd_base::failpoints::broken;
+use ringmaster_shared::{
+    api::data::Consistency,
+    clock::Hlc,
+    id::NodeId,
+    key::Key,
+    proposal::WriteBallot,
+    version::{Dot, Record, RecordVersion},
+};
+
+use super::{
+    WriteRequest,
+    election::{Ballot, Decision, Election, Fate},
+    read::{ReadDone, ReadMachine},
+    round::{
+        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
+        Round, RoundStep,
+    },
+    write::{AGAIN_MAX, Condition, Needs, WriteMachine, Written},
+};
+
+/// Why the replicas are missing for a write whose deadline passed between two attempts.
+const CONTENDED: &str = "busy with other writes of the key";
+
+pub type Requests = Vec<(NodeId, ReplicaRequest)>;
+
+/// The replicas of the key at the coordinator's epoch.
+#[derive(Debug, Clone)]
+pub struct Replicas {
+    pub needs: Needs,
+    pub reach: Reach,
+    pub hold_elections: bool,
+}
+
+/// What the driver has to do next.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Step {
+    /// Wait for responses, or for the hedge timer.
+    Wait,
+    /// Send these beside the pending requests.
+    Ask(Requests),
+    /// Drop the pending requests, and send these.
+    Begin(Requests),
+    /// As `Begin`, for the requests that store the winner of this round.
+    Publish {
+        round: u64,
+        requests: Requests,
+    },
+    /// Drop the pending requests, and call [`WriteOperation::stamp`] with a timestamp above `seen`.
+    Stamp {
+        seen: Hlc,
+    },
+    /// Drop the pending requests, take a new `issued` timestamp, and call [`WriteOperation::attempt`].
+    Attempt,
+    /// As `Attempt`, after a random pause: another coordinator holds a ballot.
+    BackOff,
+    /// `None` for [`WriteOperation::finishing`].
+    Done(Option<Written>),
+    Failed(OperationFailure),
+}
+
+/// Whether the dot of a write can be found by later queries: see [`unresolved`](super::unresolved).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DotState {
+    OnQuorum(Dot),
+    Unresolved(Dot),
+}
+
+/// What an attempt begins with.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    /// The look of a conditional write, or the version query of a plain one.
+    Beginning,
+    Ballot,
+    Read,
+}
+
+#[derive(Debug, Clone)]
+enum Phase {
+    Before(Start),
+    Look(Round),
+    Ballot(Ballot),
+    Read(ReadMachine),
+    /// A write without an election.
+    Write(WriteMachine),
+    /// Stores the record with which this write has won.
+    StoreOwn(WriteMachine),
+    /// Stores the winner of another coordinator.
+    StoreOther(WriteMachine),
+}
+
+#[derive(Debug, Clone)]
+pub struct WriteOperation {
+    request: WriteRequest,
+    replicas: Replicas,
+    me: NodeId,
+    phase: Phase,
+    election: Option<Box<Election>>,
+    /// No client waits: it only finishes the open proposal.
+    only_finishes: bool,
+    /// The highest round that is known to be used for the key.
+    used_round: u64,
+    dot: Option<Dot>,
+    /// Further attempts after a stale refusal, or a refusal that the quorum read did not confirm.
+    attempts_left: u32,
+}
+
+/// The request under which the record of another write is stored.
+fn without_client(key: Key) -> WriteRequest {
+    WriteRequest {
+        key,
+        value: None,
+        context: None,
+        condition: Condition::Always,
+        consistency: Consistency::Quorum,
+        timeout: Duration::ZERO,
+    }
+}
+
+impl WriteOperation {
+    /// Continues with [`Self::attempt`]. `me` is the coordinator.
+    pub fn new(request: WriteRequest, replicas: Replicas, me: NodeId) -> Self {
+        Self {
+            request,
+            replicas,
+            me,
+            phase: Phase::Before(Start::Beginning),
+            election: None,
+            only_finishes: false,
+            used_round: 0,
+            dot: None,
+            attempts_left: AGAIN_MAX,
+        }
+    }
+
+    /// Finishes the open proposal of a key, and then repairs the replicas that are behind.
+    pub fn finishing(key: Key, replicas: Replicas, me: NodeId) -> Self {
+        Self {
+            election: Some(Box::new(Election::new(None))),
+            only_finishes: true,
+            ..Self::new(without_client(key), replicas, me)
+        }
+    }
+
+    /// Begins an attempt. If it holds a ballot, that is `least` or one of a later round.
+    pub fn attempt(&mut self, least: WriteBallot) -> Step {
+        let Replicas { needs, reach, .. } = &self.replicas;
+        match &mut self.phase {
+            Phase::Write(machine) => {
+                let step = machine.begin_again(reach);
+                self.after_write(step)
+            }
+            Phase::Before(Start::Read) => {
+                let (machine, step) = ReadMachine::start(Consistency::Quorum, needs.clone(), reach);
+                self.phase = Phase::Read(machine);
+                self.after_read(step)
+            }
+            Phase::Before(Start::Ballot) => self.hold_ballot(least),
+            _ => self.begin(),
+        }
+    }
+
+    fn needs_election(&self) -> bool {
+        self.replicas.hold_elections
+            && self.request.condition.excludes_others()
+            && self.request.consistency != Consistency::One
+    }
+
+    fn begin(&mut self) -> Step {
+        let Replicas { needs, reach, .. } = &self.replicas;
+        if self.election.is_none() && !self.needs_election() {
+            let (machine, step) = WriteMachine::start(self.request.clone(), needs.clone(), reach);
+            self.phase = Phase::Write(machine);
+            return self.after_write(step);
+        }
+        let new = || Box::new(Election::new(Some(self.request.clone())));
+        self.election.get_or_insert_with(new);
+        let round = Round::choose(needs.read.clone().one(), reach);
+        let first = round.waiting().to_vec();
+        self.phase = Phase::Look(round);
+        self.look_at(first)
+    }
+
+    fn next(&mut self, start: Start) -> Step {
+        self.phase = Phase::Before(start);
+        Step::Attempt
+    }
+
+    /// As [`Self::next`], for the attempts whose number is limited.
+    fn retry(&mut self, start: Start) -> Option<Step> {
+        self.attempts_left = self.attempts_left.checked_sub(1)?;
+        Some(self.next(start))
+    }
+
+    fn look_at(&mut self, replicas: Vec<NodeId>) -> Step {
+        match &self.phase {
+            // the ballot reports what is missing
+            Phase::Look(round) if !round.can_be_met() => self.next(Start::Ballot),
+            _ if replicas.is_empty() => Step::Wait,
+            _ => {
+                let ask = |id| (id, ReplicaRequest::Version);
+                Step::Ask(replicas.into_iter().map(ask).collect())
+            }
+        }
+    }
+
+    fn after_look(&mut self, version: &RecordVersion) -> Step {
+        self.used_round = self.used_round.max(version.clock.decided());
+        let fate = self.election.as_mut().map(|e| e.fate(&version.clock));
+        let holds = self
+            .request
+            .condition
+            .holds(&version.clock, version.present);
+        match fate {
+            Some(Fate::Won) => self.next(Start::Read),
+            Some(Fate::NotProposed) if !holds => {
+                let (clock, present) = (version.clock.clone(), version.present);
+                self.refuse(OperationFailure::Precondition { clock, present })
+            }
+            _ => self.next(Start::Ballot),
+        }
+    }
+
+    fn refuse(&mut self, refusal: OperationFailure) -> Step {
+        if broken("refusal-read") {
+            return Step::Failed(refusal);
+        }
+        self.next(Start::Read)
+    }
+
+    fn hold_ballot(&mut self, least: WriteBallot) -> Step {
+        let Some(election) = &self.election else {
+            return self.begin();
+        };
+        let round = least.round.max(self.used_round.saturating_add(1));
+        self.used_round = round;
+        let Replicas { needs, reach, .. } = &self.replicas;
+        let (ballot, step) = election.begin(WriteBallot { round, ..least }, needs, reach, &self.me);
+        self.phase = Phase::Ballot(ballot);
+        self.after_ballot(step)
+    }
+
+    fn after_ballot(&mut self, step: RoundStep<Decision>) -> Step {
+        match step {
+            RoundStep::Wait => Step::Wait,
+            RoundStep::Ask(requests) => match requests.first() {
+                Some((_, ReplicaRequest::Propose { .. })) => Step::Begin(requests),
+                _ => Step::Ask(requests),
+            },
+            RoundStep::Stamp { seen } => Step::Stamp { seen },
+            RoundStep::Again => self.next(Start::Ballot),
+            RoundStep::Done(Decision::Won(record)) => self.store(record, true),
+            RoundStep::Done(Decision::Other(record)) => self.store(record, false),
+            RoundStep::Done(Decision::Outbid(promised)) => {
+                self.used_round = self.used_round.max(promised.round);
+                let step = self.next(Start::Beginning);
+                if promised.ends_round() {
+                    step
+                } else {
+                    Step::BackOff
+                }
+            }
+            // the record that decided the proposal may not have reached this node
+            RoundStep::Done(Decision::Idle) => self.next(Start::Read),
+            RoundStep::Failed(failure) if failure.is_refusal() => self.refuse(failure),
+            RoundStep::Failed(failure) => Step::Failed(self.for_client(failure)),
+        }
+    }
+
+    fn store(&mut self, record: Arc<Record>, is_own: bool) -> Step {
+        let round = record.clock.decided();
+        let request = if is_own {
+            self.request.clone()
+        } else {
+            without_client(self.request.key.clone())
+        };
+        let Replicas { needs, reach, .. } = &self.replicas;
+        let (machine, step) = WriteMachine::elected(request, record, needs.clone(), reach);
+        self.phase = if is_own {
+            Phase::StoreOwn(machine)
+        } else {
+            Phase::StoreOther(machine)
+        };
+        match self.after_write(step) {
+            Step::Ask(requests) => Step::Publish { round, requests },
+            step => step,
+        }
+    }
+
+    fn after_write(&mut self, step: RoundStep<Written>) -> Step {
+        match (step, &self.phase) {
+            (RoundStep::Wait, _) => Step::Wait,
+            (RoundStep::Ask(requests), _) => Step::Ask(requests),
+            (RoundStep::Stamp { seen }, _) => Step::Stamp { seen },
+            (RoundStep::Again, _) => Step::Attempt,
+            (RoundStep::Done(_), Phase::StoreOther(_)) => self.next(Start::Beginning),
+            (RoundStep::Done(mut written), _) => {
+                // the stored record may have later writes, which the client has not seen
+                if let Some(own) = self.election.as_ref().and_then(|e| e.own_record()) {
+                    written.record = own;
+                }
+                Step::Done(Some(written))
+            }
+            (RoundStep::Failed(failure), _) if failure.is_refusal() => self.refuse(failure),
+            (RoundStep::Failed(failure), Phase::StoreOwn(machine) | Phase::StoreOther(machine))
+                if machine.is_stale() =>
+            {
+                let again = self.retry(Start::Beginning);
+                again.unwrap_or_else(|| Step::Failed(self.for_client(failure)))
+            }
+            (RoundStep::Failed(failure), _) => Step::Failed(self.for_client(failure)),
+        }
+    }
+
+    fn after_read(&mut self, step: RoundStep<ReadDone>) -> Step {
+        let record = match step {
+            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => return Step::Wait,
+            RoundStep::Ask(requests) => return Step::Ask(requests),
+            RoundStep::Failed(failure) => return Step::Failed(self.for_client(failure)),
+            RoundStep::Done(_) if self.only_finishes => return Step::Done(None),
+            RoundStep::Done(done) => done.record,
+        };
+        self.used_round = self.used_round.max(record.clock.decided());
+        let start = match self.election.as_mut().map(|e| e.fate(&record.clock)) {
+            Some(Fate::Won) => return self.store(record, true),
+            Some(Fate::Open) => return self.next(Start::Ballot),
+            Some(Fate::NotProposed) => Start::Ballot,
+            None => Start::Beginning,
+        };
+        let present = record.winner().is_some_and(|s| s.value.is_some());
+        match self.request.refusal(&record, present) {
+            Some(refusal) => Step::Failed(refusal),
+            // another write has superseded the reason
+            None => self
+                .retry(start)
+                .unwrap_or(Step::Failed(OperationFailure::Contended)),
+        }
+    }
+
+    /// The failure of a step, with the outcome of the whole write.
+    fn for_client(&self, failure: OperationFailure) -> OperationFailure {
+        match &self.election {
+            Some(election) => failure.with_outcome(election.may_have_won()),
+            None => failure,
+        }
+    }
+
+    pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {
+        match (&mut self.phase, &mut self.election) {
+            (Phase::Look(_), _) => match response {
+                ReplicaResponse::Version(version) => self.after_look(&version.unwrap_or_default()),
+                _ => Step::Wait,
+            },
+            (Phase::Ballot(ballot), Some(election)) => {
+                let step = ballot.on_response(election, replica, response);
+                self.after_ballot(step)
+            }
+            (Phase::Read(machine), _) => {
+                let step = machine.on_response(replica, response);
+                self.after_read(step)
+            }
+            (Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
+                let step = machine.on_response(replica, response);
+                self.after_write(step)
+            }
+            (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
+        }
+    }
+
+    pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> Step {
+        match (&mut self.phase, &mut self.election) {
+            (Phase::Look(round), _) => {
+                round.failed(replica, failure.why);
+                let more = round.ask_for_failed();
+                self.look_at(more)
+            }
+            (Phase::Ballot(ballot), Some(election)) => {
+                let step = ballot.on_failure(election, replica, failure);
+                self.after_ballot(step)
+            }
+            // the record to write back may have been deleted since it was read
+            (Phase::Read(_), _) if failure.kind == FailureKind::Stale && self.attempts_left > 0 => {
+                self.attempts_left -= 1;
+                self.next(Start::Read)
+            }
+            (Phase::Read(machine), _) => {
+                let step = machine.on_failure(replica, failure);
+                self.after_read(step)
+            }
+            (Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
+                let step = machine.on_failure(replica, failure);
+                self.after_write(step)
+            }
+            (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
+        }
+    }
+
+    /// The hedge delay has passed.
+    pub fn on_late(&mut self) -> Step {
+        match &mut self.phase {
+            Phase::Look(round) => {
+                let more = round.ask_for_late();
+                self.look_at(more)
+            }
+            Phase::Ballot(ballot) => {
+                let step = ballot.on_late();
+                self.after_ballot(step)
+            }
+            Phase::Read(machine) => {
+                let step = machine.on_late();
+                self.after_read(step)
+            }
+            Phase::Write(machine) => {
+                let step = machine.on_late();
+                self.after_write(step)
+            }
+            _ => Step::Wait,
+        }
+    }
+
+    /// Whether [`Self::on_late`] would do anything.
+    pub fn can_hedge(&self) -> bool {
+        match &self.phase {
+            Phase::Look(round) => round.has_reserve(),
+            Phase::Ballot(ballot) => ballot.can_hedge(),
+            Phase::Read(machine) => machine.can_hedge(),
+            Phase::Write(machine) => machine.can_hedge(),
+            _ => false,
+        }
+    }
+
+    /// Continues under a changed topology. `refuser` reported it and did nothing. The driver must drop
+    /// the pending requests.
+    pub fn on_topology_change(&mut self, refuser: Option<&NodeId>, replicas: Replicas) -> Step {
+        self.replicas = replicas;
+        let needs_election = self.needs_election();
+        let Replicas { needs, reach, .. } = &self.replicas;
+        match &mut self.phase {
+            Phase::Write(machine) if needs_election && machine.record().is_none() => {
+                self.next(Start::Beginning)
+            }
+            Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
+                if needs_election {
+                    machine.supersede();
+                }
+                let step = machine.on_topology_change(refuser, needs.clone(), reach);
+                self.after_write(step)
+            }
+            Phase::Read(_) => self.next(Start::Read),
+            Phase::Before(_) | Phase::Look(_) | Phase::Ballot(_) => self.next(Start::Beginning),
+        }
+    }
+
+    /// Takes note of replicas that cannot be asked, for the next attempt.
+    pub fn avoid(&mut self, reach: &Reach) {
+        self.replicas
+            .reach
+            .unreachable
+            .clone_from(&reach.unreachable);
+    }
+
+    pub fn on_deadline(&self) -> OperationFailure {
+        let failure = match &self.phase {
+            Phase::Look(round) => round.unanswered(false),
+            Phase::Ballot(ballot) => ballot.on_deadline(),
+            Phase::Read(machine) => machine.on_deadline(),
+            Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
+                machine.on_deadline()
+            }
+            Phase::Before(_) => {
+                let need = &self.replicas.needs.write;
+                let busy = |id| (id, CONTENDED.to_owned());
+                let reach = need.replicas().into_iter().map(busy).collect();
+                Round::choose(need.clone(), &reach).unanswered(false)
+            }
+        };
+        self.for_client(failure)
+    }
+
+    /// Whether the next dot must not cover dots that the write has not seen: it has a context or a condition.
+    pub fn must_keep_unseen(&self) -> bool {
+        self.request.must_keep_unseen()
+    }
+
+    /// Whether the replicas returned this dot before [`Step::Stamp`].
+    pub fn has_seen(&self, dot: &Dot) -> bool {
+        match &self.phase {
+            Phase::Write(machine) => machine.has_seen(dot),
+            Phase::Ballot(ballot) => ballot.has_seen(dot),
+            _ => false,
+        }
+    }
+
+    /// Continues after [`Step::Stamp`].
+    pub fn stamp(&mut self, dot: Dot, hlc: Hlc) -> Step {
+        self.dot = Some(dot.clone());
+        match (&mut self.phase, &mut self.election) {
+            (Phase::Write(machine), _) => {
+                let step = machine.stamp(dot, hlc, &self.replicas.reach);
+                self.after_write(step)
+            }
+            (Phase::Ballot(ballot), Some(election)) => {
+                let step = ballot.stamp(election, dot, hlc);
+                self.after_ballot(step)
+            }
+            _ => Step::Wait,
+        }
+    }
+
+    /// `None` if no replica has the dot, and none ever will.
+    pub fn dot_state(&self) -> Option<DotState> {
+        let dot = self.dot.clone()?;
+        let may_exist = match (&self.phase, &self.election) {
+            (Phase::Write(machine) | Phase::StoreOwn(machine), _) if machine.is_on_quorum() => {
+                return Some(DotState::OnQuorum(dot));
+            }
+            (Phase::Write(machine), _) => machine.may_have_written(),
+            (_, election) => election.as_ref().is_some_and(|e| e.may_have_won()),
+        };
+        may_exist.then_some(DotState::Unresolved(dot))
+    }
+
+    /// After the end: the machine that stores this write, for the replicas that have not answered yet.
+    pub fn storing(&mut self) -> Option<&mut WriteMachine> {
+        match &mut self.phase {
+            Phase::Write(machine) | Phase::StoreOwn(machine) => Some(machine),
+            _ => None,
+        }
+    }
+}

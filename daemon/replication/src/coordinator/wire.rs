@@ -1,0 +1,63 @@
+//! Translates between the messages of the state machines and those between nodes.
+
+use std::sync::Arc;
+
+use ringd_rpc::frames::{Held, Request, Response};
+use ringmaster_shared::{clock::Hlc, key::Key, proposal::Proposal, version::Record};
+
+use super::round::{Promise, ReplicaRequest, ReplicaResponse};
+
+impl ReplicaRequest {
+    pub(super) fn into_wire(self, key: &Key, issued: Hlc) -> Request {
+        let key = key.clone();
+        match self {
+            Self::Version => Request::ReadVersion { key },
+            Self::Record => Request::ReadRecord { key },
+            Self::Store(record) => Request::Write {
+                key,
+                issued,
+                record: Arc::unwrap_or_clone(record),
+            },
+            Self::Prepare { ballot, whole } => Request::Prepare { key, ballot, whole },
+            Self::Propose { ballot, record } => Request::Propose {
+                key,
+                issued,
+                proposal: Proposal {
+                    ballot,
+                    record: Arc::unwrap_or_clone(record),
+                },
+            },
+        }
+    }
+}
+
+impl ReplicaResponse {
+    /// `None` if no [`ReplicaRequest`] is answered in this way.
+    pub(super) fn from_wire(response: Response) -> Option<Self> {
+        Some(match response {
+            Response::Version { version } => Self::Version(version),
+            Response::Record { record } => Self::Record(record),
+            Response::Done => Self::Stored,
+            Response::Outbid { promised } => Self::Outbid(promised),
+            Response::Promised { held, proposal } => Self::Promised(Promise { held, proposal }),
+            _ => return None,
+        })
+    }
+
+    /// The latest timestamp of what the replica has stored.
+    pub(super) fn hlc(&self) -> Option<Hlc> {
+        match self {
+            Self::Version(version)
+            | Self::Promised(Promise {
+                held: Held::Version(version),
+                ..
+            }) => version.as_ref().map(|version| version.hlc),
+            Self::Record(record)
+            | Self::Promised(Promise {
+                held: Held::Record(record),
+                ..
+            }) => record.as_ref().map(Record::max_hlc),
+            Self::Stored | Self::Outbid(_) => None,
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! What a replica decides about one key, apart from its [promises](crate::promises). Pure.
+
+use ringd_base::failpoints::broken;
+use ringd_rpc::frames::TombstoneState;
+use ringmaster_shared::{
+    proposal::{Proposal, WriteBallot},
+    version::VersionVector,
+};
+
+/// Refuses a proposal whose round the stored record has decided, and names the ballot to outbid.
+pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<(), WriteBallot> {
+    if proposal.is_decided_in(stored) {
+        return Err(WriteBallot::end_of(stored.decided()));
+    }
+    Ok(())
+}
+
+/// Whether a proposal that is copied from another replica takes the place of this replica's own.
+pub fn replaces(copied: &Proposal, own: Option<&Proposal>) -> bool {
+    own.is_none_or(|own| own.ballot < copied.ballot)
+}
+
+/// What a member has of a key whose tombstone the collector wants to remove.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct KeyFacts {
+    pub is_replica: bool,
+    /// Of the stored record.
+    pub fingerprint: Option<u64>,
+    pub has_proposal: bool,
+    pub has_hint: bool,
+    /// The member is coordinating a write of the key.
+    pub is_writing: bool,
+}
+
+impl KeyFacts {
+    /// The answer about the tombstone with this fingerprint.
+    pub fn tombstone_state(self, tombstone: u64) -> TombstoneState {
+        // a running write learns from the tombstone that it has won, and must not be proposed again
+        if self.has_hint || (self.is_writing && !broken("gc-despite-write")) {
+            TombstoneState::Hinted
+        } else if !self.is_replica {
+            TombstoneState::Gone
+        } else if may_drop_tombstone(self.has_proposal) && self.fingerprint == Some(tombstone) {
+            TombstoneState::Holds
+        } else {
+            TombstoneState::Differs
+        }
+    }
+}
+
+/// An open proposal may be of a write that the tombstone covers, and would then be stored again.
+pub fn may_drop_tombstone(has_proposal: bool) -> bool {
+    !has_proposal || broken("gc-despite-proposal")
+}

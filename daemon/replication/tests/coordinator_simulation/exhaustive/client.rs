@@ -1,0 +1,401 @@
+//! A client and its coordinator. The real state machines decide; this passes them what the driver would.
+
+use ringmaster_shared::{
+    api::data::Consistency,
+    clock::Hlc,
+    proposal::WriteBallot,
+    version::{Dot, Record, Value, VersionVector},
+};
+
+use super::{
+    super::replica::{Answer, Refusal, index_of, needs, node_id},
+    scenario::{Known, Op, Program, When},
+    verdict::{Call, Outcome, Requires, WriteId},
+};
+use crate::{
+    coordinator::{
+        WriteRequest,
+        operation::{Replicas, Requests, Step, WriteOperation},
+        read::{ReadDone, ReadMachine},
+        round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+        unresolved::UnresolvedDots,
+        write::Condition,
+    },
+    testing::{dot_of, key, number},
+};
+
+/// Dots that one write may take. The counter of a dot tells which write took it.
+const DOTS_OF_A_WRITE: u64 = 8;
+
+pub fn write_of(dot: &Dot) -> WriteId {
+    (dot.counter / DOTS_OF_A_WRITE) as WriteId
+}
+
+/// A value is a set of writes, one bit for each.
+pub fn elements(record: &Record) -> u64 {
+    let values = record.siblings.iter().filter_map(|s| s.value.as_ref());
+    let bits = |(Value::Json(text) | Value::Raw(text)): &Value| -> u64 {
+        String::from_utf8_lossy(text).parse().expect("a number")
+    };
+    values.map(bits).fold(0, |all, one| all | one)
+}
+
+/// The write whose value a read of this record returns.
+pub fn visible(record: &Record) -> Option<WriteId> {
+    let winner = record.winner().filter(|winner| winner.value.is_some());
+    winner.map(|winner| write_of(&winner.dot))
+}
+
+#[derive(Debug, Clone)]
+pub enum Input {
+    /// The client sends its next request.
+    Start,
+    Answer(usize, Answer),
+    Timeout,
+    /// The coordinator is killed and starts again.
+    Crash,
+}
+
+/// What one input leads to.
+#[derive(Debug, Default)]
+pub struct Output {
+    /// Responses to earlier requests are not awaited any more.
+    pub drops_pending: bool,
+    pub requests: Vec<(usize, ReplicaRequest)>,
+    pub called: Option<(WriteId, Call)>,
+    pub returned: Option<(WriteId, Outcome)>,
+}
+
+#[derive(Debug, Clone)]
+enum Running {
+    Read(Box<ReadMachine>),
+    Write(Box<WriteOperation>),
+}
+
+#[derive(Debug, Clone)]
+pub struct Client {
+    /// Operations that have ended.
+    ended: usize,
+    running: Option<Running>,
+    /// What the last answer showed.
+    last: Record,
+    ballots: u8,
+    dots: u64,
+    pub issued: u64,
+    pub epoch: u64,
+    actor_epoch: u64,
+    clock: Hlc,
+    unresolved: UnresolvedDots,
+}
+
+fn replicas() -> Replicas {
+    Replicas {
+        needs: needs(),
+        reach: Reach::default(),
+        hold_elections: true,
+    }
+}
+
+impl Client {
+    pub fn new(initial: &Record) -> Self {
+        Self {
+            ended: 0,
+            running: None,
+            last: initial.clone(),
+            ballots: 0,
+            dots: 0,
+            issued: 0,
+            epoch: 0,
+            actor_epoch: 1,
+            clock: Hlc(0),
+            unresolved: UnresolvedDots::default(),
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub fn is_writing(&self) -> bool {
+        matches!(self.running, Some(Running::Write(_)))
+    }
+
+    pub fn has_more(&self, program: &Program) -> bool {
+        self.ended + usize::from(self.is_running()) < program.ops.len()
+    }
+
+    /// `now` is the time for `issued` and for timestamps.
+    pub fn handle(&mut self, program: &Program, input: Input, now: u64) -> Output {
+        let mut turn = Turn {
+            client: self,
+            program,
+            now,
+            output: Output::default(),
+        };
+        turn.handle(input);
+        turn.output
+    }
+}
+
+struct Turn<'a> {
+    client: &'a mut Client,
+    program: &'a Program,
+    now: u64,
+    output: Output,
+}
+
+impl Turn<'_> {
+    fn id(&self) -> WriteId {
+        self.program.first_id + self.client.ended as WriteId
+    }
+
+    fn handle(&mut self, input: Input) {
+        match (input, self.client.running.take()) {
+            (Input::Start, _) => self.start(),
+            (Input::Crash, running) => {
+                if running.is_some() {
+                    self.end(Outcome::Unknown);
+                }
+                let actor = dot_of(
+                    node_id(self.program.node).as_str(),
+                    self.client.actor_epoch,
+                    0,
+                )
+                .actor;
+                self.client.unresolved = UnresolvedDots::after_start(Some(actor));
+            }
+            (Input::Timeout, Some(Running::Write(operation))) => {
+                let failure = operation.on_deadline();
+                self.write(operation, Step::Failed(failure));
+            }
+            (Input::Timeout, _) => self.end(Outcome::NoEffect),
+            (Input::Answer(from, answer), Some(Running::Write(mut operation))) => {
+                let from = node_id(from);
+                let step = match answer {
+                    Ok(response) => operation.on_response(&from, response),
+                    Err(Refusal::Failed(failure)) => operation.on_failure(&from, failure),
+                    Err(Refusal::Newer(epoch)) => {
+                        self.client.epoch = epoch;
+                        self.drop_pending();
+                        operation.on_topology_change(Some(&from), replicas())
+                    }
+                };
+                self.write(operation, step);
+            }
+            (Input::Answer(from, answer), Some(Running::Read(mut machine))) => {
+                let step = match answer {
+                    Ok(response) => machine.on_response(&node_id(from), response),
+                    Err(Refusal::Failed(failure)) if failure.kind != FailureKind::Stale => {
+                        machine.on_failure(&node_id(from), failure)
+                    }
+                    // the driver begins the read again, as this client's next one would
+                    Err(_) => return self.end(Outcome::NoEffect),
+                };
+                self.read(machine, step);
+            }
+            (Input::Answer(..), None) => unreachable!("no request is pending"),
+        }
+    }
+
+    fn start(&mut self) {
+        self.client.issued = self.now;
+        let (id, me) = (self.id(), node_id(self.program.node));
+        let op = self.program.ops[self.client.ended];
+        let operation = match op {
+            Op::Read => {
+                self.output.called = Some((id, Call::Read));
+                let (machine, step) =
+                    ReadMachine::start(Consistency::Quorum, needs(), &Reach::default());
+                return self.read(Box::new(machine), step);
+            }
+            Op::Finish => WriteOperation::finishing(key("k"), replicas(), me),
+            Op::Put(_) | Op::Delete(_) | Op::Add(..) => {
+                let (request, requires) = self.request(op);
+                let deletes = request.value.is_none();
+                self.output.called = Some((id, Call::Write { requires, deletes }));
+                WriteOperation::new(request, replicas(), me)
+            }
+        };
+        self.write(Box::new(operation), Step::Attempt);
+    }
+
+    fn known(&self, known: Known) -> &Record {
+        match known {
+            Known::First => &self.program.initial,
+            Known::Last => &self.client.last,
+        }
+    }
+
+    fn request(&self, op: Op) -> (WriteRequest, Requires) {
+        let own = 1 << self.id();
+        let context =
+            |known| -> VersionVector { self.known(known).clock.clone().without_decision() };
+        let mut request = WriteRequest {
+            key: key("k"),
+            value: (!matches!(op, Op::Delete(_))).then(|| number(own)),
+            context: None,
+            condition: Condition::Always,
+            consistency: Consistency::Quorum,
+            timeout: std::time::Duration::ZERO,
+        };
+        let mut requires = Requires::Nothing;
+        match op {
+            Op::Put(When::Absent) | Op::Delete(When::Absent) => {
+                (request.condition, requires) = (Condition::Absent, Requires::Absent);
+            }
+            Op::Put(When::Matches(known)) | Op::Delete(When::Matches(known)) => {
+                let version = self.known(known).winner().map(|s| write_of(&s.dot));
+                request.condition = Condition::Exactly(context(known));
+                requires = Requires::Version(version);
+            }
+            Op::Add(known, consistency) => {
+                request.value = Some(number(own | elements(self.known(known))));
+                request.context = Some(context(known));
+                request.consistency = consistency;
+            }
+            _ => {}
+        }
+        (request, requires)
+    }
+
+    fn drop_pending(&mut self) {
+        self.output.drops_pending = true;
+        self.output.requests.clear();
+    }
+
+    fn send(&mut self, requests: Requests) {
+        let to = |(node, request)| (index_of(&node), request);
+        self.output.requests.extend(requests.into_iter().map(to));
+    }
+
+    fn end(&mut self, outcome: Outcome) {
+        self.drop_pending();
+        if self.program.ops[self.client.ended] != Op::Finish {
+            self.output.returned = Some((self.id(), outcome));
+        }
+        let client = &mut *self.client;
+        client.ended += 1;
+        (client.ballots, client.dots, client.issued) = (0, 0, 0);
+        if client.ended == self.program.ops.len() {
+            // nothing depends on the rest any more, so states that differ in it are one
+            *client = Client {
+                ended: client.ended,
+                ..Client::new(&Record::default())
+            };
+        }
+    }
+
+    /// Hedges at once: a request that is never delivered is as good as one that was never sent.
+    fn read(&mut self, mut machine: Box<ReadMachine>, step: RoundStep<ReadDone>) {
+        match step {
+            RoundStep::Done(done) => {
+                self.client.last = (*done.record).clone();
+                return self.end(Outcome::Found(visible(&done.record)));
+            }
+            RoundStep::Failed(_) => return self.end(Outcome::NoEffect),
+            RoundStep::Ask(requests) => self.send(requests),
+            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
+        }
+        while machine.can_hedge()
+            && let RoundStep::Ask(requests) = machine.on_late()
+        {
+            self.send(requests);
+        }
+        self.client.running = Some(Running::Read(machine));
+    }
+
+    fn write(&mut self, mut operation: Box<WriteOperation>, mut step: Step) {
+        loop {
+            step = match step {
+                Step::Wait if operation.can_hedge() => match operation.on_late() {
+                    Step::Wait => break,
+                    step => step,
+                },
+                Step::Wait => break,
+                Step::Ask(requests) => {
+                    self.send(requests);
+                    Step::Wait
+                }
+                Step::Begin(requests) | Step::Publish { requests, .. } => {
+                    self.drop_pending();
+                    Step::Ask(requests)
+                }
+                Step::Stamp { seen } => self.stamp(&mut operation, seen),
+                Step::Attempt | Step::BackOff => self.attempt(&mut operation),
+                Step::Done(written) => {
+                    if let Some(written) = written {
+                        self.client.last = (*written.record).clone();
+                    }
+                    return self.end_write(&operation, Outcome::Acknowledged);
+                }
+                Step::Failed(failure) => return self.end_write(&operation, outcome_of(&failure)),
+            };
+        }
+        self.client.running = Some(Running::Write(operation));
+    }
+
+    /// A write that has used up its ballots times out.
+    fn attempt(&mut self, operation: &mut WriteOperation) -> Step {
+        self.drop_pending();
+        self.client.issued = self.now;
+        let before = operation.clone();
+        let step = operation.attempt(WriteBallot {
+            round: self.program.least_round,
+            // as unique as the random ones
+            tie: self.program.tie << 8 | u64::from(self.id()),
+        });
+        let is_prepare = |(_, request): &(_, _)| matches!(request, ReplicaRequest::Prepare { .. });
+        if matches!(&step, Step::Ask(requests) if requests.iter().any(is_prepare)) {
+            self.client.ballots += 1;
+        }
+        if self.client.ballots > self.program.ballots {
+            *operation = before;
+            return Step::Failed(operation.on_deadline());
+        }
+        step
+    }
+
+    fn stamp(&mut self, operation: &mut WriteOperation, seen: Hlc) -> Step {
+        self.drop_pending();
+        let first = u64::from(self.id()) * DOTS_OF_A_WRITE;
+        let (client, me) = (&mut *self.client, node_id(self.program.node));
+        client.dots += 1;
+        assert!(client.dots < DOTS_OF_A_WRITE);
+        let mut dot = dot_of(me.as_str(), client.actor_epoch, first + client.dots);
+        let unseen = |dot: &Dot| !operation.has_seen(dot);
+        if operation.must_keep_unseen()
+            && client.unresolved.is_at_risk(&dot.actor, &key("k"), unseen)
+        {
+            client.actor_epoch += 1;
+            dot.actor.epoch = client.actor_epoch;
+        }
+        client.clock = client.clock.next(seen, self.now);
+        operation.stamp(dot, client.clock)
+    }
+
+    fn end_write(&mut self, operation: &WriteOperation, outcome: Outcome) {
+        if let Some(state) = operation.dot_state() {
+            self.client.unresolved.record(&key("k"), &state);
+        }
+        let is_durable = !matches!(
+            self.program.ops[self.client.ended],
+            Op::Add(_, Consistency::One)
+        );
+        self.end(if is_durable {
+            outcome
+        } else {
+            Outcome::Unknown
+        });
+    }
+}
+
+fn outcome_of(failure: &OperationFailure) -> Outcome {
+    match failure {
+        OperationFailure::Precondition { .. } => Outcome::Refused,
+        OperationFailure::Unanswered {
+            may_have_written: true,
+            ..
+        } => Outcome::Unknown,
+        _ => Outcome::NoEffect,
+    }
+}

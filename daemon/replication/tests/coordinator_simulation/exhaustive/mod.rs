@@ -1,0 +1,236 @@
+//! Exhaustive checks of reads and writes: small cases in every order of delivery, with three replicas.
+//!
+//! The steps are those of the real [`WriteOperation`](crate::coordinator::operation::WriteOperation), with its
+//! elections, of the real read machine, and of the replica's rules. Only the network, the disks and the time are
+//! modelled. Clocks stand still, so rounds are equal whenever they can be.
+//!
+//! To test the check, the same search must find a broken promise with any one rule left out.
+
+mod client;
+mod scenario;
+mod search;
+mod steps;
+mod verdict;
+
+use ringd_base::failpoints::while_broken;
+use ringmaster_shared::api::data::Consistency::{One, Quorum};
+
+use self::{
+    scenario::{
+        Known::{First, Last},
+        Op::{self, Add, Delete, Finish, Put, Read},
+        Scenario,
+        When::{Absent, Always, Matches},
+    },
+    search::search,
+    verdict::{
+        Outcome,
+        Promise::{Mixed, Register, Set},
+    },
+};
+use super::replica::REPLICAS;
+
+const REPLACE: Op = Put(Matches(First));
+const TAKE: Op = Put(Absent);
+const RELEASE: Op = Delete(Matches(First));
+
+/// No run breaks the promise, and each write succeeds in some run.
+fn holds(scenario: Scenario) {
+    let programs = scenario.programs.clone();
+    let searched = search(scenario);
+    eprintln!("{} states", searched.states);
+    if let Some(counterexample) = searched.counterexample {
+        panic!("{counterexample}");
+    }
+    for program in programs {
+        for (id, op) in (program.first_id..).zip(program.ops) {
+            let is_acknowledged = searched.outcomes.contains(&(id, Outcome::Acknowledged));
+            assert!(
+                is_acknowledged || matches!(op, Read | Finish | Add(_, One)),
+                "{op:?} never succeeds"
+            );
+        }
+    }
+}
+
+/// The promise holds, and does not without any one of these rules.
+fn needs(rules: &[&'static str], scenario: Scenario) {
+    for rule in rules {
+        let searched = while_broken(rule, || search(scenario.clone()));
+        let counterexample = searched.counterexample;
+        eprintln!(
+            "without {rule}, {}",
+            counterexample.as_deref().unwrap_or("nothing fails")
+        );
+        assert!(counterexample.is_some(), "nothing fails without {rule}");
+    }
+    holds(scenario);
+}
+
+fn two_writes(ballots: u8) -> Scenario {
+    Scenario::present(Register)
+        .client(ballots, &[REPLACE])
+        .client(ballots, &[REPLACE])
+}
+
+/// One client releases a lock and asks for it again, while another one asks for it.
+fn a_lock_changes_hands() -> Scenario {
+    Scenario::present(Register)
+        .client(3, &[RELEASE, TAKE])
+        .client(1, &[Finish, TAKE])
+}
+
+/// A value is deleted and its tombstone collected, while a proposal of the value is late.
+fn a_late_proposal() -> Scenario {
+    Scenario::absent(Mixed)
+        .client(1, &[TAKE, Delete(Always)])
+        .client(1, &[Finish, Finish])
+        .with(|faults| (faults.collections, faults.timeouts) = (1, 1))
+}
+
+/// `eggs` is added with a context from before `tea`, through the coordinator of `milk`.
+fn a_set() -> Scenario {
+    let (tea, milk, eggs) = (Add(First, Quorum), Add(Last, Quorum), Add(First, Quorum));
+    Scenario::absent(Set)
+        .client(0, &[tea])
+        .client(0, &[Read, milk, eggs])
+        .in_every_order()
+}
+
+#[test]
+fn plain_writes_and_reads_are_linearizable() {
+    let scenario = Scenario::present(Mixed)
+        .client(0, &[Put(Always), Read])
+        .client(0, &[Delete(Always)])
+        .client(0, &[Read]);
+    needs(
+        &["version-query", "write-back", "early-ack"],
+        scenario.in_every_order(),
+    );
+}
+
+#[test]
+fn one_of_two_writes_replaces_a_version() {
+    let rules = [
+        "promises",
+        "accept-quorum",
+        "open-proposals",
+        "highest-proposal",
+        "decided-proposals",
+        "own-dot",
+        "same-record",
+        "lost-proposal",
+        "refusal-read",
+    ];
+    needs(&rules, two_writes(2).in_every_order());
+}
+
+#[test]
+fn one_of_three_writes_replaces_a_version() {
+    holds(two_writes(1).client(1, &[REPLACE]));
+}
+
+#[test]
+fn rounds_may_differ_and_replicas_may_coordinate() {
+    let first = Scenario::present(Register).client(2, &[REPLACE]).through(0);
+    holds(first.ahead(2).client(2, &[REPLACE]).through(1));
+}
+
+#[test]
+fn a_lock_has_one_holder() {
+    needs(&["found-round"], a_lock_changes_hands());
+}
+
+#[test]
+fn a_round_decides_one_write() {
+    let scenario = Scenario::absent(Register)
+        .client(1, &[RELEASE])
+        .client(1, &[TAKE])
+        .client(1, &[TAKE]);
+    needs(&["decided-round"], scenario);
+}
+
+#[test]
+fn promises_outlast_a_restart() {
+    needs(
+        &["promise-bound"],
+        two_writes(2).with(|faults| faults.restarts = 1),
+    );
+}
+
+#[test]
+fn votes_outlast_a_lost_data_directory() {
+    let scenario = Scenario::present(Register)
+        .client(1, &[REPLACE])
+        .client(2, &[REPLACE]);
+    needs(
+        &["copied-proposals"],
+        scenario.with(|faults| faults.wipes = 1),
+    );
+}
+
+#[test]
+fn an_error_says_whether_the_write_may_take_effect() {
+    holds(two_writes(2).with(|faults| (faults.broken_connections, faults.timeouts) = (1, 1)));
+}
+
+#[test]
+fn a_repeated_write_ends_an_unknown_outcome() {
+    let scenario = Scenario::absent(Register)
+        .client(1, &[TAKE, TAKE, Read, Delete(Matches(Last))])
+        .client(1, &[Finish]);
+    holds(scenario.with(|faults| faults.timeouts = 1));
+}
+
+#[test]
+fn plain_writes_come_between_check_and_write() {
+    let scenario = Scenario::present(Mixed)
+        .client(1, &[RELEASE])
+        .client(2, &[TAKE]);
+    holds(scenario.client(0, &[Delete(Always)]));
+}
+
+#[test]
+fn a_write_takes_effect_once_despite_tombstone_gc() {
+    let scenario = Scenario::absent(Mixed)
+        .client(2, &[TAKE])
+        .client(1, &[Finish, Read, Delete(Always)]);
+    needs(
+        &["gc-despite-write"],
+        scenario
+            .with(|faults| faults.collections = 1)
+            .in_every_order(),
+    );
+}
+
+#[test]
+fn a_late_proposal_restores_no_deleted_value() {
+    needs(
+        &["merge-found", "gc-despite-proposal", "gc-watermark"],
+        a_late_proposal(),
+    );
+}
+
+#[test]
+fn an_acknowledged_element_outlasts_an_unknown_outcome() {
+    needs(&["new-actor"], a_set().with(|faults| faults.timeouts = 1));
+}
+
+#[test]
+fn an_acknowledged_element_outlasts_a_crash_of_a_coordinator() {
+    needs(
+        &["actor-after-crash"],
+        a_set().with(|faults| faults.crashes = 1),
+    );
+}
+
+#[test]
+fn an_acknowledged_element_outlasts_a_write_to_one_replica() {
+    let scenario = Scenario::absent(Set).client(0, &[Add(First, Quorum), Add(First, One)]);
+    needs(
+        &["quorum-query"],
+        scenario
+            .client(0, &[Read, Add(Last, Quorum)])
+            .in_every_order(),
+    );
+}

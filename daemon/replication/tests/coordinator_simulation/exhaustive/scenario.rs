@@ -1,0 +1,135 @@
+//! What the clients of one search do, and which faults it may inject.
+
+use ringmaster_shared::{api::data::Consistency, version::Record};
+
+use super::verdict::{Promise, WriteId};
+use crate::testing::record;
+
+pub const CLIENTS_MAX: usize = 4;
+/// For [`Faults::interruptions`].
+pub const UNLIMITED: u8 = u8::MAX;
+
+/// A version that the client has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Known {
+    /// From before the run.
+    First,
+    /// From its last read or write.
+    Last,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum When {
+    Always,
+    Absent,
+    Matches(Known),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Op {
+    Read,
+    Put(When),
+    Delete(When),
+    /// Adds an element to the set of this version, and writes it with that context.
+    Add(Known, Consistency),
+    /// What a replica does about an old proposal.
+    Finish,
+}
+
+/// The operations of one client, one after the other, through a coordinator of its own.
+#[derive(Debug, Clone)]
+pub struct Program {
+    pub node: usize,
+    pub ops: Vec<Op>,
+    pub first_id: WriteId,
+    /// For each operation; then it times out.
+    pub ballots: u8,
+    /// What the coordinator's clock makes it bid at least.
+    pub least_round: u64,
+    pub tie: u64,
+    pub initial: Record,
+}
+
+/// How often each fault may occur in a run. Requests and answers may always be late or lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Faults {
+    /// Other events come between two answers to the same requests of a coordinator.
+    pub interruptions: u8,
+    /// Of replicas.
+    pub restarts: u8,
+    /// Of coordinators.
+    pub crashes: u8,
+    pub timeouts: u8,
+    /// The coordinator learns that a connection broke; its request may still arrive.
+    pub broken_connections: u8,
+    /// A replica loses its data directory.
+    pub wipes: u8,
+    /// Of a tombstone.
+    pub collections: u8,
+}
+
+#[derive(Debug, Clone)]
+pub struct Scenario {
+    pub promise: Promise,
+    pub initial: Record,
+    pub programs: Vec<Program>,
+    pub faults: Faults,
+}
+
+impl Scenario {
+    pub fn absent(promise: Promise) -> Self {
+        Self {
+            promise,
+            initial: Record::default(),
+            programs: Vec::new(),
+            faults: Faults::default(),
+        }
+    }
+
+    pub fn present(promise: Promise) -> Self {
+        Self {
+            initial: record("first", 1, 1),
+            ..Self::absent(promise)
+        }
+    }
+
+    /// Adds a client. All clocks are equal, and a later client has the higher ties. Its coordinator is no replica.
+    pub fn client(mut self, ballots: u8, ops: &[Op]) -> Self {
+        let before = self.programs.iter().map(|p| p.ops.len()).sum::<usize>();
+        self.programs.push(Program {
+            node: super::REPLICAS + self.programs.len(),
+            ops: ops.to_vec(),
+            first_id: before as WriteId + 1,
+            ballots,
+            least_round: 1,
+            tie: self.programs.len() as u64,
+            initial: self.initial.clone(),
+        });
+        self
+    }
+
+    fn last(&mut self) -> &mut Program {
+        self.programs.last_mut().expect("a client")
+    }
+
+    /// The clock of the last client's coordinator is so many rounds ahead.
+    pub fn ahead(mut self, rounds: u64) -> Self {
+        self.last().least_round += rounds;
+        self
+    }
+
+    /// The last client's coordinator is this replica.
+    pub fn through(mut self, replica: usize) -> Self {
+        self.last().node = replica;
+        self
+    }
+
+    pub fn in_every_order(self) -> Self {
+        self.with(|faults| faults.interruptions = UNLIMITED)
+    }
+
+    pub fn with(mut self, allow: impl FnOnce(&mut Faults)) -> Self {
+        allow(&mut self.faults);
+        self
+    }
+}

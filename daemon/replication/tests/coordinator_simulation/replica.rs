@@ -1,0 +1,189 @@
+//! A replica of one key, in memory. It decides by the rules of the real one, and has a record and a proposal
+//! in place of a store. `conformance` shows that both give the same answers.
+
+use ringd_base::failpoints::broken;
+use ringd_rpc::frames::Held;
+use ringmaster_shared::{
+    id::NodeId,
+    proposal::Proposal,
+    quorum::{QuorumRequirement, ReplicaGroup},
+    version::Record,
+};
+
+use crate::{
+    coordinator::{
+        round::{FailureKind, Promise, ReplicaFailure, ReplicaRequest, ReplicaResponse},
+        write::Needs,
+    },
+    promises::PromiseTable,
+    replica::rules::{self, KeyFacts},
+    testing::{fails, id},
+};
+
+pub const REPLICAS: usize = 3;
+/// Hash of the only key.
+const KEY: u64 = 1;
+
+/// The first [`REPLICAS`] nodes hold the key.
+pub fn node_id(node: usize) -> NodeId {
+    id(&format!("n{node}"))
+}
+
+pub fn index_of(node: &NodeId) -> usize {
+    node.as_str()[1..].parse().expect("made by `node_id`")
+}
+
+pub fn needs() -> Needs {
+    let replicas = (0..REPLICAS).map(node_id).collect();
+    let need = QuorumRequirement {
+        groups: vec![ReplicaGroup::majority_of(replicas)],
+    };
+    Needs {
+        read: need.clone(),
+        write: need,
+    }
+}
+
+/// Why a replica did not do what it was asked.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Refusal {
+    Failed(ReplicaFailure),
+    /// It is at this later epoch.
+    Newer(u64),
+}
+
+pub type Answer = Result<ReplicaResponse, Refusal>;
+
+#[derive(Debug, Clone, Default)]
+pub struct Replica {
+    pub stored: Record,
+    pub proposal: Option<Proposal>,
+    promises: PromiseTable,
+    pub epoch: u64,
+    /// The tombstone GC watermark; 0 without one.
+    pub watermark: u64,
+    /// Replicas that it has to copy the key from before it answers reads.
+    pub recovers_from: Vec<usize>,
+}
+
+impl Replica {
+    pub fn holding(stored: Record) -> Self {
+        Self {
+            stored,
+            ..Self::default()
+        }
+    }
+
+    pub fn answer(&mut self, request: ReplicaRequest, issued: u64, epoch: u64) -> Answer {
+        if epoch < self.epoch {
+            return Err(Refusal::Newer(self.epoch));
+        }
+        self.epoch = epoch;
+        if self.is_recovering() && !matches!(request, ReplicaRequest::Store(_)) {
+            return Err(Refusal::Failed(fails(FailureKind::Recovering)));
+        }
+        let is_stale = self.watermark > 0 && issued <= self.watermark && !broken("gc-watermark");
+        let stale = Err(Refusal::Failed(fails(FailureKind::Stale)));
+        let record = (!self.stored.clock.is_empty()).then(|| self.stored.clone());
+        let version = record.as_ref().map(Record::version);
+        Ok(match request {
+            ReplicaRequest::Version => ReplicaResponse::Version(version),
+            ReplicaRequest::Record => ReplicaResponse::Record(record),
+            ReplicaRequest::Store(record) => {
+                if is_stale && self.stored.merge(&record) != self.stored {
+                    return stale;
+                }
+                self.merge(&record);
+                ReplicaResponse::Stored
+            }
+            ReplicaRequest::Prepare { ballot, whole } => match self.promises.promise(KEY, ballot) {
+                Err(promised) => ReplicaResponse::Outbid(promised),
+                Ok(()) => ReplicaResponse::Promised(Promise {
+                    held: if whole {
+                        Held::Record(record)
+                    } else {
+                        Held::Version(version)
+                    },
+                    proposal: self.proposal.clone(),
+                }),
+            },
+            ReplicaRequest::Propose { ballot, record } => {
+                let record = (*record).clone();
+                let proposal = Proposal { ballot, record };
+                let promised = self.promises.promise(KEY, ballot);
+                match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
+                    Err(promised) => ReplicaResponse::Outbid(promised),
+                    Ok(()) if is_stale => return stale,
+                    Ok(()) => {
+                        self.proposal = Some(proposal);
+                        ReplicaResponse::Stored
+                    }
+                }
+            }
+        })
+    }
+
+    fn merge(&mut self, record: &Record) {
+        self.stored = self.stored.merge(record);
+        let clock = &self.stored.clock;
+        self.proposal.take_if(|open| open.is_decided_in(clock));
+    }
+
+    pub fn is_recovering(&self) -> bool {
+        !self.recovers_from.is_empty()
+    }
+
+    /// The next process knows only a bound of the promises; this is the lowest that it can have.
+    pub fn restart(&mut self) {
+        self.promises = PromiseTable::after_start(self.promises.latest());
+    }
+
+    pub fn facts(&self) -> KeyFacts {
+        KeyFacts {
+            is_replica: true,
+            fingerprint: (!self.stored.clock.is_empty()).then(|| self.stored.fingerprint()),
+            has_proposal: self.proposal.is_some(),
+            ..KeyFacts::default()
+        }
+    }
+
+    /// The fingerprint of its record, if that is a tombstone.
+    pub fn tombstone(&self) -> Option<u64> {
+        let fingerprint = self.facts().fingerprint;
+        fingerprint.filter(|_| self.stored.is_deleted())
+    }
+
+    /// Removes a tombstone that is unchanged since all replicas held it.
+    pub fn drop_tombstone(&mut self, fingerprint: u64, watermark: u64) {
+        self.watermark = self.watermark.max(watermark);
+        if rules::may_drop_tombstone(self.proposal.is_some())
+            && self.tombstone() == Some(fingerprint)
+        {
+            self.stored = Record::default();
+        }
+    }
+
+    /// Replica `me` after it has lost its data directory, at the epoch that was committed for that.
+    pub fn wiped(me: usize, epoch: u64) -> Self {
+        Self {
+            epoch,
+            recovers_from: (0..REPLICAS).filter(|n| *n != me).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Copies what replica `from` has promised, accepted and stored.
+    pub fn copy_from(&mut self, from: usize, source: &mut Self) {
+        source.epoch = source.epoch.max(self.epoch);
+        self.recovers_from.retain(|n| *n != from);
+        self.watermark = self.watermark.max(source.watermark);
+        if !broken("copied-proposals") {
+            self.promises.raise(source.promises.latest());
+            let copied = source.proposal.as_ref();
+            if copied.is_some_and(|copied| rules::replaces(copied, self.proposal.as_ref())) {
+                self.proposal = copied.cloned();
+            }
+        }
+        self.merge(&source.stored);
+    }
+}
