@@ -138,14 +138,20 @@ impl Client {
 
     /// After an unknown outcome: repeats the write until it gets 200 or 412, as the API reference says.
     async fn becomes_ours(&self, me: &Value) -> bool {
-        eventually("the outcome is known", GENEROUS, async || {
+        let until = Instant::now() + GENEROUS;
+        loop {
             match self.create_lock(me).await {
-                200 => Ok(true),
-                412 => Ok(self.lock().await?.0 == *me),
-                other => Err(format!("{other}")),
+                200 => return true,
+                412 => {
+                    if let Ok((holder, _)) = self.lock().await {
+                        return holder == *me;
+                    }
+                }
+                _ => {}
             }
-        })
-        .await
+            assert!(Instant::now() < until, "the outcome for {me} stays unknown");
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 }
 
