@@ -25,7 +25,8 @@ pub struct WriteBallot {
 }
 
 impl WriteBallot {
-    /// Above all ballots of `round`. No coordinator bids it; a replica names it to refuse the whole round.
+    /// Above all ballots of `round`. No coordinator bids it; a replica names it to refuse the whole round, for
+    /// all keys.
     pub fn end_of(round: u64) -> Self {
         let tie = u64::MAX;
         Self { round, tie }
@@ -37,7 +38,7 @@ impl WriteBallot {
 
     /// Whether a proposal with this ballot has won or lost, for a key with this version vector.
     ///
-    /// The tie need not be compared: all ballots of one round that win, win with the same write.
+    /// The tie need not be compared: the later of two ballots in one round finds the winner of the earlier one.
     pub fn is_decided_in(self, clock: &VersionVector) -> bool {
         self.round <= clock.decided()
     }

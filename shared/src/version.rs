@@ -208,7 +208,8 @@ impl Record {
         let (Some(sent), Some(own)) = (sent, self.winner()) else {
             return self.clock.clone();
         };
-        let mut known = sent.clone();
+        // without what tombstone GC has removed, or `If-Match` would never accept it
+        let mut known = sent.limited_to(&self.clock);
         known.add(&own.dot);
         let mut others = self.siblings.iter().filter(|s| s.dot != own.dot);
         if others.any(|s| known.covers(&s.dot)) {
@@ -294,6 +295,15 @@ mod tests {
             hlc: Hlc(hlc),
             value: Some(Value::Json(Bytes::from(format!("\"{name}{counter}\"")))),
         }
+    }
+
+    #[test]
+    fn the_context_of_a_write_names_nothing_that_was_collected() {
+        let mut collected = VersionVector::default();
+        collected.add(&sibling("a", 1, 1).dot);
+        let nothing = (Record::default(), VersionVector::default());
+        let written = Record::after_write(&nothing.0, &nothing.1, sibling("b", 1, 2));
+        assert_eq!(written.context_for_writer(Some(&collected)), written.clock);
     }
 
     #[test]

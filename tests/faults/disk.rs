@@ -156,6 +156,15 @@ async fn full_disks_stop_only_writes() {
     for api in &apis {
         sees_read_only(api, true).await;
     }
+    let (create, body) = ([("if-none-match", "*")], json!({ "value": 1 }));
+    let reply = apis[0].send_with(
+        reqwest::Method::PUT,
+        "/api/v1/data/new",
+        &create,
+        Some(&body),
+    );
+    let error = reply.await.expect("response").error();
+    assert_eq!(error.code, ErrorCode::ReadOnly, "{error:?}");
     for api in &apis {
         let reply = api.put("k1", &json!("no")).await.expect("response");
         let error = reply.error();

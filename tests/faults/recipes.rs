@@ -106,3 +106,19 @@ async fn counters_and_locks_are_right_while_a_node_is_killed() {
     let guarded = number_at(&cluster, "guarded").await;
     assert_eq!(guarded, (CLIENTS * LOCKS) as u64);
 }
+
+#[tokio::test]
+async fn a_lock_is_released_although_its_version_has_changed() {
+    let cluster = Cluster::start(1).await;
+    // the same value under another context, as after the return of a tombstone
+    let script = r#"
+lock mutex
+curl -sf -o /dev/null -X PUT "$N/api/v1/data/mutex" -H 'Content-Type: application/json' -d "{\"value\": \"$me\"}"
+unlock mutex
+curl -s "$N/api/v1/data/mutex" | jq -r .code
+lock mutex
+me=another held=outdated unlock mutex
+curl -s "$N/api/v1/data/mutex" | jq -r .value"#;
+    let printed = client(cluster.nodes[0].port, 0, script.to_owned()).await;
+    assert_eq!(printed, "KEY_NOT_FOUND\nclient-0\n");
+}

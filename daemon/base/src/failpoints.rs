@@ -58,6 +58,8 @@ mod active {
         "found-round",
         // a proposal is finished without the stored record that covers it
         "merge-found",
+        // a key is created over a delete that only a minority has stored
+        "base-on-quorum",
         // refusals are not confirmed by a quorum read
         "refusal-read",
         // a dot may cover a write with an unknown outcome that it has not seen

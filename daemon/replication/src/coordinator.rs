@@ -351,7 +351,7 @@ impl Coordinator {
     /// called, and dropped, when it has ended.
     ///
     /// Of several writes with the same `Absent` or `Exactly` condition at most one succeeds,
-    /// through any coordinators; see `write`.
+    /// through any coordinators; see `election`.
     pub async fn write_then(
         &self,
         request: WriteRequest,
@@ -465,12 +465,12 @@ impl Coordinator {
         all.expect("no tail is under way")
     }
 
-    /// Admits no further operation, if none is running. Unless a write is unresolved, the next process then
-    /// keeps the actor. Blocks while that is saved.
+    /// Admits no further operation; fails while one is running. Unless a write is unresolved, the next process
+    /// then keeps the actor. Blocks while that is saved.
     pub fn close(&self) -> anyhow::Result<()> {
         let operations = &self.inner.operations;
         let Ok(all) = operations.try_acquire_many(OPERATIONS_MAX as u32) else {
-            return Ok(());
+            anyhow::bail!("an operation is still running");
         };
         operations.close();
         drop(all);

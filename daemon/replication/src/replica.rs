@@ -8,7 +8,7 @@
 pub(crate) mod rules;
 mod votes;
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use ringd_base::{identity::IdentityStore, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_rpc::frames::{FRAME_BYTES_MAX, RefusalCode, Request, Response};
@@ -379,8 +379,16 @@ impl LocalReplica {
                 "the GC watermark is ahead of this node's clock",
             ));
         }
-        let mut going = keys;
-        going.retain(|(key, _)| rules::may_drop_tombstone(self.store.has_proposal(key)));
+        // in order and each once, so that two drops cannot wait for each other
+        let keys: BTreeMap<Key, u64> = keys.into_iter().collect();
+        let (mut going, mut locks) = (Vec::new(), Vec::new());
+        for (key, fingerprint) in keys {
+            // or a proposal that is being synced would be missed
+            locks.push(self.promises.lock(&key).await?);
+            if rules::may_drop_tombstone(self.store.has_proposal(&key)) {
+                going.push((key, fingerprint));
+            }
+        }
         self.store
             .forget_tombstones(partition, going, watermark)
             .await?;

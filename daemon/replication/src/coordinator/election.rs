@@ -33,7 +33,7 @@ use super::{
         FailureKind, OperationFailure, Promise, Reach, ReplicaFailure, ReplicaRequest,
         ReplicaResponse, Round, RoundStep,
     },
-    write::{Needs, Seen, needs_at},
+    write::{Condition, Needs, Seen, needs_at},
 };
 
 /// How a ballot has ended.
@@ -45,6 +45,8 @@ pub enum Decision {
     Other(Arc<Record>),
     /// Begin again with a later round than this one.
     Outbid(WriteBallot),
+    /// The condition holds, but other replicas might contradict it: a quorum read comes first.
+    Unconfirmed,
     /// Nothing is open, and there is nothing to write.
     Idle,
 }
@@ -55,7 +57,7 @@ pub enum Fate {
     Won,
     /// It was proposed, and may still win.
     Open,
-    /// No proposal of it can win, so it may be refused, or begin anew.
+    /// No proposal of it can win, so it may be refused, or get another record.
     NotProposed,
 }
 
@@ -67,6 +69,8 @@ pub struct Election {
     own: Option<Own>,
     /// Promises must have the stored values, and not only the version.
     needs_values: bool,
+    /// The latest round whose record is known to be on a write quorum.
+    round_on_quorum: u64,
 }
 
 /// The record of this write, while a replica may have accepted it.
@@ -94,10 +98,7 @@ pub struct Ballot {
 #[derive(Debug, Clone)]
 enum Phase {
     Prepare {
-        whole: bool,
-        seen: Seen,
-        /// The open proposal with the highest ballot.
-        open: Option<Proposal>,
+        promised: Promised,
         /// The coordinator's own replica, until another one has promised. It shares the clock that chose the
         /// round, so alone it would save a promise that all others refuse.
         held_back: Option<NodeId>,
@@ -111,12 +112,47 @@ enum Phase {
     },
 }
 
+/// What the promises of a ballot have returned.
+#[derive(Debug, Clone, Default)]
+struct Promised {
+    /// `seen` has the values too.
+    whole: bool,
+    seen: Seen,
+    /// The open proposal with the highest ballot.
+    open: Option<Proposal>,
+    /// The lowest round of the stored records.
+    lowest_round: Option<u64>,
+}
+
+impl Promised {
+    fn add(&mut self, promise: Promise) {
+        let round = match promise.held {
+            Held::Version(Some(version)) => {
+                self.seen.version(&version);
+                version.clock.decided()
+            }
+            Held::Record(Some(record)) => {
+                self.seen.record(&record);
+                record.clock.decided()
+            }
+            Held::Version(None) | Held::Record(None) => 0,
+        };
+        self.lowest_round = Some(self.lowest_round.map_or(round, |lowest| lowest.min(round)));
+        let ballot = |proposal: &Option<Proposal>| proposal.as_ref().map(|p| p.ballot);
+        let is_higher = ballot(&promise.proposal) > ballot(&self.open);
+        if is_higher && (self.open.is_none() || !broken("highest-proposal")) {
+            self.open = promise.proposal;
+        }
+    }
+}
+
 impl Election {
     pub fn new(request: Option<WriteRequest>) -> Self {
         Self {
             needs_values: request.as_ref().is_none_or(WriteRequest::needs_values),
             request,
             own: None,
+            round_on_quorum: 0,
         }
     }
 
@@ -134,10 +170,11 @@ impl Election {
         let own_place = first.iter().position(|id| id == me);
         let own_place = own_place.filter(|_| first.len() > 1 && !broken("own-promise-last"));
         let phase = Phase::Prepare {
-            // a write that has won meanwhile stores what it finds
-            whole: self.needs_values || self.own.is_some(),
-            seen: Seen::default(),
-            open: None,
+            promised: Promised {
+                // a write that another coordinator has finished stores what it finds
+                whole: self.needs_values || self.own.is_some(),
+                ..Promised::default()
+            },
             held_back: own_place.map(|place| first.remove(place)),
         };
         let ballot = Ballot {
@@ -177,6 +214,11 @@ impl Election {
         }
     }
 
+    /// Takes note of the version that a quorum read has returned.
+    pub fn note_on_quorum(&mut self, stored: &VersionVector) {
+        self.round_on_quorum = self.round_on_quorum.max(stored.decided());
+    }
+
     /// Whether the write may still win, or has.
     pub fn may_have_won(&self) -> bool {
         self.own.is_some()
@@ -196,9 +238,9 @@ impl Election {
 
 impl Ballot {
     fn prepare(&self, to: Vec<NodeId>) -> RoundStep<Decision> {
-        match self.phase {
-            Phase::Prepare { whole, .. } if !to.is_empty() => {
-                let ballot = self.number;
+        match &self.phase {
+            Phase::Prepare { promised, .. } if !to.is_empty() => {
+                let (ballot, whole) = (self.number, promised.whole);
                 let ask = |id| (id, ReplicaRequest::Prepare { ballot, whole });
                 RoundStep::Ask(to.into_iter().map(ask).collect())
             }
@@ -227,8 +269,8 @@ impl Ballot {
         response: ReplicaResponse,
     ) -> RoundStep<Decision> {
         match (&mut self.phase, response) {
-            (Phase::Prepare { seen, open, .. }, ReplicaResponse::Promised(promise)) => {
-                note(promise, seen, open);
+            (Phase::Prepare { promised, .. }, ReplicaResponse::Promised(promise)) => {
+                promised.add(promise);
             }
             // nothing is proposed yet, so going on could only disturb the other ballot
             (Phase::Prepare { .. }, ReplicaResponse::Outbid(promised)) => {
@@ -272,6 +314,8 @@ impl Ballot {
     fn judge(&mut self, election: &mut Election) -> RoundStep<Decision> {
         if !self.round.can_be_met() {
             return match self.outbid {
+                // disks often fill up on all replicas at once: after the last refusal, the outcome is known
+                None if self.awaits_last_refusals() => RoundStep::Wait,
                 Some(promised) => RoundStep::Done(Decision::Outbid(promised)),
                 None if self.stale => RoundStep::Again,
                 None => RoundStep::Failed(self.round.quorum_unmet()),
@@ -279,11 +323,9 @@ impl Ballot {
         }
         let is_met = self.round.is_met();
         match &mut self.phase {
-            Phase::Prepare {
-                whole, seen, open, ..
-            } if is_met => {
-                let (whole, seen, open) = (*whole, std::mem::take(seen), open.take());
-                self.decide(election, seen, open, whole)
+            Phase::Prepare { promised, .. } if is_met => {
+                let promised = std::mem::take(promised);
+                self.decide(election, promised)
             }
             Phase::Prepare { held_back, .. } => {
                 let mut more = self.round.ask_for_failed();
@@ -299,14 +341,27 @@ impl Ballot {
         }
     }
 
-    /// A write quorum has promised the ballot. `whole`: `seen` has the values too.
-    fn decide(
-        &mut self,
-        election: &mut Election,
-        seen: Seen,
-        open: Option<Proposal>,
-        whole: bool,
-    ) -> RoundStep<Decision> {
+    /// Whether all replicas that may have accepted the first proposal have yet to answer.
+    fn awaits_last_refusals(&self) -> bool {
+        let waiting = self.round.waiting();
+        let Phase::Propose {
+            first: Some(possible),
+            ..
+        } = &self.phase
+        else {
+            return false;
+        };
+        !possible.is_empty() && possible.iter().all(|id| waiting.contains(id))
+    }
+
+    /// A write quorum has promised the ballot.
+    fn decide(&mut self, election: &mut Election, promised: Promised) -> RoundStep<Decision> {
+        let Promised {
+            whole,
+            seen,
+            open,
+            lowest_round,
+        } = promised;
         let stored = &seen.base.clock;
         if election.fate(stored) == Fate::Won {
             // not its own record, whose latest round it may never have won
@@ -336,11 +391,22 @@ impl Ballot {
             election.needs_values = true;
             return RoundStep::Again;
         }
-        if election.request.is_none() {
+        let Some(request) = &election.request else {
             return RoundStep::Done(Decision::Idle);
-        }
+        };
         if let Some(refusal) = refusal {
             return RoundStep::Failed(refusal);
+        }
+        // Reads must not find the value from before the delete once this write is proposed, or a repetition
+        // of it would be refused while it can still win. The tag of an `If-Match` comes from a quorum anyway.
+        let on_quorum = election
+            .round_on_quorum
+            .max(lowest_round.unwrap_or_default());
+        if request.condition == Condition::Absent
+            && on_quorum < stored.decided()
+            && !broken("base-on-quorum")
+        {
+            return RoundStep::Done(Decision::Unconfirmed);
         }
         let hlc = seen.hlc;
         self.phase = Phase::Stamping(seen);
@@ -414,16 +480,4 @@ impl Ballot {
 fn in_round(mut record: Record, round: u64) -> Record {
     record.clock = record.clock.decided_in(round);
     record
-}
-
-fn note(promise: Promise, seen: &mut Seen, open: &mut Option<Proposal>) {
-    match promise.held {
-        Held::Version(Some(version)) => seen.version(&version),
-        Held::Record(Some(record)) => seen.record(&record),
-        Held::Version(None) | Held::Record(None) => {}
-    }
-    let ballot = |proposal: &Option<Proposal>| proposal.as_ref().map(|p| p.ballot);
-    if ballot(&promise.proposal) > ballot(open) && (open.is_none() || !broken("highest-proposal")) {
-        *open = promise.proposal;
-    }
 }

@@ -2,7 +2,7 @@
 //! the driver sends the requests, supplies dots and timestamps, and pauses.
 //!
 //! - A plain write is a [`WriteMachine`].
-//! - A conditional write first looks at one replica, so that a write that cannot succeed outbids no other.
+//! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
@@ -89,6 +89,7 @@ enum Start {
 #[derive(Debug, Clone)]
 enum Phase {
     Before(Start),
+    /// Reads the version of one replica.
     Look(Round),
     Ballot(Ballot),
     Read(ReadMachine),
@@ -271,8 +272,8 @@ impl WriteOperation {
                     Step::BackOff
                 }
             }
-            // the record that decided the proposal may not have reached this node
-            RoundStep::Done(Decision::Idle) => self.next(Start::Read),
+            // after `Idle`, the record that decided the proposal may not have reached this node
+            RoundStep::Done(Decision::Idle | Decision::Unconfirmed) => self.next(Start::Read),
             RoundStep::Failed(failure) if failure.is_refusal() => self.refuse(failure),
             RoundStep::Failed(failure) => Step::Failed(self.for_client(failure)),
         }
@@ -332,7 +333,11 @@ impl WriteOperation {
             RoundStep::Done(done) => done.record,
         };
         self.used_round = self.used_round.max(record.clock.decided());
-        let start = match self.election.as_mut().map(|e| e.fate(&record.clock)) {
+        let fate = self.election.as_mut().map(|election| {
+            election.note_on_quorum(&record.clock);
+            election.fate(&record.clock)
+        });
+        let start = match fate {
             Some(Fate::Won) => return self.store(record, true),
             Some(Fate::Open) => return self.next(Start::Ballot),
             Some(Fate::NotProposed) => Start::Ballot,

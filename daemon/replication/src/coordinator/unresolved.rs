@@ -76,7 +76,7 @@ pub struct UnresolvedDots {
     /// dealt with the lower ones.
     counters: HashMap<u64, u64>,
     /// Every key counts as unresolved.
-    full: bool,
+    every_key: bool,
 }
 
 /// Why a write must not take a dot.
@@ -93,7 +93,7 @@ impl UnresolvedDots {
     /// any key.
     pub fn after_start(unresolved: Option<Actor>) -> Self {
         Self {
-            full: unresolved.is_some() && !broken("actor-after-crash"),
+            every_key: unresolved.is_some() && !broken("actor-after-crash"),
             actor: unresolved,
             counters: HashMap::new(),
         }
@@ -101,7 +101,7 @@ impl UnresolvedDots {
 
     /// Whether no write of this actor is unresolved.
     pub fn is_resolved(&self, actor: &Actor) -> bool {
-        self.actor.as_ref() != Some(actor) || (!self.full && self.counters.is_empty())
+        self.actor.as_ref() != Some(actor) || (!self.every_key && self.counters.is_empty())
     }
 
     /// Records how a write of `key` has ended.
@@ -126,7 +126,7 @@ impl UnresolvedDots {
         }
         let hash = key.hash();
         if self.counters.len() >= KEYS_MAX && !self.counters.contains_key(&hash) {
-            self.full = true;
+            self.every_key = true;
             return;
         }
         let counter = self.counters.entry(hash).or_default();
@@ -153,7 +153,7 @@ impl UnresolvedDots {
             counter: *counter,
         };
         let kept = self.counters.get(&key.hash());
-        self.full || kept.is_some_and(|counter| unseen(&dot(counter)))
+        self.every_key || kept.is_some_and(|counter| unseen(&dot(counter)))
     }
 }
 

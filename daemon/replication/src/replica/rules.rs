@@ -9,8 +9,9 @@ use ringmaster_shared::{
 
 /// Refuses a proposal whose round the stored record has decided, and names the ballot to outbid.
 pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<(), WriteBallot> {
-    if proposal.is_decided_in(stored) {
-        return Err(WriteBallot::end_of(stored.decided()));
+    if proposal.is_decided_in(stored) && !broken("decided-round") {
+        let (round, tie) = (stored.decided(), 0);
+        return Err(WriteBallot { round, tie });
     }
     Ok(())
 }

@@ -17,10 +17,10 @@ use super::{
 use crate::{
     coordinator::{
         election::{Ballot, Decision, Election},
-        round::{Reach, ReplicaRequest, ReplicaResponse, RoundStep},
+        round::{FailureKind, Reach, ReplicaRequest, ReplicaResponse, RoundStep},
         write::Condition,
     },
-    testing::{dot, found, id, sibling},
+    testing::{dot, fails, found, id, sibling},
 };
 
 const A: usize = 0;
@@ -145,6 +145,13 @@ impl Trio {
                 let ballot = attempt.ballot.as_mut().expect("begun");
                 let step = ballot.stamp(&mut attempt.election, dot(attempt.name, 1), hlc);
                 self.take(attempt, step);
+            }
+            // as after a quorum read that has found the latest record
+            RoundStep::Done(Decision::Unconfirmed) => {
+                for node in &self.nodes {
+                    attempt.election.note_on_quorum(&node.stored.clock);
+                }
+                attempt.begins_again = true;
             }
             RoundStep::Done(decision) => attempt.decision = Some(decision),
             RoundStep::Failed(_) => attempt.refused = true,
@@ -386,4 +393,28 @@ fn a_record_is_stored_only_with_a_round_that_it_has_won() {
     let schedule = both_win_in_the_round_of_a_repeated_proposal;
     assert!(!schedule());
     assert!(while_broken("found-round", schedule));
+}
+
+#[test]
+fn a_proposal_that_all_replicas_refuse_has_a_known_outcome() {
+    let mut trio = Trio::new();
+    let mut write = trio.replace("w0");
+    trio.ballot(&mut write, [A, B]);
+    let ballot = write.ballot.as_mut().expect("begun");
+    let refuse = |at| {
+        ballot.on_failure(
+            &mut write.election,
+            &node_id(at),
+            fails(FailureKind::ReadOnly),
+        )
+    };
+    let steps = ALL.map(refuse);
+    assert!(
+        matches!(
+            steps,
+            [RoundStep::Wait, RoundStep::Wait, RoundStep::Failed(_)]
+        ),
+        "{steps:?}"
+    );
+    assert!(!write.election.may_have_won());
 }

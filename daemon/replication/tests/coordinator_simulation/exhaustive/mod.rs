@@ -183,6 +183,17 @@ fn a_repeated_write_ends_an_unknown_outcome() {
 }
 
 #[test]
+fn a_refusal_is_final_although_a_release_is_under_way() {
+    let scenario = Scenario::present(Register)
+        .client(1, &[RELEASE])
+        .client(2, &[TAKE, TAKE, Read]);
+    needs(
+        &["base-on-quorum"],
+        scenario.with(|faults| faults.timeouts = 1),
+    );
+}
+
+#[test]
 fn plain_writes_come_between_check_and_write() {
     let scenario = Scenario::present(Mixed)
         .client(1, &[RELEASE])
@@ -233,4 +244,54 @@ fn an_acknowledged_element_outlasts_a_write_to_one_replica() {
             .client(0, &[Read, Add(Last, Quorum)])
             .in_every_order(),
     );
+}
+
+/// The same scenarios with more ballots, clients and interruptions.
+mod deep {
+    use super::*;
+
+    #[test]
+    #[ignore = "takes minutes"]
+    fn two_writes_with_three_ballots() {
+        holds(two_writes(3).in_every_order());
+        holds(
+            two_writes(2)
+                .with(|faults| faults.restarts = 1)
+                .in_every_order(),
+        );
+        holds(two_writes(2).with(|faults| (faults.wipes, faults.interruptions) = (1, 1)));
+    }
+
+    #[test]
+    #[ignore = "takes minutes"]
+    fn three_writes() {
+        holds(two_writes(1).client(1, &[REPLACE]).in_every_order());
+        holds(two_writes(2).client(1, &[REPLACE]));
+    }
+
+    #[test]
+    #[ignore = "takes minutes"]
+    fn a_lock_with_an_interruption() {
+        holds(a_lock_changes_hands().with(|faults| faults.interruptions = 1));
+    }
+
+    #[test]
+    #[ignore = "takes minutes"]
+    fn two_conditional_writes_and_a_plain_one() {
+        let scenario = Scenario::present(Mixed)
+            .client(2, &[REPLACE])
+            .client(2, &[REPLACE]);
+        holds(scenario.client(0, &[Put(Always)]));
+    }
+
+    #[test]
+    #[ignore = "takes minutes"]
+    fn tombstone_gc() {
+        holds(a_late_proposal().in_every_order());
+        let holder = [TAKE, Read, Delete(Matches(Last))];
+        let scenario = Scenario::absent(Register)
+            .client(2, &holder)
+            .client(2, &[TAKE]);
+        holds(scenario.with(|faults| faults.collections = 1));
+    }
 }
