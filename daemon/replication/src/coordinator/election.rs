@@ -87,7 +87,8 @@ struct Own {
 pub struct Ballot {
     number: WriteBallot,
     need: QuorumRequirement,
-    round: Round,
+    /// To the requests of this phase.
+    responses: Round,
     phase: Phase,
     /// The highest ballot that a replica has promised instead.
     outbid: Option<WriteBallot>,
@@ -165,8 +166,8 @@ impl Election {
         me: &NodeId,
     ) -> (Ballot, RoundStep<Decision>) {
         // the new replicas of a ring change promise too, so that they know what the old ones do
-        let round = Round::choose(needs.write.clone(), reach);
-        let mut first = round.waiting().to_vec();
+        let responses = Round::choose(needs.write.clone(), reach);
+        let mut first = responses.waiting().to_vec();
         let own_place = first.iter().position(|id| id == me);
         let own_place = own_place.filter(|_| first.len() > 1 && !broken("own-promise-last"));
         let phase = Phase::Prepare {
@@ -180,7 +181,7 @@ impl Election {
         let ballot = Ballot {
             number: ballot,
             need: needs.write.clone(),
-            round,
+            responses,
             phase,
             outbid: None,
             stale: false,
@@ -191,7 +192,7 @@ impl Election {
             None => needs.write.clone(),
         };
         let store = Round::open(store.clone(), &store.replicas(), reach);
-        let step = match [&store, &ballot.round]
+        let step = match [&store, &ballot.responses]
             .into_iter()
             .find(|r| !r.can_be_met())
         {
@@ -253,13 +254,13 @@ impl Ballot {
         if let Some(promised) = self.outbid {
             return RoundStep::Done(Decision::Outbid(promised));
         }
-        let more = self.round.ask_for_late();
+        let more = self.responses.ask_for_late();
         self.prepare(more)
     }
 
     pub fn can_hedge(&self) -> bool {
         let may_wait = self.outbid.is_some() && !broken("hedging");
-        may_wait || self.round.has_reserve()
+        may_wait || self.responses.has_reserve()
     }
 
     pub fn on_response(
@@ -281,12 +282,12 @@ impl Ballot {
                 // it may have accepted the record all the same, if the request was repeated
                 self.outbid = self.outbid.max(Some(promised));
                 let why = "has promised a later attempt".to_owned();
-                self.round.failed(replica, why);
+                self.responses.failed(replica, why);
                 return self.judge(election);
             }
             _ => return RoundStep::Wait,
         }
-        self.round.answered(replica);
+        self.responses.answered(replica);
         self.judge(election)
     }
 
@@ -307,29 +308,29 @@ impl Ballot {
             election.own.take_if(|_| possible.is_empty());
         }
         self.stale |= failure.kind == FailureKind::Stale;
-        self.round.failed(replica, failure.why);
+        self.responses.failed(replica, failure.why);
         self.judge(election)
     }
 
     fn judge(&mut self, election: &mut Election) -> RoundStep<Decision> {
-        if !self.round.can_be_met() {
+        if !self.responses.can_be_met() {
             return match self.outbid {
                 // disks often fill up on all replicas at once: after the last refusal, the outcome is known
                 None if self.awaits_last_refusals() => RoundStep::Wait,
                 Some(promised) => RoundStep::Done(Decision::Outbid(promised)),
                 None if self.stale => RoundStep::Again,
-                None => RoundStep::Failed(self.round.quorum_unmet()),
+                None => RoundStep::Failed(self.responses.quorum_unmet()),
             };
         }
-        let is_met = self.round.is_met();
+        let is_met = self.responses.is_met();
         match &mut self.phase {
             Phase::Prepare { promised, .. } if is_met => {
                 let promised = std::mem::take(promised);
                 self.decide(election, promised)
             }
             Phase::Prepare { held_back, .. } => {
-                let mut more = self.round.ask_for_failed();
-                more.extend(held_back.take_if(|_| !self.round.responders().is_empty()));
+                let mut more = self.responses.ask_for_failed();
+                more.extend(held_back.take_if(|_| !self.responses.responders().is_empty()));
                 self.prepare(more)
             }
             Phase::Propose { record, .. } if is_met => RoundStep::Done(if election.is_in(record) {
@@ -343,7 +344,7 @@ impl Ballot {
 
     /// Whether all replicas that may have accepted the first proposal have yet to answer.
     fn awaits_last_refusals(&self) -> bool {
-        let waiting = self.round.waiting();
+        let waiting = self.responses.waiting();
         let Phase::Propose {
             first: Some(possible),
             ..
@@ -440,14 +441,14 @@ impl Ballot {
             own.round = self.number.round;
         }
         let (ballot, record) = (self.number, Arc::new(in_round(record, self.number.round)));
-        let reach = self.round.missing().clone().into_iter().collect();
+        let reach = self.responses.missing().clone().into_iter().collect();
         let need = if broken("accept-quorum") {
             self.need.clone().one()
         } else {
             self.need.clone()
         };
-        self.round = Round::open(need, &self.need.replicas(), &reach);
-        let to = self.round.waiting().iter().cloned();
+        self.responses = Round::open(need, &self.need.replicas(), &reach);
+        let to = self.responses.waiting().iter().cloned();
         let ask = |id| {
             let record = record.clone();
             (id, ReplicaRequest::Propose { ballot, record })
@@ -464,7 +465,7 @@ impl Ballot {
     }
 
     pub fn on_deadline(&self) -> OperationFailure {
-        let mut failure = self.round.unanswered(false);
+        let mut failure = self.responses.unanswered(false);
         if let OperationFailure::Unanswered { missing, .. } = &mut failure
             && let Phase::Prepare {
                 held_back: Some(me),

@@ -1,9 +1,6 @@
 //! Conditional writes with the real driver and real stores: what depends on time, clocks and background work.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
 use ringd_base::time::unix_ms;
@@ -19,7 +16,7 @@ use crate::{
     testing::{
         found, key,
         lab::{PATIENCE, TestCluster, Wire, settled, until},
-        number,
+        number, record,
     },
 };
 
@@ -282,37 +279,36 @@ async fn ballots_of_many_keys_do_not_outrun_the_clock() {
 }
 
 #[tokio::test]
-async fn rounds_that_are_ahead_do_not_gain_on_the_clock() {
+async fn a_ballot_that_is_far_ahead_of_the_clock_lasts_for_a_round() {
     let lab = electing().await;
-    let ahead = unix_ms() + 3_600_000;
+    let mut ahead = record("w", 1, 1);
+    ahead.clock = ahead.clock.decided_in(unix_ms() + 3_600_000);
     for node in lab.nodes.values() {
-        node.replica.promises.raise(ahead).expect("saved");
+        let stored = node
+            .replica
+            .store
+            .merge_issued(key("k"), ahead.clone(), ahead.max_hlc());
+        stored.await.expect("stored");
     }
-    let began = Instant::now();
-    let mut version = create(&lab, "a", "k", 0)
-        .await
-        .expect("created")
-        .record
-        .clock;
-    for n in 1..300 {
-        let next = write(
-            &lab,
-            THREE[n % 3],
-            "k",
-            Some(n as u64),
-            Condition::Exactly(version),
-            PATIENCE,
-        );
-        version = next
-            .await
-            .expect("no panic")
-            .expect("replaced")
-            .record
-            .clock;
-    }
-    let gained = read(&lab, "a", "k").await.clock.decided() - ahead;
-    assert!(
-        gained >= 300 && u128::from(gained) <= began.elapsed().as_millis() + 1,
-        "{gained}"
+    // the paused clock does not advance by itself while a blocking task runs
+    let (frozen, thawed) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || thawed.recv());
+    tokio::time::pause();
+    let paced = write(
+        &lab,
+        "a",
+        "k",
+        Some(2),
+        Condition::Exactly(ahead.clock),
+        PATIENCE,
     );
+    for n in 0..20 {
+        create(&lab, "a", &format!("usual-{n}"), 1)
+            .await
+            .expect("it needs no time");
+    }
+    assert_eq!(found(&read(&lab, "a", "k").await), Some(1));
+    tokio::time::resume();
+    drop(frozen);
+    paced.await.expect("no panic").expect("replaced");
 }
