@@ -122,6 +122,10 @@ async fn a_record_too_large_to_send_does_not_block_other_hints() {
     let too_large = events.iter().find(|e| e.code == EventCode::RecordTooLarge);
     let hash = format!("{:016x}", key("large").hash());
     assert!(too_large.expect("an event").message.contains(&hash));
-    let codes: Vec<EventCode> = events.iter().map(|e| e.code).collect();
-    assert!(codes.contains(&EventCode::PartitionsDirty), "{codes:?}");
+    // the event follows the removal of the hint
+    until("the dirty partition is reported", || {
+        let events = lab.node("a").events.newest(1000);
+        events.iter().any(|e| e.code == EventCode::PartitionsDirty)
+    })
+    .await;
 }
