@@ -229,7 +229,7 @@ pub enum Verb {
 /// Verbs that need no terminal. One without a text here has it at its arguments, which a text here would hide.
 #[derive(Debug, Clone, Subcommand)]
 pub enum BatchVerb {
-    /// Health of the cluster as one node sees it
+    /// Health of the cluster, with the problems that its nodes report
     Status(OutputArgs),
     /// Members with their status and lifecycle
     Members(OutputArgs),

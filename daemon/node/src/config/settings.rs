@@ -411,7 +411,7 @@ pub static SETTINGS: &[Setting] = &[
         Some("30s"),
         "Between push/pull exchanges with one member",
     )
-    .remark("It doubles with each doubling of the cluster beyond 32 members"),
+    .remark("Beyond 32 members, each doubling of the cluster adds one interval"),
     setting(
         GOSSIP,
         "gossip.reconnect_interval",
