@@ -21,7 +21,7 @@ use tokio::{
 
 #[cfg(debug_assertions)]
 use crate::faults::slow::{ROUND, count_slow_reads};
-use crate::support::{
+use test_support::{
     client::http, cluster::Cluster, machine, raw::TIMEOUT, skip::skipped, wait::GENEROUS,
 };
 

@@ -29,7 +29,7 @@ mod wait;
 
 use std::time::Duration;
 
-use crate::support::{binaries::binaries, cluster::Cluster, node::Node, pty::Terminal};
+use test_support::{binaries::binaries, cluster::Cluster, node::Node, pty::Terminal};
 
 /// Timeout for procedures that wait for several nodes in turn.
 const LONG: Duration = Duration::from_secs(150);

@@ -8,4 +8,3 @@ mod discovery;
 mod faults;
 mod guide;
 mod releases;
-mod support;

@@ -17,7 +17,7 @@ macro_rules! with_each_release {
     (@one $test:ident, $name:ident, $release:ident) => {
         #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
         async fn $name() {
-            let release = crate::support::released::$release;
+            let release = test_support::released::$release;
             if let Some(programs) = release.programs() {
                 super::$test(release, &programs).await;
             }

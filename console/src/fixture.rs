@@ -5,12 +5,8 @@ mod connection;
 mod matrix;
 mod members;
 pub mod overlays;
-#[path = "../../tests/support/port.rs"]
-mod port;
 mod procedures;
 pub mod server;
-#[path = "../../tests/support/skip.rs"]
-pub mod skip;
 pub mod tls;
 
 pub use changes::candidate;

@@ -1,6 +1,6 @@
 //! The console in a cluster that enforces access.
 
-use crate::support::{access::AccessFiles, cluster::Cluster, node::Node};
+use test_support::{access::AccessFiles, cluster::Cluster, node::Node};
 
 #[tokio::test]
 async fn the_console_operates_with_a_ca_and_a_token() {

@@ -7,8 +7,7 @@ use std::{
 };
 
 use reqwest::Method;
-
-use crate::support::{
+use test_support::{
     access::{AccessFiles, plain},
     client::Api,
     cluster::Cluster,

@@ -8,8 +8,7 @@ use std::{
 
 use reqwest::Method;
 use serde_json::Value;
-
-use crate::support::{
+use test_support::{
     access::AccessFiles,
     client::{Api, http},
     cluster::Cluster,

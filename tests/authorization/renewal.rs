@@ -4,8 +4,7 @@ use std::{fs, path::Path};
 
 use reqwest::Method;
 use ringmaster_shared::{api::admin::EventsResponse, event::EventCode};
-
-use crate::support::{
+use test_support::{
     access::{AccessFiles, client},
     client::Api,
     cluster::Cluster,

@@ -2,8 +2,7 @@
 
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
-
-use crate::support::{access::AccessFiles, client::Api, cluster::Cluster};
+use test_support::{access::AccessFiles, client::Api, cluster::Cluster};
 
 /// Each route with the right that the `OpenAPI` document names.
 fn routes(document: &Value) -> Vec<(Method, String, Option<String>)> {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{
+use test_support::{
     access::{AccessFiles, plain},
     client::Api,
     cluster::Cluster,

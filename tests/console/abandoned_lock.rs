@@ -3,6 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use rustix::process::Signal;
+use test_support::{
+    client::Reply,
+    cluster::Cluster,
+    raw,
+    wait::{GENEROUS, eventually, same},
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -13,12 +19,6 @@ use tokio::{
 };
 
 use super::run::{signal, spawn, wait};
-use crate::support::{
-    client::Reply,
-    cluster::Cluster,
-    raw,
-    wait::{GENEROUS, eventually, same},
-};
 
 /// A `ringmaster lock` whose request to create the key has not reached its node.
 struct Attempt {

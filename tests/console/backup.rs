@@ -16,20 +16,18 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use ringmaster_shared::{api::data::ReadResponse, member::Lifecycle};
 use serde_json::{Value, json};
+use test_support::{
+    client::{Api, http},
+    cluster::Cluster,
+    wait::{GENEROUS, eventually},
+};
 use tokio::time::sleep;
 
 use super::{
     endpoints,
     run::{Ended, interrupt, ringmaster, spawn, wait},
 };
-use crate::{
-    faults::disk::SmallDisk,
-    support::{
-        client::{Api, http},
-        cluster::Cluster,
-        wait::{GENEROUS, eventually},
-    },
-};
+use crate::faults::disk::SmallDisk;
 
 /// The arguments, with the path of a directory.
 pub async fn run(all: &[String], args: &[&str]) -> Ended {

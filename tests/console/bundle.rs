@@ -3,15 +3,15 @@
 use std::{os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use serde_json::{Value, json};
-
-use super::{COLUMNS, ROWS, connection::quits, endpoints, run::ringmaster};
-use crate::support::{
+use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
     node::free_port,
     pty::Terminal,
     wait::GENEROUS,
 };
+
+use super::{COLUMNS, ROWS, connection::quits, endpoints, run::ringmaster};
 
 const KEY: &str = "customer-4711";
 const VALUE: &str = "value-of-a-customer";

@@ -1,14 +1,14 @@
 //! Ring changes and cluster merges with the commands of the console.
 
 use serde_json::{Value, json};
+use test_support::{
+    cluster::{Cluster, FAST_DETECTION},
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     endpoints,
     run::{Ended, ringmaster},
-};
-use crate::support::{
-    cluster::{Cluster, FAST_DETECTION},
-    wait::{GENEROUS, eventually, same},
 };
 
 const KEYS: usize = 20;

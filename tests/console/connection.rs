@@ -1,13 +1,13 @@
 //! The connection states of the dashboard: Connected, Fallback Mode, Disconnected.
 
 use serde_json::json;
-
-use super::{LONG, connected_to, endpoints, feed_proxy::FeedProxy, is_well, open, state};
-use crate::support::{
+use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     pty::Terminal,
     wait::{GENEROUS, eventually},
 };
+
+use super::{LONG, connected_to, endpoints, feed_proxy::FeedProxy, is_well, open, state};
 
 /// Quits the dashboard, which must restore the terminal.
 pub fn quits(console: &mut Terminal) {

@@ -3,16 +3,16 @@
 use reqwest::Method;
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
+use test_support::{
+    cluster::Cluster,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     connected_to,
     connection::quits,
     endpoints, is_well, open,
     run::{ringmaster, ringmaster_with},
-};
-use crate::support::{
-    cluster::Cluster,
-    wait::{GENEROUS, eventually, same},
 };
 
 #[tokio::test]
@@ -85,13 +85,13 @@ async fn a_value_is_edited_in_the_operators_editor() {
     let value = json!({"n": 1, "text": "two words"});
     cluster.write(0, "k", &value, GENEROUS).await;
     let all = endpoints(&cluster);
-    let program = &crate::support::binaries::binaries().ringmaster;
+    let program = &test_support::binaries::binaries().ringmaster;
     // the first run breaks the JSON, the second one corrects it
     let editor = [(
         "VISUAL",
         r#"sh -c 'grep -q broken "$1" && sed -i "s/ broken//; s/1/2/" "$1" || sed -i "s/1/1 broken/" "$1"' sh"#,
     )];
-    let mut console = crate::support::pty::Terminal::spawn_with(
+    let mut console = test_support::pty::Terminal::spawn_with(
         program,
         &super::flags(&all),
         &editor,
@@ -121,9 +121,9 @@ async fn a_read_only_console_writes_nothing() {
     let all = endpoints(&cluster);
     let mut flags = super::flags(&all);
     flags.push("--read-only");
-    let program = &crate::support::binaries::binaries().ringmaster;
+    let program = &test_support::binaries::binaries().ringmaster;
     let mut console =
-        crate::support::pty::Terminal::spawn(program, &flags, super::ROWS, super::COLUMNS);
+        test_support::pty::Terminal::spawn(program, &flags, super::ROWS, super::COLUMNS);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
     console.press(":put k v\r");
     console.wait_for("the refusal", GENEROUS, |s| s.contains("--read-only"));

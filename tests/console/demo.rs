@@ -7,6 +7,12 @@ use ringmaster_shared::{
     member::Lifecycle,
 };
 use rustix::process::{Pid, test_kill_process};
+use test_support::{
+    binaries::{binaries, install},
+    client::{Api, http},
+    pty::Terminal,
+    wait::{GENEROUS, eventually},
+};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Child,
@@ -14,12 +20,6 @@ use tokio::{
 };
 
 use super::{COLUMNS, LONG, ROWS, connected_to, connection::quits, is_well, run};
-use crate::support::{
-    binaries::{binaries, install},
-    client::{Api, http},
-    pty::Terminal,
-    wait::{GENEROUS, eventually},
-};
 
 fn api(endpoint: &str) -> Api {
     let port = endpoint

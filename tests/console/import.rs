@@ -2,12 +2,13 @@
 
 use std::{fs, process::Command};
 
-use super::{backup::run, endpoints};
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     registry,
     wait::{GENEROUS, eventually},
 };
+
+use super::{backup::run, endpoints};
 
 /// Runs a tool of a registry until it succeeds, because the registry may still start.
 async fn tool(program: &str, args: &[&str]) -> Vec<u8> {

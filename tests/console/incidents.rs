@@ -4,6 +4,13 @@ use std::time::{Duration, Instant};
 
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
+use test_support::{
+    binaries::binaries,
+    cluster::Cluster,
+    netns::{self, Traffic},
+    pty::Terminal,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     COLUMNS, LONG, ROWS, connected_to,
@@ -12,13 +19,6 @@ use super::{
     endpoints, is_well, open,
     remedies::{both_are_well, both_show},
     vanish::paused_restart,
-};
-use crate::support::{
-    binaries::binaries,
-    cluster::Cluster,
-    netns::{self, Traffic},
-    pty::Terminal,
-    wait::{GENEROUS, eventually, same},
 };
 
 /// A restart without its console ends by itself after this time.

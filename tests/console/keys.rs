@@ -7,12 +7,12 @@ use std::{
 };
 
 use serde_json::{Value, json};
-
-use super::{endpoints, run::ringmaster};
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };
+
+use super::{endpoints, run::ringmaster};
 
 const KEYRING: &str = "RINGD_GOSSIP_KEYRING_FILE";
 

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use reqwest::Method;
 use serde_json::{Value, json};
+use test_support::{
+    client::{Api, Reply},
+    cluster::Cluster,
+};
 use tokio::{sync::watch, task::JoinHandle};
-
-use crate::support::{client::Api, client::Reply, cluster::Cluster};
 
 /// Pause between requests, which leaves CPU time for the nodes.
 const PACE: Duration = Duration::from_millis(5);

@@ -3,6 +3,10 @@
 use std::fs;
 
 use rustix::process::Signal;
+use test_support::{
+    cluster::Cluster,
+    wait::{GENEROUS, eventually},
+};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     time::timeout,
@@ -11,10 +15,6 @@ use tokio::{
 use super::{
     endpoints,
     run::{ringmaster, signal, spawn, wait},
-};
-use crate::support::{
-    cluster::Cluster,
-    wait::{GENEROUS, eventually},
 };
 
 /// Adds one line for the beginning and one for the end to a file.

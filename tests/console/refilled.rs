@@ -2,12 +2,13 @@
 
 use std::{fs::OpenOptions, os::unix::fs::FileExt, path::Path};
 
+use test_support::wait::{GENEROUS, eventually};
+
 use super::{
     endpoints,
     restart::{restarted_with_data, same_cluster_with_data, start_with_keys, statuses},
     run::ringmaster,
 };
-use crate::support::wait::{GENEROUS, eventually};
 
 /// Inverts some bytes in the log of the store.
 fn damage(data_dir: &Path) {

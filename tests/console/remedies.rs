@@ -2,6 +2,13 @@
 
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
+use test_support::{
+    binaries::binaries,
+    cluster::{Cluster, FAST_DETECTION},
+    netns::{self, Traffic},
+    pty::Terminal,
+    wait::{GENEROUS, eventually},
+};
 
 use super::{
     LONG,
@@ -9,13 +16,6 @@ use super::{
     data::send_admin,
     endpoints, is_well, open,
     run::{Ended, ringmaster},
-};
-use crate::support::{
-    binaries::binaries,
-    cluster::{Cluster, FAST_DETECTION},
-    netns::{self, Traffic},
-    pty::Terminal,
-    wait::{GENEROUS, eventually},
 };
 
 /// Waits until both consoles show the same on the doctor's screen.

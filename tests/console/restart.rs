@@ -3,17 +3,17 @@
 use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
 use serde_json::{Value, json};
+use test_support::{
+    cluster::Cluster,
+    pty::Terminal,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     LONG,
     connection::quits,
     endpoints, is_well, open,
     run::{interrupt, ringmaster, spawn, wait},
-};
-use crate::support::{
-    cluster::Cluster,
-    pty::Terminal,
-    wait::{GENEROUS, eventually, same},
 };
 
 const KEYS: usize = 30;

@@ -2,6 +2,7 @@
 
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
+use test_support::cluster::Cluster;
 
 use super::{
     endpoints,
@@ -10,7 +11,6 @@ use super::{
     run::{ringmaster, signal, wait},
     vanish::paused_when,
 };
-use crate::support::cluster::Cluster;
 
 /// Clients that retry a request once must see no failure.
 async fn restart_under_load(cluster: &mut Cluster) {

@@ -7,13 +7,13 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use test_support::binaries::binaries;
 use tokio::{
     process::{Child, Command},
     time::timeout,
 };
 
 use super::LONG;
-use crate::support::binaries::binaries;
 
 #[derive(Debug)]
 pub struct Ended {

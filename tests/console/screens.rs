@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use test_support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
+
 use super::{COLUMNS, ROWS, connection::quits, endpoints, flags, is_well, open};
-use crate::support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
 
 /// Key, and a text that only its screen has.
 const SCREENS: [(&str, &str); 9] = [

@@ -9,14 +9,14 @@ use ringmaster_shared::{
     id::NodeId,
     member::MemberStatus,
 };
-
-use super::{connection::quits, endpoints, is_well, open};
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::{Cluster, FAST_DETECTION},
     node::free_port,
     wait::{GENEROUS, eventually},
 };
+
+use super::{connection::quits, endpoints, is_well, open};
 
 fn id(index: usize) -> NodeId {
     NodeId::new(&format!("node-{}", index + 1)).expect("a name")

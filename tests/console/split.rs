@@ -1,16 +1,16 @@
 //! Endpoints of different clusters: `check` and `restart` must not accept a part of them.
 
 use ringmaster_shared::member::Lifecycle;
+use test_support::{
+    cluster::Cluster,
+    node::free_port,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     endpoints,
     restart::statuses,
     run::{Ended, ringmaster},
-};
-use crate::support::{
-    cluster::Cluster,
-    node::free_port,
-    wait::{GENEROUS, eventually, same},
 };
 
 /// The message must name all clusters, all endpoints, and the solution.

@@ -1,6 +1,6 @@
 //! Ctrl+Z and `fg` with the dashboard, in a shell with job control.
 
-use crate::support::{binaries::binaries, node::free_port, pty::Terminal, wait::GENEROUS};
+use test_support::{binaries::binaries, node::free_port, pty::Terminal, wait::GENEROUS};
 
 use super::{COLUMNS, ROWS};
 

@@ -3,13 +3,13 @@
 use std::process::Stdio;
 
 use reqwest::Method;
+use test_support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
 use tokio::process::Command;
 
 use super::{
     endpoints, is_well, open,
     run::{Ended, wait},
 };
-use crate::support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
 
 /// Runs a shell script with `ringmaster` in its `PATH`.
 async fn shell(cluster: &Cluster, script: &str) -> Ended {

@@ -5,6 +5,10 @@ use std::time::{Duration, Instant};
 
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
+use test_support::{
+    cluster::Cluster,
+    wait::{GENEROUS, eventually},
+};
 use tokio::time::sleep;
 
 use super::{
@@ -14,10 +18,6 @@ use super::{
         stopped_serving,
     },
     run::{ringmaster, signal, spawn, wait},
-};
-use crate::support::{
-    cluster::Cluster,
-    wait::{GENEROUS, eventually},
 };
 
 /// Seconds until all nodes serve again, according to the operations guide.

@@ -1,15 +1,15 @@
 //! Output and exit codes of the commands for scripts.
 
 use serde_json::{Value, json};
+use test_support::{
+    cluster::Cluster,
+    node::free_port,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     endpoints,
     run::{Ended, ringmaster},
-};
-use crate::support::{
-    cluster::Cluster,
-    node::free_port,
-    wait::{GENEROUS, eventually, same},
 };
 
 async fn ok(all: &[String], args: &[&str]) -> Ended {

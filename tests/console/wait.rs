@@ -2,15 +2,15 @@
 
 use serde_json::json;
 use tempfile::TempDir;
+use test_support::{
+    client::{Api, http},
+    cluster::Cluster,
+    node::{Node, free_port},
+};
 
 use super::{
     endpoints,
     run::{ringmaster, spawn, wait},
-};
-use crate::support::{
-    client::{Api, http},
-    cluster::Cluster,
-    node::{Node, free_port},
 };
 
 /// Three nodes that are not started, and their endpoints.

@@ -9,8 +9,7 @@ use ringmaster_shared::{
     },
 };
 use serde_json::json;
-
-use crate::support::{cluster::Cluster, raw};
+use test_support::{cluster::Cluster, raw};
 
 const JSON: &str = "content-type: application/json\r\n";
 const PLAIN: &str = "content-type: text/plain\r\n";

@@ -6,8 +6,7 @@ use ringmaster_shared::{
     error::{ErrorBody, ErrorCode},
 };
 use serde_json::{Value, json};
-
-use crate::support::{client::Api, cluster::Cluster};
+use test_support::{client::Api, cluster::Cluster};
 
 async fn batch(api: &Api, what: &str, body: &Value) -> BatchResponse {
     let path = format!("/api/v1/batch/{what}");

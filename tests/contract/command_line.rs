@@ -9,17 +9,16 @@ use std::{
     process::{Command, Output},
 };
 
-use crate::{
-    faults::disk::SmallDisk,
-    support::{
-        binaries::{binaries, install},
-        cluster::Cluster,
-        node::free_port,
-        pty::Terminal,
-        skip::skipped,
-        wait::GENEROUS,
-    },
+use test_support::{
+    binaries::{binaries, install},
+    cluster::Cluster,
+    node::free_port,
+    pty::Terminal,
+    skip::skipped,
+    wait::GENEROUS,
 };
+
+use crate::faults::disk::SmallDisk;
 
 /// Runs `ringd` until it exits, for command lines that must fail.
 fn ringd(arguments: &[&str]) -> Output {

@@ -9,8 +9,7 @@ use ringmaster_shared::{
     key::Key,
 };
 use serde_json::{Value, json};
-
-use crate::support::{
+use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
     wait::GENEROUS,

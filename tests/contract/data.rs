@@ -6,8 +6,7 @@ use ringmaster_shared::{
     error::ErrorCode,
 };
 use serde_json::{Value, json};
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     raw,
     wait::{GENEROUS, eventually},

@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-
-use crate::support::{cluster::Cluster, raw};
+use test_support::{cluster::Cluster, raw};
 
 #[tokio::test]
 async fn the_document_lists_the_methods_of_the_router() {

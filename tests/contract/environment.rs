@@ -3,7 +3,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use crate::support::{
+use test_support::{
     binaries::binaries,
     client::{Api, http},
     cluster::Cluster,

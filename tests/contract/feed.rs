@@ -8,6 +8,10 @@ use ringmaster_shared::{
     feed::{CLIENT_FRAME_MAX_BYTES, Frame, FrameBody},
     member::MemberStatus,
 };
+use test_support::{
+    cluster::{Cluster, FAST_DETECTION},
+    wait::{GENEROUS, eventually, same},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
@@ -16,11 +20,6 @@ use tokio::{
 use tokio_tungstenite::{
     MaybeTlsStream, WebSocketStream, client_async, connect_async,
     tungstenite::{Message, protocol::frame::coding::CloseCode},
-};
-
-use crate::support::{
-    cluster::{Cluster, FAST_DETECTION},
-    wait::{GENEROUS, eventually, same},
 };
 
 /// Much longer than the second between heartbeats.

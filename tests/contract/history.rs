@@ -2,8 +2,7 @@
 
 use ringmaster_shared::api::history::HistoryResponse;
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };

@@ -3,8 +3,7 @@
 use reqwest::Method;
 use ringmaster_shared::api::log::LogResponse;
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };

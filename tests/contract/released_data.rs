@@ -13,18 +13,16 @@ use ringmaster_shared::{
 };
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::{
-    console::{COLUMNS, ROWS, endpoints, run::ringmaster},
-    support::{
-        binaries::binaries,
-        client::Api,
-        cluster::Cluster,
-        node::Node,
-        pty::Terminal,
-        wait::{GENEROUS, eventually, same},
-    },
+use test_support::{
+    binaries::binaries,
+    client::Api,
+    cluster::Cluster,
+    node::Node,
+    pty::Terminal,
+    wait::{GENEROUS, eventually, same},
 };
+
+use crate::console::{COLUMNS, ROWS, endpoints, run::ringmaster};
 
 /// The flags of the original nodes, for small disks.
 const SMALL: [&str; 3] = [

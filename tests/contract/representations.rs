@@ -2,8 +2,7 @@
 
 use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 use serde_json::json;
-
-use crate::support::{client::Reply, cluster::Cluster, raw, wait::GENEROUS};
+use test_support::{client::Reply, cluster::Cluster, raw, wait::GENEROUS};
 
 const PATH: &str = "/api/v1/data/k";
 const RAW: &str = "content-type: application/octet-stream\r\n";

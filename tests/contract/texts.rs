@@ -2,8 +2,7 @@
 
 use ringmaster_shared::error::ErrorCode;
 use serde_json::json;
-
-use crate::support::{cluster::Cluster, raw};
+use test_support::{cluster::Cluster, raw};
 
 const PATH: &str = "/api/v1/data/k";
 const JSON: &str = "content-type: application/json\r\n";

@@ -1,18 +1,16 @@
 //! Invalid HTTP, incomplete requests, silent clients, and connection limits.
 
 use futures_util::future::join_all;
+use ringmaster_shared::error::ErrorCode;
+use test_support::{
+    client::Reply,
+    cluster::Cluster,
+    raw::{self, TIMEOUT},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
-};
-
-use ringmaster_shared::error::ErrorCode;
-
-use crate::support::{
-    client::Reply,
-    cluster::Cluster,
-    raw::{self, TIMEOUT},
 };
 
 /// Shorter than the defaults, so that the tests are fast.

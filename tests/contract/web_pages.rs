@@ -3,8 +3,7 @@
 use reqwest::Method;
 use ringmaster_shared::error::ErrorCode;
 use serde_json::Value;
-
-use crate::support::{cluster::Cluster, raw};
+use test_support::{cluster::Cluster, raw};
 
 const FOREIGN: &str = "origin: http://example.org\r\n";
 const UPGRADE: &str = "connection: upgrade\r\nupgrade: ringmaster-peer/1\r\n\

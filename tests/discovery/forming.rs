@@ -2,8 +2,7 @@
 
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     node::Node,
     registry::{self, Registry},

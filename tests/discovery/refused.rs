@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::support::binaries::binaries;
+use test_support::binaries::binaries;
 
 #[test]
 fn an_invalid_service_is_rejected_without_showing_its_password() {

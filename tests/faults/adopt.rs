@@ -22,15 +22,15 @@ use ringmaster_shared::{
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tokio::task::JoinSet;
-
-use super::orders::{PATIENT, drains, exits_with, signal, start_incomplete_request};
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::{Cluster, agreement},
     node::Node,
     wait::{GENEROUS, eventually, same},
 };
+use tokio::task::JoinSet;
+
+use super::orders::{PATIENT, drains, exits_with, signal, start_incomplete_request};
 
 /// Timeout for pushing all data on a busy machine.
 const LONG: Duration = Duration::from_secs(180);
@@ -274,7 +274,7 @@ async fn a_merge_resumes_after_kills_without_the_flag() {
     join_all([0, lone, 2].map(&check)).await;
 }
 
-async fn request_merge(api: &Api, seeds: &[String]) -> crate::support::client::Reply {
+async fn request_merge(api: &Api, seeds: &[String]) -> test_support::client::Reply {
     let body = json!({"seeds": seeds, "reason": "a test"});
     let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
     reply.await.expect("response")
@@ -295,7 +295,7 @@ async fn a_merge_request_is_checked_first() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     let mut namesake = Node::new("node-1", elsewhere.path());
     namesake.start(&[]);
-    let double = Api::at(crate::support::client::http(), &namesake.address());
+    let double = Api::at(test_support::client::http(), &namesake.address());
     let serves = async || same("keys", &double.value("x").await.ok(), &Some(None));
     eventually("the node with the same ID serves", GENEROUS, serves).await;
     put(&double, "own", "double").await;

@@ -6,9 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
-
-use crate::support::{
+use test_support::{
     checks::{Check, Report, ended::FinalState},
     client::Api,
     cluster::Cluster,
@@ -16,6 +14,7 @@ use crate::support::{
     observer::{Change, Observer, wait_for_convergence},
     wait::GENEROUS,
 };
+use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
 /// Attempts at a scenario in which the violation depends on timing.
 const ATTEMPTS: usize = 5;

@@ -9,15 +9,14 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::{task::JoinSet, time::sleep};
-
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::Cluster,
     history::Recorder,
     observer::{Change, Observer},
     wait::{GENEROUS, eventually},
 };
+use tokio::{task::JoinSet, time::sleep};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Faults {

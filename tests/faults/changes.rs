@@ -12,14 +12,14 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 use serde_json::{Value, json};
-
-use super::campaign::{Clients, run_during};
-use crate::support::{
+use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
     history::Recorder,
     wait::{GENEROUS, eventually, same},
 };
+
+use super::campaign::{Clients, run_during};
 
 /// Keys written before a change and read after it.
 const KEYS: usize = 60;

@@ -12,13 +12,12 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use ringmaster_shared::{api::data::ReadResponse, json_text::JsonText};
 use serde_json::{Value, json};
-use tokio::{task::JoinSet, time::sleep};
-
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::Cluster,
     wait::{GENEROUS, eventually, same},
 };
+use tokio::{task::JoinSet, time::sleep};
 
 const CLIENTS: usize = 6;
 /// Acknowledged increments per client.

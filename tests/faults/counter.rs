@@ -13,13 +13,12 @@ use rand::Rng;
 use reqwest::Method;
 use ringmaster_shared::api::data::ReadResponse;
 use serde_json::{Value, json};
-use tokio::{task::JoinSet, time::sleep};
-
-use crate::support::{
+use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };
+use tokio::{task::JoinSet, time::sleep};
 
 const CLIENTS: usize = 6;
 const INCREMENTS: u64 = 300;

@@ -12,13 +12,12 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::{task::JoinSet, time::sleep};
-
-use crate::support::{
+use test_support::{
     client::Api,
     history::Recorder,
     observer::{CausalContext, Change, Observer},
 };
+use tokio::{task::JoinSet, time::sleep};
 
 const CLIENTS: usize = 8;
 /// Keys per phase without deletes, which are checked for linearizability.

@@ -13,8 +13,7 @@ use std::{
 use ringmaster_shared::error::ErrorCode;
 use rustix::fs::statvfs;
 use serde_json::{Value, json};
-
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::Cluster,
     skip::skipped,

@@ -4,12 +4,11 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::json;
+use test_support::{client::Api, cluster::Cluster};
 use tokio::{
     sync::{Notify, Semaphore},
     task::JoinSet,
 };
-
-use crate::support::{client::Api, cluster::Cluster};
 
 const WRITERS: usize = 12;
 const ROUNDS: u64 = 3;

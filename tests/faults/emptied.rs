@@ -6,14 +6,12 @@
 
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::{Value, json};
-
-use crate::{
-    console::run::ringmaster,
-    support::{
-        cluster::{Cluster, votes},
-        wait::{GENEROUS, eventually, same},
-    },
+use test_support::{
+    cluster::{Cluster, votes},
+    wait::{GENEROUS, eventually, same},
 };
+
+use crate::console::run::ringmaster;
 
 const KEYS: usize = 40;
 

@@ -8,9 +8,8 @@ use std::sync::{
 use reqwest::Method;
 use ringmaster_shared::api::data::ReadResponse;
 use serde_json::json;
+use test_support::{client::Api, cluster::Cluster, wait::GENEROUS};
 use tokio::task::JoinSet;
-
-use crate::support::{client::Api, cluster::Cluster, wait::GENEROUS};
 
 const NODES: usize = 3;
 const CLIENTS_OF_A_NODE: usize = 4;

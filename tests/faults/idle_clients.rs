@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use serde_json::json;
+use test_support::{cluster::Cluster, wait::GENEROUS};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
 };
-
-use crate::support::{cluster::Cluster, wait::GENEROUS};
 
 /// More than a process with a limit of 1024 open files accepts.
 const CLIENTS: usize = 500;

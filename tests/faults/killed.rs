@@ -1,6 +1,6 @@
 //! A killed process is marked dead without waiting for a suspicion to expire.
 
-use crate::support::cluster::Cluster;
+use test_support::cluster::Cluster;
 
 #[tokio::test]
 async fn a_killed_process_is_marked_dead_without_a_suspicion_timeout() {

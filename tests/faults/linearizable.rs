@@ -1,8 +1,9 @@
 //! P2: each key is linearizable through all nodes, under faults. The check detects if one of the
 //! two rounds of the protocol is missing.
 
+use test_support::cluster::{Cluster, FAST_DETECTION};
+
 use super::campaign::{Faults, Injected, Plan, run};
-use crate::support::cluster::{Cluster, FAST_DETECTION};
 
 /// Maximum campaigns until the violation must be detected.
 const ATTEMPTS: u64 = 10;

@@ -10,16 +10,16 @@ use std::{
 
 use rand::{SeedableRng, rngs::StdRng};
 use reqwest::Method;
-
-use super::{
-    crowd::Clients,
-    nemesis::{ALL, Fault, KILLS, Nemesis},
-};
-use crate::support::{
+use test_support::{
     checks::{Check, ended::FinalState, record::Seen},
     field::FaultCluster,
     history::Recorder,
     observer::wait_for_convergence,
+};
+
+use super::{
+    crowd::Clients,
+    nemesis::{ALL, Fault, KILLS, Nemesis},
 };
 
 const CAMPAIGN_SECONDS: u64 = 40;

@@ -2,9 +2,9 @@
 //! says.
 
 use serde_json::json;
+use test_support::{cluster::Cluster, wait::GENEROUS};
 
 use super::adopt::agree_among;
-use crate::support::{cluster::Cluster, wait::GENEROUS};
 
 const KEYS: usize = 60;
 

@@ -13,15 +13,15 @@ use ringmaster_shared::{
     member::Lifecycle,
 };
 use serde_json::json;
-use tokio::time::sleep;
-
-use super::crowd::Clients;
-use crate::support::{
+use test_support::{
     field::FaultCluster,
     history::Recorder,
     observer::Observer,
     wait::{GENEROUS, eventually},
 };
+use tokio::time::sleep;
+
+use super::crowd::Clients;
 
 /// No more nodes join beyond this number.
 const NODES_MAX: usize = 5;

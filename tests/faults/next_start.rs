@@ -11,16 +11,14 @@ use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, error::ErrorCode};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::{
-    console::{endpoints, restart::statuses, run::ringmaster},
-    support::{
-        binaries::{binaries, install},
-        cluster::Cluster,
-        released::{FIRST, SECOND},
-        wait::GENEROUS,
-    },
+use test_support::{
+    binaries::{binaries, install},
+    cluster::Cluster,
+    released::{FIRST, SECOND},
+    wait::GENEROUS,
 };
+
+use crate::console::{endpoints, restart::statuses, run::ringmaster};
 
 const GOOD: &str = "[limits]\nrequests = 256\n";
 const MISSPELT: &str = "[limits]\nrequest = 256\n";

@@ -7,19 +7,19 @@ use reqwest::Method;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use rustix::process::Signal;
 use serde_json::json;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
-
-use super::orders::{PATIENT, drains, signal};
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::Cluster,
     load::{Load, restart},
     raw,
     wait::{GENEROUS, eventually, same},
 };
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::orders::{PATIENT, drains, signal};
 
 /// Restarts per node.
 const ROUNDS: usize = 2;

@@ -4,8 +4,7 @@ use std::{fs, path::Path};
 
 use reqwest::Method;
 use serde_json::{Value, json};
-
-use crate::support::{
+use test_support::{
     cluster::{Cluster, agreement},
     node::copy_dir,
     wait::{GENEROUS, eventually},

@@ -27,9 +27,7 @@ use ringmaster_shared::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet};
-
-use crate::support::{
+use test_support::{
     binaries::{binaries, install},
     client::{Api, http},
     cluster::Cluster,
@@ -39,6 +37,7 @@ use crate::support::{
     trace,
     wait::{GENEROUS, eventually, same},
 };
+use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet};
 
 /// Settings with which a node that stops waits for an incomplete request as long as a test needs.
 pub const PATIENT: [(&str, &str); 2] = [
@@ -129,7 +128,7 @@ async fn a_second_signal_stops_a_node_at_once_without_data_loss() {
 #[tokio::test]
 async fn a_signal_during_a_restart_stops_the_node() {
     let mut cluster = Cluster::empty().await;
-    let terminal = Controlling::new();
+    let terminal = Controlling::open();
     let wrapper = terminal.wrapper();
     cluster.add_wrapped(&[], wrapper, &PATIENT).await;
     cluster.agree().await;
@@ -179,7 +178,7 @@ async fn a_signal_during_a_restart_stops_the_node() {
 /// `nohup` ignores SIGHUP, and supervisors start services without a terminal.
 #[tokio::test]
 async fn sighup_is_ignored_without_a_terminal() {
-    let terminal = Controlling::new();
+    let terminal = Controlling::open();
     let mut under_nohup = terminal.wrapper();
     let run = under_nohup.last_mut().expect("a script");
     *run = run.replace("--ctty", "--ctty nohup");

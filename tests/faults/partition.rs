@@ -27,16 +27,16 @@ use ringmaster_shared::{
     member::MemberStatus,
 };
 use serde_json::{Value, json};
-use tokio::time::sleep;
-
-use super::campaign::{Clients, enough_operations, run_during, run_until};
-use crate::support::{
+use test_support::{
     client::{Api, Reply},
     cluster::{FAST_DETECTION, FAST_PROBES},
     history::Recorder,
     netns::{Cluster, Traffic},
     wait::{GENEROUS, eventually, same},
 };
+use tokio::time::sleep;
+
+use super::campaign::{Clients, enough_operations, run_during, run_until};
 
 /// Keys written in each phase of a test.
 const KEYS: usize = 40;

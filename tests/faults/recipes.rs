@@ -5,12 +5,11 @@ use std::{collections::BTreeSet, process::Stdio};
 
 use ringmaster_shared::api::data::ReadResponse;
 use serde_json::json;
-use tokio::{process::Command, task::JoinSet, time::timeout};
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };
+use tokio::{process::Command, task::JoinSet, time::timeout};
 
 const PAGE: &str = include_str!("../../docs/reference/api.md");
 const CLIENTS: usize = 6;

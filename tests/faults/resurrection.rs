@@ -4,8 +4,7 @@
 use reqwest::Method;
 use ringmaster_shared::api::{data::ReplicasResponse, health::StorageStatus};
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::Cluster,
     wait::{GENEROUS, eventually},

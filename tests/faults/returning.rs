@@ -4,8 +4,7 @@ use std::fs;
 
 use ringmaster_shared::{api::data::ReplicasResponse, member::Lifecycle};
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     client::Api,
     cluster::{Cluster, votes},
     wait::{GENEROUS, eventually},

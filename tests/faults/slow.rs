@@ -6,8 +6,8 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 #[cfg(debug_assertions)]
-use crate::support::wait::{eventually, same};
-use crate::support::{client::Api, cluster::Cluster, wait::GENEROUS};
+use test_support::wait::{eventually, same};
+use test_support::{client::Api, cluster::Cluster, wait::GENEROUS};
 
 const CLIENTS: usize = 8;
 const KEYS: usize = 40;

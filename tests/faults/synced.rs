@@ -7,8 +7,7 @@ use std::{collections::HashMap, fs};
 
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     skip::skipped,
     trace::{self, Call},

@@ -12,8 +12,7 @@ use std::{
 use reqwest::Method;
 use rustix::fs::{CWD, FileType, Mode, OFlags};
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     binaries::binaries,
     client::Api,
     cluster::Cluster,

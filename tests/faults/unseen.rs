@@ -8,8 +8,7 @@ use ringmaster_shared::{
     key::Key,
 };
 use serde_json::json;
-
-use crate::support::{client::Api, cluster::Cluster};
+use test_support::{client::Api, cluster::Cluster};
 
 /// Writes with a context and returns the new one.
 async fn put(api: &Api, key: &str, value: u64, token: Option<&str>) -> String {

@@ -1,8 +1,7 @@
 //! Clocks that are days off, for a while.
 
 use serde_json::json;
-
-use crate::support::{cluster::Cluster, wait::GENEROUS};
+use test_support::{cluster::Cluster, wait::GENEROUS};
 
 const TWO_DAYS_MS: i64 = 2 * 24 * 3600 * 1000;
 

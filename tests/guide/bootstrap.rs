@@ -2,8 +2,7 @@
 
 use ringmaster_shared::quorum::ClusterHealth;
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     node::{Node, free_port},
     wait::{GENEROUS, eventually, same},

@@ -3,16 +3,14 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-
-use crate::{
-    console::run::ringmaster,
-    support::{
-        cluster::Cluster,
-        node::free_port,
-        proxy::CuttableProxy,
-        wait::{GENEROUS, eventually, same},
-    },
+use test_support::{
+    cluster::Cluster,
+    node::free_port,
+    proxy::CuttableProxy,
+    wait::{GENEROUS, eventually, same},
 };
+
+use crate::console::run::ringmaster;
 
 /// `--seed-nodes` with these nodes.
 fn seeds(cluster: &Cluster, nodes: &[usize]) -> Vec<String> {

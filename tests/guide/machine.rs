@@ -11,8 +11,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-
-use crate::support::{
+use test_support::{
     binaries::binaries,
     netns::Network,
     wait::{GENEROUS, eventually},

@@ -3,14 +3,14 @@
 //! Each test follows the page on a new [`Machine`].
 
 use serde_json::{Deserializer, Value};
+use test_support::{
+    skip::missing,
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     machine::Machine,
     page::{block, blocks, commands},
-};
-use crate::support::{
-    skip::missing,
-    wait::{GENEROUS, eventually, same},
 };
 
 /// Parses a sequence of JSON documents.

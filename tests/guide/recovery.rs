@@ -3,8 +3,7 @@
 
 use ringmaster_shared::api::data::ReplicasResponse;
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually},
 };

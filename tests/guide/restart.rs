@@ -1,8 +1,7 @@
 //! "Clean Restart Procedure" by hand: stop all nodes, then repeat the bootstrap sequence.
 
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::Cluster,
     wait::{GENEROUS, eventually, same},
 };

@@ -2,8 +2,7 @@
 
 use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 use serde_json::json;
-
-use crate::support::{
+use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     wait::{GENEROUS, eventually},
 };

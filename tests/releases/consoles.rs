@@ -4,23 +4,21 @@ use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use test_support::{
+    binaries::{Binaries, binaries},
+    cluster::Cluster,
+    pty::Terminal,
+    released::Release,
+    wait::{GENEROUS, eventually},
+};
 
 use super::with_each_release;
-use crate::{
-    console::{
-        COLUMNS, ROWS,
-        bundle::text_of,
-        endpoints, flags,
-        restart::{restarted_with_data, statuses, write_keys},
-        run::{Ended, spawn_with, wait},
-    },
-    support::{
-        binaries::{Binaries, binaries},
-        cluster::Cluster,
-        pty::Terminal,
-        released::Release,
-        wait::{GENEROUS, eventually},
-    },
+use crate::console::{
+    COLUMNS, ROWS,
+    bundle::text_of,
+    endpoints, flags,
+    restart::{restarted_with_data, statuses, write_keys},
+    run::{Ended, spawn_with, wait},
 };
 
 with_each_release!(

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, path::Path};
 
 use ringmaster_shared::api::feature::{DOCUMENT_PATH, Feature, inputs};
 use serde_json::Value;
-
-use super::with_each_release;
-use crate::support::{
+use test_support::{
     binaries::{Binaries, binaries},
     cluster::Cluster,
     released::Release,
 };
+
+use super::with_each_release;
 
 /// The first release serves these, but its document leaves them out.
 const UNDOCUMENTED: [&str; 2] = ["get /api/v1/openapi.json", "get /ws"];

@@ -3,13 +3,11 @@
 use std::fs;
 
 use reqwest::Method;
+use test_support::{binaries::binaries, cluster::Cluster, released::SECOND};
 
-use crate::{
-    console::{
-        endpoints,
-        run::{ringmaster, spawn, wait},
-    },
-    support::{binaries::binaries, cluster::Cluster, released::SECOND},
+use crate::console::{
+    endpoints,
+    run::{ringmaster, spawn, wait},
 };
 
 const PROCESSES: usize = 6;

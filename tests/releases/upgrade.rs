@@ -8,6 +8,13 @@ use std::{
 };
 
 use tempfile::TempDir;
+use test_support::{
+    binaries::{Binaries, binaries, install},
+    client::Api,
+    cluster::Cluster,
+    released::{FIRST, Release},
+    wait::{GENEROUS, eventually},
+};
 use tokio::process::Command;
 
 use super::with_each_release;
@@ -20,13 +27,6 @@ use crate::{
     },
     faults::compare_and_set::{apis, check, check_acknowledged, increments, locks, union},
     guide::page::{blocks_in, commands},
-    support::{
-        binaries::{Binaries, binaries, install},
-        client::Api,
-        cluster::Cluster,
-        released::{FIRST, Release},
-        wait::{GENEROUS, eventually},
-    },
 };
 
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");

@@ -26,9 +26,6 @@ pub mod metrics;
 mod next_step;
 pub mod orders;
 pub mod peer_server;
-#[cfg(test)]
-#[path = "../../../tests/support/port.rs"]
-mod port;
 pub mod procedure;
 pub mod processes;
 mod program;

@@ -4,15 +4,15 @@ use ringmaster_shared::{
     event::EventCode,
     member::{Lifecycle, MemberStatus},
 };
+use test_support::{
+    cluster::FAST_PROBES,
+    netns::{Cluster, Traffic},
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     Ledger, agree, cluster_and_ring, id, outlast_suspicions, rejects_requests, reported, sees,
     timed,
-};
-use crate::support::{
-    cluster::FAST_PROBES,
-    netns::{Cluster, Traffic},
-    wait::{GENEROUS, eventually, same},
 };
 
 #[tokio::test]

@@ -6,17 +6,16 @@ use std::collections::BTreeSet;
 use ringmaster_shared::{
     api::membership::GossipStatusResponse, event::EventCode, id::NodeId, member::MemberStatus,
 };
-
 use serde_json::json;
+use test_support::{
+    client::Api,
+    netns::Cluster,
+    wait::{GENEROUS, eventually},
+};
 
 use super::{
     SHORT_INTERVALS, agree, cluster_and_ring, id, sees, timed,
     without_udp::{events, receives},
-};
-use crate::support::{
-    client::Api,
-    netns::Cluster,
-    wait::{GENEROUS, eventually},
 };
 
 /// The rate of rejected messages is measured over this many messages of a live member, of which at

@@ -2,14 +2,14 @@
 //! addresses, and after a restart that the failure detector did not notice.
 
 use ringmaster_shared::{event::EventCode, member::MemberStatus};
+use test_support::{
+    netns::{Cluster, Traffic},
+    wait::{GENEROUS, eventually, same},
+};
 
 use super::{
     Ledger, SHORT_INTERVALS, agree, cluster_and_ring, id, sees, timed,
     without_udp::{events, receives, reports},
-};
-use crate::support::{
-    netns::{Cluster, Traffic},
-    wait::{GENEROUS, eventually, same},
 };
 
 /// Number of messages that takes several times longer than all timeouts, including suspicions and

@@ -6,13 +6,13 @@ use ringmaster_shared::{
     event::{Event, EventCode},
     member::MemberStatus,
 };
-
-use super::{Ledger, agree, id, reported, sees, timed};
-use crate::support::{
+use test_support::{
     client::Api,
     netns::{Cluster, Traffic},
     wait::{GENEROUS, eventually, same},
 };
+
+use super::{Ledger, agree, id, reported, sees, timed};
 
 /// The default probes, because a busy machine causes false suspicions with shorter ones. Regular push/pull
 /// runs only once an hour, so that updates must use the paths for blocked UDP.

@@ -252,7 +252,7 @@ fn the_ca_issues_certificates_for_nodes_only_and_none_outlives_it() {
 /// The format is that of the other programs, which check it in other ways than rustls.
 #[test]
 fn openssl_accepts_the_certificate() {
-    if crate::fixture::skip::missing("openssl") {
+    if test_base::skip::missing("openssl") {
         return;
     }
     let parent = tempfile::tempdir().expect("a directory");

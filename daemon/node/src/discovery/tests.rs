@@ -4,17 +4,16 @@ mod consul;
 mod dns;
 mod etcd;
 mod hostile;
-mod support;
 
 use std::process::Command;
 
-use tokio::task::JoinHandle;
-
-use super::*;
-use support::{
+use test_base::{
     registry::{self, Registry},
     wait::{GENEROUS, eventually, same},
 };
+use tokio::task::JoinHandle;
+
+use super::*;
 
 const LOCAL: std::net::IpAddr = std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

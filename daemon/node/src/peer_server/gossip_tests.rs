@@ -102,7 +102,7 @@ impl TestNode {
 
 /// TCP and UDP on the same port.
 async fn sockets() -> (TcpListener, UdpSocket) {
-    let address = ("127.0.0.1", crate::port::free_port());
+    let address = ("127.0.0.1", test_base::port::free_port());
     let listener = TcpListener::bind(address).await.expect("a free port");
     (listener, UdpSocket::bind(address).expect("a free port"))
 }

@@ -131,14 +131,12 @@ impl Refused {
 }
 
 #[cfg(test)]
-#[path = "../../../../tests/support/port.rs"]
-mod port;
-
-#[cfg(test)]
 mod tests {
     use std::net::TcpListener;
 
-    use super::{port::free_port, *};
+    use test_base::port::free_port;
+
+    use super::*;
 
     const LOCAL: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 

@@ -1,8 +1,6 @@
 //! Both ends of a connection, over real sockets on 127.0.0.1.
 
 mod misbehaving;
-#[path = "../../../../tests/support/port.rs"]
-mod port;
 
 use std::{
     net::SocketAddr,
@@ -80,7 +78,7 @@ impl Drop for Node {
 }
 
 async fn start(name: &str, cluster_id: Option<&str>) -> Node {
-    let address = format!("127.0.0.1:{}", port::free_port());
+    let address = format!("127.0.0.1:{}", test_base::port::free_port());
     start_at(name, cluster_id, &address).await
 }
 

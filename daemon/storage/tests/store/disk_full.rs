@@ -35,7 +35,7 @@ impl SmallDisk {
             return Some(Self { dir });
         }
         eprintln!("mount: {done:?}");
-        super::skip::skipped("mounting a file system is not permitted here");
+        test_base::skip::skipped("mounting a file system is not permitted here");
         None
     }
 

@@ -13,8 +13,6 @@ mod model;
 mod power_failure;
 mod proposals;
 mod read_only;
-#[path = "../../../../tests/support/skip.rs"]
-mod skip;
 
 use std::{fs, path::Path, time::Duration};
 

@@ -9,8 +9,9 @@ use std::{
 };
 
 use tempfile::TempDir;
+use test_base::skip;
 
-use super::{commit_order::open_watched, config, copy_dir, reopen, skip};
+use super::{commit_order::open_watched, config, copy_dir, reopen};
 use crate::{
     Store,
     commit_log::disk::{FileDisk, LogDisk, LogFile},

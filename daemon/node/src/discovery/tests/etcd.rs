@@ -89,7 +89,7 @@ async fn an_endpoint_that_is_down_is_skipped() {
         return;
     };
     ready(&discovery(&registry, "ring", &[])).await;
-    let down = crate::port::free_port();
+    let down = test_base::port::free_port();
     let service = format!("etcd://127.0.0.1:{down},{}/ring", registry.address());
     let service = service.parse().expect("valid");
     let ring = Discovery::with_variables(&service, LOCAL, &|_| None).expect("no variables");

@@ -1,8 +1,9 @@
 //! The programs of the releases, which `.ci/released` puts into `target/released`.
 
-use std::path::Path;
-
-use super::{binaries::Binaries, skip::skipped};
+use super::{
+    binaries::{Binaries, workspace},
+    skip::skipped,
+};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Release {
@@ -29,8 +30,7 @@ pub const V0_2_0: Release = Release {
 impl Release {
     /// `None` skips the test.
     pub fn programs(self) -> Option<Binaries> {
-        let all = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target/released");
-        let dir = all.join(self.commit);
+        let dir = workspace().join("target/released").join(self.commit);
         if !dir.is_dir() {
             skipped("the programs of the releases are missing; run .ci/released");
             return None;

@@ -37,6 +37,12 @@ pub struct Counts {
     pub unknown: usize,
 }
 
+impl Default for Recorder {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Recorder {
     pub fn new() -> Self {
         Self {
@@ -182,7 +188,7 @@ fn operation(op: &Op) -> Option<Operation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::support::checks::made_up::{put, read};
+    use crate::checks::made_up::{put, read};
 
     #[test]
     fn siblings_must_be_concurrent() {

@@ -1,4 +1,6 @@
 //! Test support: nodes, clients, fault injection, and checks of recorded histories.
+//!
+//! It enables no feature of the programs: the benchmark depends on it, and measures them as users build them.
 
 pub mod access;
 pub mod binaries;
@@ -12,13 +14,10 @@ pub mod machine;
 pub mod netns;
 pub mod node;
 pub mod observer;
-pub mod port;
 pub mod proxy;
 pub mod pty;
 pub mod raw;
-#[allow(dead_code, reason = "the daemon's own tests use it too")]
-pub mod registry;
 pub mod released;
-pub mod skip;
 pub mod trace;
-pub mod wait;
+
+pub use test_base::{port, registry, skip, wait};

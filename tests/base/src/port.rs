@@ -27,9 +27,13 @@ pub fn free_port() -> u16 {
 
 /// Unit tests run beside the process tests, and must not take the port of a node that is down.
 fn range() -> Range<u16> {
-    match env!("CARGO_PKG_NAME") {
-        "tests" => 10_000..30_000,
-        _ => 30_000..32_000,
+    let program = std::env::current_exe().expect("the test knows its own path");
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    // Cargo names the process tests `it-HASH`
+    if name.starts_with("it-") || name == "bench" {
+        10_000..30_000
+    } else {
+        30_000..32_000
     }
 }
 

@@ -30,7 +30,7 @@ const FRAME_END: &[u8] = b"\x1b[?2026l";
 pub struct Controlling(Pty);
 
 impl Controlling {
-    pub fn new() -> Self {
+    pub fn open() -> Self {
         let (pty, _) = open().expect("a pseudo terminal");
         Self(pty)
     }

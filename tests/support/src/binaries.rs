@@ -40,6 +40,12 @@ pub fn install(program: &Path, to: &Path) {
     assert!(copied.expect("cp runs").success());
 }
 
+/// The root of the repository.
+pub fn workspace() -> &'static Path {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+    root.expect("the package lies in tests/support")
+}
+
 /// `target/<profile>`. The test executable is in its `deps` directory.
 fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("the test knows its own path");
@@ -54,7 +60,6 @@ fn build(output: &Path) {
         "debug" => "test",
         other => other,
     };
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
     let mut cargo = Command::new(env!("CARGO"));
     // Cargo sets these for a test. With them, it would build dependencies again whose build scripts
     // read them.
@@ -66,7 +71,7 @@ fn build(output: &Path) {
         cargo.env_remove(name);
     }
     let built = cargo
-        .current_dir(workspace.expect("the package lies in the workspace"))
+        .current_dir(workspace())
         .args(["build", "--quiet", "--workspace"])
         .args(["--bin", "ringd", "--bin", "ringmaster"])
         // selects the features of the dev-dependencies too; there are no examples
