@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use ringd_base::lifecycle::LifecycleState;
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
+    api::health::ProblemCode,
     event::Severity,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
@@ -51,7 +52,7 @@ pub struct HealthInput<'a> {
 /// A problem without its duration, which [`history`] adds.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Finding {
-    pub code: &'static str,
+    pub code: ProblemCode,
     pub subject: Option<NodeId>,
     pub severity: Severity,
     pub message: String,
@@ -71,21 +72,21 @@ pub fn available(members: &[MemberView]) -> BTreeSet<NodeId> {
         .collect()
 }
 
-pub fn findings(picture: &HealthInput) -> Vec<Finding> {
+pub fn findings(input: &HealthInput) -> Vec<Finding> {
     let mut found = Vec::new();
-    found.extend(of_this_node(picture));
-    found.extend(of_quorum(picture));
-    for member in picture.members {
-        found.extend(of_member(picture, member));
-        found.extend(of_epoch(picture, member));
+    found.extend(of_this_node(input));
+    found.extend(of_quorum(input));
+    for member in input.members {
+        found.extend(of_member(input, member));
+        found.extend(of_epoch(input, member));
     }
-    found.extend(of_ring(picture));
-    found.extend(of_hints(picture));
-    found.extend(certificates::findings(picture));
+    found.extend(of_ring(input));
+    found.extend(of_hints(input));
+    found.extend(certificates::findings(input));
     found
 }
 
-fn finding(code: &'static str, severity: Severity, message: String) -> Finding {
+fn finding(code: ProblemCode, severity: Severity, message: String) -> Finding {
     Finding {
         code,
         subject: None,
@@ -96,102 +97,106 @@ fn finding(code: &'static str, severity: Severity, message: String) -> Finding {
     }
 }
 
-fn of_this_node(picture: &HealthInput) -> Vec<Finding> {
+fn of_this_node(input: &HealthInput) -> Vec<Finding> {
     let mut found = Vec::new();
-    if let Some(why) = picture.poisoned {
+    if let Some(why) = input.poisoned {
         found.push(finding(
-            "STORAGE_STOPPED",
+            ProblemCode::StorageStopped,
             Severity::Error,
-            format!("storage of {} stopped: {why}", picture.node_id),
+            format!("storage of {} stopped: {why}", input.node_id),
         ));
     }
-    if let Some(why) = picture.read_only {
+    if let Some(why) = input.read_only {
         found.push(Finding {
-            subject: Some(picture.node_id.clone()),
+            subject: Some(input.node_id.clone()),
             ..finding(
-                "STORAGE_READ_ONLY",
+                ProblemCode::StorageReadOnly,
                 Severity::Error,
-                format!("{} takes no writes: {why}", picture.node_id),
+                format!("{} takes no writes: {why}", input.node_id),
             )
         });
     }
-    if let Some(why) = picture.refill_blocked {
+    if let Some(why) = input.refill_blocked {
         found.push(Finding {
-            subject: Some(picture.node_id.clone()),
-            ..finding("REFILL_BLOCKED", Severity::Error, why.to_owned())
+            subject: Some(input.node_id.clone()),
+            ..finding(ProblemCode::RefillBlocked, Severity::Error, why.to_owned())
         });
     }
-    if let Some(why) = picture.votes_forgotten {
+    if let Some(why) = input.votes_forgotten {
         found.push(Finding {
-            subject: Some(picture.node_id.clone()),
-            ..finding("VOTES_FORGOTTEN", Severity::Warning, why.to_owned())
+            subject: Some(input.node_id.clone()),
+            ..finding(
+                ProblemCode::VotesForgotten,
+                Severity::Warning,
+                why.to_owned(),
+            )
         });
     }
-    if picture.overloaded {
+    if input.overloaded {
         let message = format!(
             "{} is overloaded; some client requests are refused with 429",
-            picture.node_id
+            input.node_id
         );
-        found.push(finding("OVERLOADED", Severity::Warning, message));
+        found.push(finding(ProblemCode::Overloaded, Severity::Warning, message));
     }
-    let (code, severity) = match picture.lifecycle.lifecycle {
+    let (code, severity) = match input.lifecycle.lifecycle {
         Lifecycle::Serving => return found,
-        Lifecycle::Candidate => ("NODE_CANDIDATE", Severity::Info),
-        Lifecycle::Joining => ("NODE_JOINING", Severity::Warning),
-        Lifecycle::Recovering => ("NODE_RECOVERING", Severity::Warning),
-        Lifecycle::Draining => ("NODE_DRAINING", Severity::Warning),
-        Lifecycle::Standby => ("NODE_STANDBY", Severity::Warning),
-        Lifecycle::Stopped => ("NODE_STOPPED", Severity::Warning),
+        Lifecycle::Candidate => (ProblemCode::NodeCandidate, Severity::Info),
+        Lifecycle::Joining => (ProblemCode::NodeJoining, Severity::Warning),
+        Lifecycle::Recovering => (ProblemCode::NodeRecovering, Severity::Warning),
+        Lifecycle::Draining => (ProblemCode::NodeDraining, Severity::Warning),
+        Lifecycle::Standby => (ProblemCode::NodeStandby, Severity::Warning),
+        Lifecycle::Stopped => (ProblemCode::NodeStopped, Severity::Warning),
     };
-    let message = picture.lifecycle.sentence(picture.node_id);
+    let message = input.lifecycle.sentence(input.node_id);
     found.push(Finding {
-        subject: Some(picture.node_id.clone()),
+        subject: Some(input.node_id.clone()),
         ..finding(code, severity, message)
     });
     found
 }
 
-fn of_quorum(picture: &HealthInput) -> Option<Finding> {
-    (picture.quorum.counts.unavailable > 0).then(|| {
+fn of_quorum(input: &HealthInput) -> Option<Finding> {
+    (input.quorum.counts.unavailable > 0).then(|| {
         let message = format!(
             "{}; their keys can be neither read nor written",
-            picture.quorum.sentence()
+            input.quorum.sentence()
         );
-        finding("QUORUM_LOST", Severity::Error, message)
+        finding(ProblemCode::QuorumLost, Severity::Error, message)
     })
 }
 
-fn of_member(picture: &HealthInput, member: &MemberView) -> Option<Finding> {
+fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     let id = &member.state.id;
-    if id == picture.node_id {
+    if id == input.node_id {
         return None;
     }
-    let in_ring = picture.topology.is_some_and(|t| t.contains(id));
+    let in_ring = input.topology.is_some_and(|t| t.contains(id));
     let (code, severity, message) = match member.state.status {
         MemberStatus::Dead => (
-            "MEMBER_DEAD",
+            ProblemCode::MemberDead,
             Severity::Error,
             format!("{id} at {} does not answer", member.state.address),
         ),
         MemberStatus::Suspected => (
-            "MEMBER_SUSPECTED",
+            ProblemCode::MemberSuspected,
             Severity::Warning,
             format!("{id} did not answer a probe and is suspected"),
         ),
         MemberStatus::Stopped if in_ring => (
-            "MEMBER_STOPPED",
+            ProblemCode::MemberStopped,
             Severity::Warning,
             format!("{id} was stopped on purpose and holds partitions of the ring"),
         ),
         MemberStatus::Alive if member.state.lifecycle == Lifecycle::Recovering => (
-            "MEMBER_RECOVERING",
+            ProblemCode::MemberRecovering,
             Severity::Warning,
             format!(
                 "{id} is recovering: it does not count for reads until it has its data and the right time"
             ),
         ),
         MemberStatus::Alive if member.state.lifecycle == Lifecycle::Draining => (
-            "MEMBER_DRAINING",
+            ProblemCode::MemberDraining,
             Severity::Info,
             format!("{id} takes no new client requests"),
         ),
@@ -205,14 +210,14 @@ fn of_member(picture: &HealthInput, member: &MemberView) -> Option<Finding> {
 }
 
 /// Different epochs are normal for a moment; two topologies of one epoch are always an error.
-fn of_epoch(picture: &HealthInput, member: &MemberView) -> Option<Finding> {
-    let mine = picture.topology?;
+fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
+    let mine = input.topology?;
     let (id, theirs) = (&member.state.id, member.state.ring);
-    if id == picture.node_id || theirs.epoch == 0 || !member.state.status.is_reachable() {
+    if id == input.node_id || theirs.epoch == 0 || !member.state.status.is_reachable() {
         return None;
     }
     let same_epoch = theirs.epoch == mine.epoch;
-    if same_epoch && theirs.digest == picture.topology_digest {
+    if same_epoch && theirs.digest == input.topology_digest {
         return None;
     }
     let (severity, message) = if same_epoch {
@@ -235,21 +240,21 @@ fn of_epoch(picture: &HealthInput, member: &MemberView) -> Option<Finding> {
     Some(Finding {
         subject: Some(id.clone()),
         after_ms: 5_000,
-        ..finding("EPOCH_DISAGREES", severity, message)
+        ..finding(ProblemCode::EpochDisagrees, severity, message)
     })
 }
 
-fn of_ring(picture: &HealthInput) -> Vec<Finding> {
-    let Some(topology) = picture.topology else {
+fn of_ring(input: &HealthInput) -> Vec<Finding> {
+    let Some(topology) = input.topology else {
         return Vec::new();
     };
     let mut found = Vec::new();
     for member in &topology.members {
-        if !picture.members.iter().any(|m| m.state.id == member.id) {
+        if !input.members.iter().any(|m| m.state.id == member.id) {
             found.push(Finding {
                 subject: Some(member.id.clone()),
                 ..finding(
-                    "MEMBER_UNSEEN",
+                    ProblemCode::MemberUnseen,
                     Severity::Error,
                     format!(
                         "{} at {} belongs to the ring, but nothing was heard of it since this node started",
@@ -271,7 +276,7 @@ fn of_ring(picture: &HealthInput) -> Vec<Finding> {
             format!(" for {}", joining.join(", "))
         };
         found.push(finding(
-            "RING_CHANGE",
+            ProblemCode::RingChange,
             Severity::Info,
             format!("a ring change is under way{joining}: {step}"),
         ));
@@ -279,15 +284,15 @@ fn of_ring(picture: &HealthInput) -> Vec<Finding> {
     found
 }
 
-fn of_hints(picture: &HealthInput) -> Vec<Finding> {
-    picture
+fn of_hints(input: &HealthInput) -> Vec<Finding> {
+    input
         .pending_hints
         .iter()
         .filter(|(_, n)| **n > 0)
         .map(|(id, n)| Finding {
             subject: Some(id.clone()),
             ..finding(
-                "HINTS_OWED",
+                ProblemCode::HintsOwed,
                 Severity::Info,
                 format!("{n} hints pending for {id}"),
             )
@@ -309,7 +314,7 @@ mod tests {
 
     fn codes(topology: Option<&Topology>, members: &[MemberView]) -> Vec<&'static str> {
         let available = available(members);
-        let picture = HealthInput {
+        let input = HealthInput {
             node_id: &id("a"),
             lifecycle: &LifecycleState::new(Lifecycle::Serving, None),
             topology,
@@ -327,7 +332,7 @@ mod tests {
             access: &AccessSnapshot::default(),
             now: Timestamp::UNIX_EPOCH,
         };
-        findings(&picture).iter().map(|f| f.code).collect()
+        findings(&input).iter().map(|f| f.code.as_str()).collect()
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Problems of access: an open port, and certificates that expire or are not in use.
 
 use jiff::{SignedDuration, Timestamp};
-use ringmaster_shared::event::Severity;
+use ringmaster_shared::{api::health::ProblemCode, event::Severity};
 
 use super::{Finding, HealthInput, finding};
 
@@ -10,33 +10,33 @@ const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// An incomplete set of files is normal for a moment.
 const NOT_LOADED_AFTER_MS: u64 = 30_000;
 
-pub(super) fn findings(picture: &HealthInput) -> Vec<Finding> {
-    let (access, id) = (picture.access, picture.node_id);
+pub(super) fn findings(input: &HealthInput) -> Vec<Finding> {
+    let (access, id) = (input.access, input.node_id);
     let mut found = Vec::new();
     if access.listens_to_network && !access.status.enforced {
         let message = format!(
             "{id} accepts every connection to its port: anyone in its network can read, write and act as a node. Set --tls-dir"
         );
-        found.push(finding("OPEN_TO_NETWORK", Severity::Info, message));
+        found.push(finding(ProblemCode::OpenToNetwork, Severity::Info, message));
     }
     if let Some(not_loaded) = access.not_loaded.first() {
         let message = format!("{id} does not use a new file: {}", not_loaded.why);
         found.push(Finding {
             since: Some(not_loaded.since),
             after_ms: NOT_LOADED_AFTER_MS,
-            ..finding("FILE_NOT_LOADED", Severity::Warning, message)
+            ..finding(ProblemCode::FileNotLoaded, Severity::Warning, message)
         });
     }
     if let Some(expires) = access.status.certificate_expires
-        && let Some(severity) = urgency(access.valid_from, expires, picture.now)
+        && let Some(severity) = urgency(access.valid_from, expires, input.now)
     {
-        let (verb, hint) = if expires < picture.now {
+        let (verb, hint) = if expires < input.now {
             ("expired", "other nodes refuse new connections")
         } else {
             ("expires", "put new files into --tls-dir")
         };
         let message = format!("the certificate of {id} {verb} at {expires}: {hint}");
-        found.push(finding("CERTIFICATE_EXPIRES", severity, message));
+        found.push(finding(ProblemCode::CertificateExpires, severity, message));
     }
     for finding in &mut found {
         finding.subject = Some(id.clone());

@@ -9,7 +9,7 @@ use ringd_base::time::timestamp_of_ms;
 use ringd_gossip::{MemberView, recovering::RecoveringMembers};
 use ringmaster_shared::{
     api::{
-        health::Problem,
+        health::{Problem, ProblemCode},
         ring::{RingResponse, ring_response},
     },
     id::NodeId,
@@ -21,7 +21,7 @@ use super::{Finding, available};
 
 #[derive(Default)]
 pub struct HealthHistory {
-    first_seen_ms: BTreeMap<(&'static str, Option<NodeId>), u64>,
+    first_seen_ms: BTreeMap<(ProblemCode, Option<NodeId>), u64>,
     ring: Option<KnownRing>,
     counts: Option<(Arc<Topology>, BTreeSet<NodeId>, PartitionCounts)>,
     unfilled: RecoveringMembers,
@@ -85,7 +85,7 @@ impl HealthHistory {
             seen.insert(key, first);
             if now_ms.saturating_sub(first) >= f.after_ms {
                 problems.push(Problem {
-                    code: f.code.to_owned(),
+                    code: f.code.as_str().to_owned(),
                     severity: f.severity,
                     message: f.message,
                     since: f.since.unwrap_or_else(|| timestamp_of_ms(first)),
@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    fn finding(code: &'static str, after_ms: u64) -> Finding {
+    fn finding(code: ProblemCode, after_ms: u64) -> Finding {
         Finding {
             code,
             subject: None,
@@ -121,17 +121,18 @@ mod tests {
 
     #[test]
     fn a_problem_keeps_its_start_time_until_it_ends() {
+        use ProblemCode::{Overloaded, RingChange};
         let mut history = HealthHistory::default();
         let look = |k: &mut HealthHistory, now| {
-            let problems = k.problems(vec![finding("A", 0), finding("B", 500)], now);
+            let problems = k.problems(vec![finding(Overloaded, 0), finding(RingChange, 500)], now);
             problems.into_iter().map(|p| p.code).collect::<Vec<_>>()
         };
-        assert_eq!(look(&mut history, 1_000), ["A"]);
-        assert_eq!(look(&mut history, 1_500), ["A", "B"]);
-        let since = |k: &HealthHistory| k.first_seen_ms.get(&("A", None)).copied();
+        assert_eq!(look(&mut history, 1_000), ["OVERLOADED"]);
+        assert_eq!(look(&mut history, 1_500), ["OVERLOADED", "RING_CHANGE"]);
+        let since = |k: &HealthHistory| k.first_seen_ms.get(&(Overloaded, None)).copied();
         assert_eq!(since(&history), Some(1_000));
         history.problems(Vec::new(), 2_000);
-        assert_eq!(look(&mut history, 3_000), ["A"]);
+        assert_eq!(look(&mut history, 3_000), ["OVERLOADED"]);
         assert_eq!(since(&history), Some(3_000));
     }
 
