@@ -2,13 +2,10 @@
 
 pub mod history;
 
-use std::{
-    collections::VecDeque,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::VecDeque, path::Path, sync::Arc};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringmaster_shared::{
     event::{Event, EventCode, Severity},
     id::NodeId,
@@ -109,11 +106,7 @@ impl Events {
             Severity::Error => tracing::error!(code = %name, "{message}"),
         }
         let event = {
-            let mut log = self
-                .inner
-                .log
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner);
+            let mut log = self.inner.log.lock();
             let event = Event {
                 seq: log.next,
                 time: Timestamp::now(),
@@ -141,11 +134,7 @@ impl Events {
 
     /// Events with `seq > since`, oldest first, at most `limit`.
     pub fn since(&self, since: u64, limit: usize) -> Page {
-        let log = self
-            .inner
-            .log
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let log = self.inner.log.lock();
         let first_kept = log.kept.front().map_or(log.next, |e| e.seq);
         let events: Vec<Event> = log
             .kept
@@ -164,11 +153,7 @@ impl Events {
 
     /// The newest `limit` events, oldest first.
     pub fn newest(&self, limit: usize) -> Vec<Event> {
-        let log = self
-            .inner
-            .log
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let log = self.inner.log.lock();
         let skip = log.kept.len().saturating_sub(limit);
         log.kept.iter().skip(skip).cloned().collect()
     }

@@ -24,9 +24,10 @@ use std::{
     hash::{DefaultHasher, Hash, Hasher},
     net::SocketAddr,
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::{
     api::health::ProcessInfo,
     id::{ClusterId, Epoch, Generation, NodeId},
@@ -492,14 +493,12 @@ impl IdentityStore {
     }
 
     fn state(&self) -> MutexGuard<'_, Persisted> {
-        let state = self.inner.state.lock();
-        state.unwrap_or_else(PoisonError::into_inner)
+        self.inner.state.lock()
     }
 
     /// Changes the state on disk, then in memory; neither if the write fails.
     fn update(&self, change: impl FnOnce(&mut Persisted)) -> anyhow::Result<()> {
-        let writing = self.inner.writing.lock();
-        let _writing = writing.unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.inner.writing.lock();
         let now = self.state().clone();
         let mut next = now.clone();
         change(&mut next);

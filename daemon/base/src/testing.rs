@@ -1,11 +1,8 @@
 //! Names and helpers that the tests of all crates use.
 
-use std::{
-    collections::HashMap,
-    hash::Hash,
-    sync::{PoisonError, RwLock},
-};
+use std::{collections::HashMap, hash::Hash};
 
+use parking_lot::RwLock;
 use ringmaster_shared::id::{ClusterId, NodeId};
 
 pub fn id(name: &str) -> NodeId {
@@ -28,13 +25,13 @@ impl<K, V> Default for Memo<K, V> {
 
 impl<K: Hash + Eq, V: Clone> Memo<K, V> {
     pub fn get(&self, key: K, step: impl FnOnce() -> V) -> V {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.read();
         if let Some(value) = known.get(&key) {
             return value.clone();
         }
         drop(known);
         let value = step();
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.write();
         known.insert(key, value.clone());
         value
     }

@@ -5,10 +5,11 @@ mod hardening;
 use std::{
     collections::HashMap,
     net::{SocketAddr, UdpSocket},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::events::Events;
 use ringd_rpc::{frames::MemberState, peers::PeerError};
@@ -38,7 +39,7 @@ struct FakeTcp {
 
 impl FakeTcp {
     fn at(&self, address: &str) -> Result<(NodeId, GossipHandle), PeerError> {
-        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.lock();
         nodes
             .get(address)
             .cloned()
@@ -48,12 +49,12 @@ impl FakeTcp {
     }
 
     fn register(&self, address: &str, node: NodeId, handle: GossipHandle) {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         nodes.insert(address.to_owned(), (node, handle));
     }
 
     fn unregister(&self, address: &str) {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         nodes.remove(address);
     }
 }

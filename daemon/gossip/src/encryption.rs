@@ -18,12 +18,9 @@ mod others;
 mod replays;
 pub mod warnings;
 
-use std::{
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Instant,
-};
+use std::{path::Path, sync::Arc, time::Instant};
 
+use parking_lot::Mutex;
 use rand::RngCore;
 use ringd_rpc::frames::FINGERPRINT_BYTES;
 use ringmaster_shared::id::{Generation, NodeId};
@@ -225,7 +222,7 @@ impl Encryption {
     /// Encrypts in this generation from now on, if it is later. A process takes a later generation
     /// when its node runs out of incarnations to refute with.
     pub fn use_generation(&self, generation: Generation) {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.generation = state.generation.max(generation);
     }
 
@@ -238,7 +235,7 @@ impl Encryption {
         to: Option<(&NodeId, u64)>,
         plain: &[u8],
     ) -> Vec<u8> {
-        let with = to.and_then(|(to, now_ms)| self.state().others.key_for(now_ms, to));
+        let with = to.and_then(|(to, now_ms)| self.shared.state.lock().others.key_for(now_ms, to));
         self.encrypt_with(purpose, aad, with, plain)
     }
 
@@ -251,7 +248,7 @@ impl Encryption {
         plain: &[u8],
     ) -> Vec<u8> {
         let (ring, stamp) = {
-            let mut state = self.state();
+            let mut state = self.shared.state.lock();
             let stamp = Stamp {
                 generation: state.generation,
                 number: state.next_number,
@@ -298,7 +295,7 @@ impl Encryption {
     /// need no check, as they are bound to a request of this process.
     pub fn admit(&self, purpose: Purpose, sender: &NodeId, message: &Decrypted) -> bool {
         let Stamp { generation, number } = message.stamp;
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         if !state.windows(purpose).admit(sender, generation, number) {
             return false;
         }
@@ -308,22 +305,20 @@ impl Encryption {
 
     /// The latest generation of `sender` from which a message was accepted.
     pub fn latest_generation(&self, purpose: Purpose, sender: &NodeId) -> Option<Generation> {
-        let mut state = self.state();
+        let mut state = self.shared.state.lock();
         state.windows(purpose).latest(sender)
     }
 
     /// Whether a warning is due that `whom` has no valid key.
     pub fn is_warning_due(&self, whom: &str) -> bool {
         let now_ms = self.shared.started.elapsed().as_millis() as u64;
-        let complaints = self.shared.complaints.lock();
-        let mut complaints = complaints.unwrap_or_else(PoisonError::into_inner);
+        let mut complaints = self.shared.complaints.lock();
         complaints.due(whom, now_ms)
     }
 
     /// Changes the keyring and blocks until it is on disk. False if there was nothing to change.
     pub fn change(&self, change: KeyringChange) -> Result<bool, KeyringChangeError> {
-        let changing = &self.shared.changing;
-        let _one_at_a_time = changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.shared.changing.lock();
         let mut ring = (*self.ring()).clone();
         let changed = match change {
             KeyringChange::Install(key) => ring.install(key)?,
@@ -335,7 +330,7 @@ impl Encryption {
                 keeping.keep(&ring)?;
             }
             let primary = ring.primary().fingerprint();
-            let mut state = self.state();
+            let mut state = self.shared.state.lock();
             state.others.remove_key(primary);
             state.ring = Arc::new(ring);
         }
@@ -343,14 +338,7 @@ impl Encryption {
     }
 
     fn ring(&self) -> Arc<Keyring> {
-        Arc::clone(&self.state().ring)
-    }
-
-    fn state(&self) -> MutexGuard<'_, EncryptionState> {
-        self.shared
-            .state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        Arc::clone(&self.shared.state.lock().ring)
     }
 }
 

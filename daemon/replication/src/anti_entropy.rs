@@ -18,10 +18,11 @@ mod record_repair;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use rand::Rng;
 use ringd_base::failpoints::broken;
 use ringd_gossip::MemberView;
@@ -119,7 +120,7 @@ impl AntiEntropy {
     }
 
     fn lock(&self) -> MutexGuard<'_, AntiEntropyState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     async fn run(self, ctx: Arc<ReplicationContext>, mut record_repair: RecordRepair) {

@@ -2,11 +2,9 @@
 
 mod reports;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use ringd_base::{events::Events, time::unix_ms};
 use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId};
 use tokio::time::Instant;

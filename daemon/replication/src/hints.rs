@@ -10,11 +10,12 @@ mod marks;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use rand::Rng;
 use ringd_base::{failpoints::broken, time::unix_ms};
 use ringd_rpc::frames::{Request, Response};
@@ -134,7 +135,7 @@ impl Hints {
             .await;
         match kept {
             Ok(true) => {
-                if self.outages().insert(target.clone()) {
+                if self.outages.lock().insert(target.clone()) {
                     let what = format!("{target} misses writes; storing hints until it responds");
                     ctx.events.info(EventCode::HintsStored, Some(target), what);
                 }
@@ -201,14 +202,10 @@ impl Hints {
         }
     }
 
-    fn outages(&self) -> std::sync::MutexGuard<'_, BTreeSet<NodeId>> {
-        self.outages.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reports a target once, until all its partitions are clean again.
     fn report_dirty(&self, target: &NodeId) {
         let dirty = self.ctx.replica.store.dirty();
-        let mut reported = self.dirty.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.dirty.lock();
         reported.retain(|id| dirty.contains_key(id));
         let count = dirty.get(target).map_or(0, Vec::len);
         if count > 0 && reported.insert(target.clone()) {
@@ -357,7 +354,7 @@ impl Hints {
         if let Some((why, after)) = stopped {
             return Err(Stopped { why, after });
         }
-        self.outages().remove(target);
+        self.outages.lock().remove(target);
         Ok(())
     }
 

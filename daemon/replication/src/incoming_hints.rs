@@ -4,11 +4,9 @@
 //! nor is compared; its own round follows at once. It is postponed for a limited time, because anti-entropy also
 //! repairs what no hint covers.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Longer than a replay pauses between two messages.
@@ -31,7 +29,7 @@ struct Replay {
 impl IncomingHints {
     pub fn arrived(&self) {
         let now = Instant::now();
-        let mut replay = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replay = self.0.lock();
         let began = replay
             .filter(|replay| now.duration_since(replay.latest) < BREAK)
             .map_or(now, |replay| replay.began);
@@ -40,7 +38,7 @@ impl IncomingHints {
 
     pub fn postpone_repair(&self) -> bool {
         let now = Instant::now();
-        let replay = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let replay = *self.0.lock();
         replay.is_some_and(|replay| {
             now.duration_since(replay.latest) < PAUSE
                 && now.duration_since(replay.began) < POSTPONED_MAX

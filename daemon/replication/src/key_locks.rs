@@ -4,11 +4,9 @@
 //! must have a dot of a key acknowledged or abandoned before it issues the next one (see
 //! `shared/src/version.rs`). A replica must not promise a ballot while it accepts a lower one.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use ringmaster_shared::key::Key;
 use tokio::sync::OwnedMutexGuard;
 
@@ -56,7 +54,7 @@ impl KeyLocks {
 
     /// Whether an operation holds the key's lock, or waits for it.
     pub fn is_locked(&self, key: &Key) -> bool {
-        let keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let keys = self.keys.lock();
         keys.contains_key(key)
     }
 
@@ -64,7 +62,7 @@ impl KeyLocks {
         self: &Arc<Self>,
         key: &Key,
     ) -> Result<(Arc<tokio::sync::Mutex<()>>, Ticket), TooManyWaiters> {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         let entry = keys.entry(key.clone()).or_default();
         if entry.users > WAITERS_MAX {
             return Err(TooManyWaiters);
@@ -80,11 +78,7 @@ impl KeyLocks {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        let mut keys = self
-            .locks
-            .keys
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.locks.keys.lock();
         if let Some(entry) = keys.get_mut(&self.key) {
             entry.users -= 1;
             if entry.users == 0 {
@@ -117,7 +111,7 @@ mod tests {
         drop(held);
         let held = waiting.await.expect("released");
         drop(held);
-        assert!(locks.keys.lock().expect("sound").is_empty());
+        assert!(locks.keys.lock().is_empty());
     }
 
     #[tokio::test]

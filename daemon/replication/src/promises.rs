@@ -4,11 +4,9 @@
 //! *least round*. After a start, that is the bound that `identity.json` has of all earlier promises. A
 //! replica that copies a partition also takes that of its source.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::{Mutex, MutexGuard};
 use ringd_base::{failpoints::broken, identity::IdentityStore};
 use ringmaster_shared::{key::Key, proposal::WriteBallot};
 
@@ -65,12 +63,12 @@ impl Promises {
 
     /// No later round was promised for any key.
     pub fn latest(&self) -> u64 {
-        self.table().latest()
+        self.table.lock().latest()
     }
 
     /// Promises all rounds up to `round` instead of what it has promised: see `promise_repair`.
     pub fn withdraw_above(&self, round: u64) -> anyhow::Result<()> {
-        let mut table = self.table();
+        let mut table = self.table.lock();
         self.identity.reset_ballot_bound(round)?;
         *table = PromiseTable::after_start(round);
         Ok(())
@@ -79,7 +77,7 @@ impl Promises {
     /// The table, once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
     /// so that no request waits for the disk.
     fn reserve(&self, round: u64) -> anyhow::Result<MutexGuard<'_, PromiseTable>> {
-        let table = self.table();
+        let table = self.table.lock();
         let (bound, next) = (self.identity.ballot_bound(), round.saturating_add(LEASE));
         if round > bound {
             self.identity.store_ballot_bound(next)?;
@@ -94,10 +92,6 @@ impl Promises {
             });
         }
         Ok(table)
-    }
-
-    fn table(&self) -> MutexGuard<'_, PromiseTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,12 +6,9 @@
 //! - All requests are idempotent (reads and merges), so a lost connection is retried until the
 //!   deadline.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use rand::Rng;
 use ringd_gossip::MemberView;
 use ringd_rpc::{
@@ -260,20 +257,14 @@ impl ReplicaClient {
 
     /// Records that this replica refused a write because its disk is nearly full.
     pub fn note_read_only(&self, id: &NodeId) {
-        let mut refused = self
-            .read_only
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.read_only.lock();
         refused.insert(id.clone(), Instant::now());
     }
 
     /// Replicas that refused a write as read-only within `READ_ONLY_FOR`. A write that counts on
     /// them would reach only the other replicas and end with an unknown outcome.
     pub fn recently_read_only(&self) -> Vec<NodeId> {
-        let mut refused = self
-            .read_only
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut refused = self.read_only.lock();
         refused.retain(|_, at| at.elapsed() < READ_ONLY_FOR);
         refused.keys().cloned().collect()
     }

@@ -13,13 +13,10 @@ mod rules;
 #[path = "../tests/tombstone_simulation/mod.rs"]
 mod simulation;
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use rand::Rng;
 use ringd_base::{failpoints::broken, time::unix_ms};
 use ringd_rpc::frames::{Request, Response};
@@ -61,12 +58,11 @@ pub struct Collector {
 impl Collector {
     /// The members that block collection, and the number of blocked tombstones.
     pub fn waiting(&self) -> (Vec<NodeId>, u64) {
-        let waiting = self.waiting.lock();
-        waiting.unwrap_or_else(PoisonError::into_inner).clone()
+        self.waiting.lock().clone()
     }
 
     fn set_waiting(&self, waiting: (Vec<NodeId>, u64)) {
-        *self.waiting.lock().unwrap_or_else(PoisonError::into_inner) = waiting;
+        *self.waiting.lock() = waiting;
     }
 }
 

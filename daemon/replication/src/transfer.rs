@@ -17,11 +17,12 @@ pub use scans::Scans;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use rand::Rng;
 use ringmaster_shared::{
     event::EventCode,
@@ -383,7 +384,6 @@ async fn scan_enough(
     let mut scanned = scans.of(partition);
     scanned.retain(|id| candidates.contains(id));
     let mut failures = BTreeMap::new();
-    let unavailable = || unavailable.lock().unwrap_or_else(PoisonError::into_inner);
     // spread the load: each partition starts with another replica
     let first = usize::from(partition) % candidates.len().max(1);
     for id in candidates.iter().cycle().skip(first).take(candidates.len()) {
@@ -393,7 +393,7 @@ async fn scan_enough(
         if scanned.contains(id) {
             continue;
         }
-        if let Some(why) = unavailable().get(id) {
+        if let Some(why) = unavailable.lock().get(id) {
             failures.insert(id.clone(), why.clone());
             continue;
         }
@@ -407,7 +407,7 @@ async fn scan_enough(
                 partition_only,
             }) => {
                 if !partition_only {
-                    unavailable().insert(id.clone(), why.clone());
+                    unavailable.lock().insert(id.clone(), why.clone());
                 }
                 failures.insert(id.clone(), why);
             }

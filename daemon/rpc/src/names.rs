@@ -1,13 +1,9 @@
 //! Looks up `host:port`, and goes on with the last addresses while that fails: connections between nodes must
 //! not depend on DNS once they have worked.
 
-use std::{
-    collections::HashMap,
-    net::SocketAddr,
-    sync::{LazyLock, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, net::SocketAddr, sync::LazyLock, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// Addresses used of a name, which can stand for all nodes.
@@ -25,7 +21,7 @@ struct Names {
 
 impl Names {
     fn last(&self, address: &str) -> Option<Vec<SocketAddr>> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.get(address).cloned()
     }
 
@@ -37,7 +33,7 @@ impl Names {
     ) -> Result<Vec<SocketAddr>, String> {
         let why = match found {
             Ok(found) if !found.is_empty() => {
-                let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut last = self.last.lock();
                 if last.len() >= NAMES_MAX && !last.contains_key(address) {
                     last.clear();
                 }
@@ -106,6 +102,6 @@ mod tests {
                 .settle(&n.to_string(), Ok(vec![at(3)]))
                 .expect("found");
         }
-        assert!(names.last.lock().expect("unpoisoned").len() <= NAMES_MAX);
+        assert!(names.last.lock().len() <= NAMES_MAX);
     }
 }

@@ -6,11 +6,9 @@
 //! - Frames are written whole and in order.
 //! - Deadlines and write errors are up to the caller.
 
-use std::{
-    io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::io;
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
@@ -68,7 +66,7 @@ impl Outbox {
     }
 
     pub fn push<F: Serialize>(&self, frame: &F) -> Result<Batch, PushError> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if !waiting.open {
             return Err(PushError::Closed);
         }
@@ -109,7 +107,7 @@ impl Outbox {
             let settled = self.drained.notified();
             tokio::pin!(settled);
             settled.as_mut().enable();
-            if self.waiting().settled >= batch {
+            if self.waiting.lock().settled >= batch {
                 return;
             }
             settled.await;
@@ -118,14 +116,14 @@ impl Outbox {
 
     /// Refuses further frames; queued ones are still written.
     pub fn finish(&self) {
-        self.waiting().open = false;
+        self.waiting.lock().open = false;
         self.filled.notify_one();
         self.drained.notify_waiters();
     }
 
     /// Refuses further frames and drops queued ones.
     pub fn close(&self) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.open = false;
         waiting.bytes = Vec::new();
         waiting.settled = u64::MAX;
@@ -142,13 +140,13 @@ impl Outbox {
             emptied = Vec::new();
         }
         {
-            let mut waiting = self.waiting();
+            let mut waiting = self.waiting.lock();
             waiting.settled = waiting.settled.max(waiting.taken);
         }
         self.drained.notify_waiters();
         loop {
             {
-                let mut waiting = self.waiting();
+                let mut waiting = self.waiting.lock();
                 if !waiting.bytes.is_empty() {
                     let bytes = std::mem::replace(&mut waiting.bytes, emptied);
                     waiting.taken += 1;
@@ -164,10 +162,6 @@ impl Outbox {
             // let tasks that are about to add a frame run first, to save system calls
             tokio::task::yield_now().await;
         }
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,12 +15,13 @@ mod tests;
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::{
@@ -186,17 +187,13 @@ impl Peers {
 
     /// Sets this node's cluster and closes connections that were opened without it.
     pub fn set_cluster(&self, cluster_id: ClusterId) {
-        let mut cluster = self
-            .inner
-            .cluster
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut cluster = self.inner.cluster.write();
         if cluster.as_ref() == Some(&cluster_id) {
             return;
         }
         *cluster = Some(cluster_id);
         drop(cluster);
-        let slots = std::mem::take(&mut *self.slots());
+        let slots = std::mem::take(&mut *self.inner.slots.lock());
         for slot in slots.values() {
             slot.clear();
         }
@@ -204,23 +201,21 @@ impl Peers {
 
     /// Opens new connections from now on. Requests in flight end on the old ones.
     pub fn reconnect(&self) {
-        self.slots().clear();
+        self.inner.slots.lock().clear();
     }
 
     pub fn cluster(&self) -> Option<ClusterId> {
-        let cluster = self.inner.cluster.read();
-        cluster.unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.cluster.read().clone()
     }
 
     /// The data directory of a member; `None` if its version has no ID, or before the first
     /// connection.
     pub fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
-        self.greetings().get(node)?.0.directory
+        self.inner.greetings.lock().get(node)?.0.directory
     }
 
     pub fn set_written(&self, own: OwnWritten) {
-        let written = self.inner.written.write();
-        *written.unwrap_or_else(PoisonError::into_inner) = Some(own);
+        *self.inner.written.write() = Some(own);
     }
 
     /// What other members have written; shared with the server.
@@ -265,14 +260,16 @@ impl Peers {
                 why: format!("the data of {node} was set back to an earlier state"),
             });
         }
-        self.greetings()
+        self.inner
+            .greetings
+            .lock()
             .insert(node.clone(), (peer, Instant::now()));
         Ok(connection)
     }
 
     /// Records whether a connection to the member could be opened.
     fn note_path(&self, node: &NodeId, error: Option<&PeerError>) {
-        let mut unreached = self.unreached_now();
+        let mut unreached = self.inner.unreached.lock();
         match error.filter(|error| error.is_unreachable()) {
             Some(error) => {
                 let known = unreached.entry(node.clone()).or_insert(Unreached {
@@ -288,29 +285,31 @@ impl Peers {
 
     /// Drops what is known about the path to a member, because the member has changed.
     pub fn forget_path(&self, node: &NodeId) {
-        self.unreached_now().remove(node);
+        self.inner.unreached.lock().remove(node);
     }
 
     /// The members to which the latest attempt to connect failed.
     pub fn unreached(&self) -> HashMap<NodeId, Unreached> {
-        self.unreached_now().clone()
-    }
-
-    fn unreached_now(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, Unreached>> {
-        let unreached = self.inner.unreached.lock();
-        unreached.unwrap_or_else(PoisonError::into_inner)
+        self.inner.unreached.lock().clone()
     }
 
     /// How the process of a member was started, as it said in its latest handshake.
     pub fn process_of(&self, node: &NodeId) -> Option<ProcessInfo> {
-        self.greetings().get(node)?.0.process.as_deref().cloned()
+        self.inner
+            .greetings
+            .lock()
+            .get(node)?
+            .0
+            .process
+            .as_deref()
+            .cloned()
     }
 
     /// How far the wall clocks of the members are ahead of this one, in ms; of those that were connected
     /// to and report their time.
     pub fn clocks_ahead(&self) -> HashMap<NodeId, i64> {
         let now = unix_ms().cast_signed();
-        let greetings = self.greetings();
+        let greetings = self.inner.greetings.lock();
         let ahead = greetings.iter().filter_map(|(id, (peer, at))| {
             let since = i64::try_from(at.elapsed().as_millis()).ok()?;
             Some((id.clone(), peer.unix_ms?.cast_signed() + since - now))
@@ -318,17 +317,8 @@ impl Peers {
         ahead.collect()
     }
 
-    fn greetings(&self) -> std::sync::MutexGuard<'_, HashMap<NodeId, (RemotePeer, Instant)>> {
-        let greetings = self.inner.greetings.lock();
-        greetings.unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn set_address_book(&self, book: Arc<dyn AddressBook>) {
-        let mut current = self
-            .inner
-            .book
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.inner.book.write();
         *current = Some(book);
     }
 
@@ -344,7 +334,6 @@ impl Peers {
     ) -> Option<Result<Pending, PeerError>> {
         let connection = self.slot(node, class).ready()?;
         let book = self.inner.book.read();
-        let book = book.unwrap_or_else(PoisonError::into_inner);
         if !book.as_ref()?.is_at(node, connection.address()) {
             return None;
         }
@@ -436,8 +425,7 @@ impl Peers {
     }
 
     fn address_of(&self, node: &NodeId) -> Result<String, PeerError> {
-        let book = self.inner.book.read();
-        let book = book.unwrap_or_else(PoisonError::into_inner).clone();
+        let book = self.inner.book.read().clone();
         book.and_then(|book| book.address_of(node))
             .ok_or_else(|| PeerError::UnknownAddress { node: node.clone() })
     }
@@ -470,23 +458,15 @@ impl Peers {
             target: target.cloned(),
             written: {
                 let written = self.inner.written.read();
-                let written = written.unwrap_or_else(PoisonError::into_inner);
                 written.as_ref().and_then(|own| own())
             },
         }
     }
 
     fn slot(&self, node: &NodeId, class: Class) -> Arc<Slot> {
-        let mut slots = self.slots();
+        let mut slots = self.inner.slots.lock();
         let slot = slots.entry((node.clone(), class));
         Arc::clone(slot.or_insert_with(|| Arc::new(Slot::new())))
-    }
-
-    fn slots(&self) -> std::sync::MutexGuard<'_, HashMap<(NodeId, Class), Arc<Slot>>> {
-        self.inner
-            .slots
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,11 +15,12 @@ mod tests;
 use std::{
     collections::BTreeMap,
     io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -126,8 +127,8 @@ impl Tls {
     pub fn replace(&self, certificates: Certificates) {
         self.0.current.store(Arc::new(certificates));
         let verifier = &self.certificates().verifier;
-        lock(&self.0.plain).clear();
-        for admitted in lock(&self.0.admitted).iter().filter_map(Weak::upgrade) {
+        self.0.plain.lock().clear();
+        for admitted in self.0.admitted.lock().iter().filter_map(Weak::upgrade) {
             if verifier
                 .check(&admitted.certificate, UnixTime::now())
                 .is_err()
@@ -167,7 +168,7 @@ impl Tls {
         // the verifier requires one
         let certificate = certificate.ok_or(io::ErrorKind::PermissionDenied)?;
         let admitted = Arc::new(Admitted::new(certificate));
-        let mut all = lock(&self.0.admitted);
+        let mut all = self.0.admitted.lock();
         all.retain(|open| open.strong_count() > 0);
         all.push(Arc::downgrade(&admitted));
         drop(all);
@@ -192,7 +193,7 @@ impl Tls {
 
     /// Whether to connect to this address with TLS.
     pub fn is_due(&self, address: &str) -> bool {
-        let plain = lock(&self.0.plain);
+        let plain = self.0.plain.lock();
         let known = plain.get(address);
         self.0.enforced || known.is_none_or(|node| node.connected.elapsed() >= PLAIN_FOR)
     }
@@ -204,17 +205,17 @@ impl Tls {
             connected: Instant::now(),
             retried: false,
         };
-        lock(&self.0.plain).insert(address.to_owned(), node);
+        self.0.plain.lock().insert(address.to_owned(), node);
     }
 
     /// Connects with TLS the next time.
     pub fn forget_plain(&self, address: &str) {
-        lock(&self.0.plain).remove(address);
+        self.0.plain.lock().remove(address);
     }
 
     /// Whether to open new connections, because nodes without TLS may accept it by now.
     pub fn retries(&self) -> bool {
-        let mut plain = lock(&self.0.plain);
+        let mut plain = self.0.plain.lock();
         let due = |node: &&mut PlainNode| !node.retried && node.connected.elapsed() >= PLAIN_FOR;
         let due = plain.values_mut().filter(due);
         due.map(|node| node.retried = true).count() > 0
@@ -222,7 +223,7 @@ impl Tls {
 
     /// The addresses of nodes that are connected to without TLS, and why.
     pub fn plain_nodes(&self) -> BTreeMap<String, String> {
-        let mut plain = lock(&self.0.plain);
+        let mut plain = self.0.plain.lock();
         plain.retain(|_, node| node.connected.elapsed() < REPORTED_FOR);
         let nodes = plain.iter();
         nodes
@@ -238,8 +239,4 @@ async fn end_gently(mut tcp: TcpStream) {
     let mut rest = [0; 1024];
     let read = async { while let Ok(1..) = tcp.read(&mut rest).await {} };
     let _ = timeout(LINGER, read).await;
-}
-
-fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,13 +5,9 @@
 //! says in every handshake how far its log is on disk, and the others remember the highest value. The
 //! memory ends with their process.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    str::FromStr,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::HashMap, fmt, str::FromStr};
 
+use parking_lot::Mutex;
 use ringmaster_shared::id::{DirectoryId, Generation, NodeId};
 
 /// The last entry in the log of a store. A new store has another ID.
@@ -51,7 +47,7 @@ impl WrittenMarks {
         let Some(written) = written else {
             return true; // a released version
         };
-        let mut marks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marks = self.0.lock();
         let Some(known) = marks.get_mut(node) else {
             marks.insert(node.clone(), written);
             return true;

@@ -6,12 +6,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::key::Key;
 use tokio::sync::Notify;
 
@@ -91,6 +89,6 @@ impl Damaged {
     }
 
     fn keys(&self) -> MutexGuard<'_, HashMap<Key, u64>> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+        self.keys.lock()
     }
 }

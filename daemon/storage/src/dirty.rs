@@ -4,11 +4,9 @@
 //! Each mark has a number that increases whenever a hint is dropped there, because a comparison does
 //! not cover hints dropped while it runs. The numbers are in memory only, and so are comparisons.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
+use parking_lot::Mutex;
 use ringmaster_shared::id::{NodeId, PartitionId};
 
 const TAG: u8 = b'd';
@@ -45,34 +43,42 @@ pub(super) struct Dirty {
 
 impl Dirty {
     pub fn contains(&self, target: &NodeId, partition: PartitionId) -> bool {
-        self.lock().dirty.contains(&(target.clone(), partition))
+        self.marks
+            .lock()
+            .dirty
+            .contains(&(target.clone(), partition))
     }
 
     pub fn set(&self, target: &NodeId, partition: PartitionId, dirty: bool) {
         let mark = (target.clone(), partition);
         if dirty {
-            self.lock().dirty.insert(mark);
+            self.marks.lock().dirty.insert(mark);
         } else {
-            self.lock().dirty.remove(&mark);
+            self.marks.lock().dirty.remove(&mark);
         }
     }
 
     /// Records another dropped hint, whether the partition is marked already or not.
     pub fn raise(&self, target: &NodeId, partition: PartitionId) {
         let mark = (target.clone(), partition);
-        *self.lock().numbers.entry(mark).or_default() += 1;
+        *self.marks.lock().numbers.entry(mark).or_default() += 1;
     }
 
     /// 0: no hint was dropped since the start.
     pub fn number(&self, target: &NodeId, partition: PartitionId) -> u64 {
         let mark = (target.clone(), partition);
-        self.lock().numbers.get(&mark).copied().unwrap_or_default()
+        self.marks
+            .lock()
+            .numbers
+            .get(&mark)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Partitions by member, in order.
     pub fn all(&self) -> BTreeMap<NodeId, Vec<PartitionId>> {
         let mut all: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for (target, partition) in &self.lock().dirty {
+        for (target, partition) in &self.marks.lock().dirty {
             all.entry(target.clone()).or_default().push(*partition);
         }
         all
@@ -81,7 +87,7 @@ impl Dirty {
     /// [`Self::all`] with the number of each mark.
     pub fn numbered(&self) -> BTreeMap<NodeId, BTreeMap<PartitionId, u64>> {
         let mut all: BTreeMap<NodeId, BTreeMap<PartitionId, u64>> = BTreeMap::new();
-        let marks = self.lock();
+        let marks = self.marks.lock();
         for mark in &marks.dirty {
             let number = marks.numbers.get(mark).copied().unwrap_or_default();
             let (target, partition) = mark.clone();
@@ -91,19 +97,15 @@ impl Dirty {
     }
 
     pub fn clear(&self) {
-        self.lock().dirty.clear();
+        self.marks.lock().dirty.clear();
     }
 
     /// Loads a mark from the table; `false` if the note is something else.
     pub fn remember(&self, name: &[u8]) -> bool {
         from_note(name).is_some_and(|mark| {
-            self.lock().dirty.insert(mark);
+            self.marks.lock().dirty.insert(mark);
             true
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DirtyMarks> {
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,11 +2,9 @@
 //!
 //! The hints themselves are in the table; the totals are in memory, counted at startup.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use ringmaster_shared::{id::NodeId, key::Key};
 use serde::{Deserialize, Serialize};
 
@@ -47,21 +45,21 @@ pub(super) struct HintTotals {
 
 impl HintTotals {
     pub fn clear(&self) {
-        self.lock().clear();
+        self.hints.lock().clear();
     }
 
     pub fn all(&self) -> BTreeMap<NodeId, PendingHints> {
-        self.lock().clone()
+        self.hints.lock().clone()
     }
 
     /// Restores the result of [`Self::all`].
     pub fn restore(&self, hints: BTreeMap<NodeId, PendingHints>) {
-        *self.lock() = hints;
+        *self.hints.lock() = hints;
     }
 
     /// A hint changed: sizes in bytes before and after, `None` for "no hint".
     pub fn change(&self, target: &NodeId, old: Option<u64>, new: Option<u64>) {
-        let mut hints = self.lock();
+        let mut hints = self.hints.lock();
         let entry = hints.entry(target.clone()).or_default();
         entry.count =
             (entry.count + u64::from(new.is_some())).saturating_sub(u64::from(old.is_some()));
@@ -72,16 +70,12 @@ impl HintTotals {
     }
 
     pub fn bytes(&self, target: &NodeId) -> u64 {
-        self.lock().get(target).map_or(0, |o| o.bytes)
+        self.hints.lock().get(target).map_or(0, |o| o.bytes)
     }
 
     pub fn counts(&self) -> BTreeMap<NodeId, u64> {
-        let hints = self.lock();
+        let hints = self.hints.lock();
         hints.iter().map(|(n, o)| (n.clone(), o.count)).collect()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, PendingHints>> {
-        self.hints.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -40,13 +40,14 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     thread,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use ringmaster_shared::{
     clock::Hlc,
     id::PartitionId,
@@ -125,10 +126,7 @@ struct Inner {
 impl Drop for Inner {
     fn drop(&mut self) {
         self.queue = None; // ends the committer after its current batch
-        let threads = self
-            .threads
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
+        let threads = self.threads.get_mut();
         for thread in threads.drain(..) {
             // the threads catch their own panics
             let _ = thread.join();

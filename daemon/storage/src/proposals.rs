@@ -7,13 +7,11 @@
 use std::{
     collections::{BTreeMap, HashSet},
     ops::Bound,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
     time::Instant,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::{
     clock::Hlc,
     id::PartitionId,
@@ -52,7 +50,7 @@ pub(super) struct Proposals {
 
 impl Proposals {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     fn insert(&self, partition: PartitionId, key: &Key, ballot: WriteBallot) {

@@ -3,12 +3,10 @@
 //! An epoch is settled once no guard of an earlier epoch is alive; the settled epoch never decreases.
 //! Taking a guard is two atomic operations and no lock.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use ringmaster_shared::{id::Epoch, topology::Topology};
 use tokio::sync::watch;
 
@@ -40,13 +38,13 @@ struct LiveEpochs {
 
 impl LiveEpochs {
     fn began(&self, epoch: Epoch) {
-        let mut live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.live.lock();
         live.insert(epoch);
         self.settle(&live);
     }
 
     fn ended(&self, epoch: Epoch) {
-        let mut live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.live.lock();
         live.remove(&epoch);
         self.settle(&live);
     }

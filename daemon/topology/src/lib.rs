@@ -31,7 +31,7 @@ mod tests;
 mod transition;
 
 use std::sync::{
-    Arc, OnceLock, PoisonError,
+    Arc, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -99,7 +99,7 @@ struct Inner {
     proposing: Mutex<u64>,
     /// Set while the driver runs. It refers back to this struct, so it is cleared when the driver ends;
     /// otherwise the reference cycle would leak.
-    proposer: std::sync::Mutex<Option<Proposing<driver::LiveCluster>>>,
+    proposer: parking_lot::Mutex<Option<Proposing<driver::LiveCluster>>>,
 }
 
 /// Clears the proposer when the driver ends, also by a panic.
@@ -132,7 +132,7 @@ impl TopologyHandle {
             replacement_settled: AtomicBool::new(false),
             acceptor: Arc::new(Mutex::new(acceptor)),
             proposing: Mutex::new(0),
-            proposer: std::sync::Mutex::default(),
+            proposer: parking_lot::Mutex::default(),
             identity,
             events,
         };
@@ -299,13 +299,11 @@ impl TopologyHandle {
     }
 
     fn set_proposer(&self, proposing: Option<Proposing<driver::LiveCluster>>) {
-        let proposer = self.inner.proposer.lock();
-        *proposer.unwrap_or_else(PoisonError::into_inner) = proposing;
+        *self.inner.proposer.lock() = proposing;
     }
 
     fn proposer(&self) -> Option<Proposing<driver::LiveCluster>> {
-        let proposer = self.inner.proposer.lock();
-        proposer.unwrap_or_else(PoisonError::into_inner).clone()
+        self.inner.proposer.lock().clone()
     }
 
     fn epoch(&self) -> Epoch {

@@ -1,8 +1,7 @@
 //! The dots that this node gives to new versions. They are leased in the identity file, so none is issued twice,
 //! not even after a crash or a lost store.
 
-use std::sync::{MutexGuard, PoisonError};
-
+use parking_lot::MutexGuard;
 use ringmaster_shared::version::{Actor, Dot};
 
 use super::{IdentityStore, file::Persisted};
@@ -89,8 +88,7 @@ impl IdentityStore {
     }
 
     pub(super) fn dots(&self) -> MutexGuard<'_, Dots> {
-        let dots = self.inner.dots.lock();
-        dots.unwrap_or_else(PoisonError::into_inner)
+        self.inner.dots.lock()
     }
 
     /// [`Self::update`] that also switches to a new actor.

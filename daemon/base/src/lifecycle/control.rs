@@ -1,6 +1,8 @@
 //! The only writer of [`LifecycleHandle`].
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{
     LifecycleHandle,
@@ -29,15 +31,12 @@ impl Control {
     }
 
     pub fn facts(&self) -> Facts {
-        self.facts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.facts.lock().clone()
     }
 
     /// Changes the facts and publishes the resulting lifecycle atomically.
     pub fn update(&self, change: impl FnOnce(&mut Facts)) {
-        let mut facts = self.facts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut facts = self.facts.lock();
         change(&mut facts);
         self.lifecycle.publish(facts::decide(&facts));
     }

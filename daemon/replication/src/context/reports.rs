@@ -1,6 +1,6 @@
 //! Events that repair and the coordinator report, each at most once a minute for the same node.
 
-use std::{sync::PoisonError, time::Duration};
+use std::time::Duration;
 
 use ringd_storage::StorageError;
 use ringmaster_shared::{
@@ -22,7 +22,7 @@ impl ReplicationContext {
     /// `true` at most once per `REPORT_EVERY` for the same code and node.
     pub fn should_report(&self, code: EventCode, subject: Option<&NodeId>) -> bool {
         let now = Instant::now();
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         reported.retain(|_, at| now.duration_since(*at) < REPORT_EVERY);
         let key = (code, subject.cloned());
         if reported.contains_key(&key) {

@@ -3,12 +3,13 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use arc_swap::ArcSwapOption;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringd_base::failpoints::broken;
 use ringd_gossip::Members;
 use ringmaster_shared::{
@@ -99,7 +100,7 @@ impl ReplicaSelector {
         };
         let in_doubt = |id: &NodeId| !standings.all_good && standings.get(id) == Standing::InDoubt;
         let now_ms = self.now_ms();
-        let order = self.latencies().rank(replicas, me.0, in_doubt, now_ms);
+        let order = self.latencies.lock().rank(replicas, me.0, in_doubt, now_ms);
         Reach { unreachable, order }
     }
 
@@ -116,15 +117,15 @@ impl ReplicaSelector {
 
     pub fn recent_latency_us(&self) -> BTreeMap<NodeId, u32> {
         let now_ms = self.now_ms();
-        self.latencies().recent(now_ms)
+        self.latencies.lock().recent(now_ms)
     }
 
     pub fn fastest_us(&self) -> BTreeMap<NodeId, u32> {
-        self.latencies().fastest()
+        self.latencies.lock().fastest()
     }
 
     pub fn hedge_delay(&self, asked: &[NodeId]) -> Duration {
-        self.latencies().patience(asked)
+        self.latencies.lock().patience(asked)
     }
 
     pub fn answered(&self, who: &NodeId, took: Duration) {
@@ -132,7 +133,7 @@ impl ReplicaSelector {
             return;
         }
         let now_ms = self.now_ms();
-        self.latencies().answered(who, took, now_ms);
+        self.latencies.lock().answered(who, took, now_ms);
     }
 
     /// A read was not answered in time, or refused.
@@ -141,7 +142,7 @@ impl ReplicaSelector {
             return;
         }
         let now_ms = self.now_ms();
-        self.latencies().late(who, now_ms);
+        self.latencies.lock().late(who, now_ms);
     }
 
     fn now_ms(&self) -> u64 {
@@ -149,11 +150,5 @@ impl ReplicaSelector {
         u64::try_from(self.began.elapsed().as_millis())
             .unwrap_or(u64::MAX)
             .max(1)
-    }
-
-    fn latencies(&self) -> MutexGuard<'_, Latencies> {
-        self.latencies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

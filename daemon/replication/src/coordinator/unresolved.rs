@@ -13,12 +13,9 @@
 //! holds only some hundreds. So the actor changes only when a write needs it, and a write that would need
 //! too many changes is refused.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use ringd_base::{failpoints::broken, identity::IdentityStore};
 use ringmaster_shared::{
     key::Key,
@@ -198,7 +195,7 @@ impl UnresolvedWrites {
     }
 
     pub fn dots(&self) -> MutexGuard<'_, UnresolvedDots> {
-        self.dots.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dots.lock()
     }
 }
 

@@ -5,11 +5,9 @@
 //! adding one never waits. A mark added while an earlier one of its partition is being stored is
 //! stored after it.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
+use parking_lot::Mutex;
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
     key::Key,
@@ -31,7 +29,7 @@ pub struct Marks {
 impl Marks {
     /// Returns `false` if the queue is full.
     pub fn add(&self, target: &NodeId, partition: PartitionId, key: &Key) -> bool {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let mark = (target.clone(), partition);
         if !waiting.contains_key(&mark) {
             if waiting.len() >= WAITING_MAX {
@@ -56,14 +54,10 @@ impl Marks {
     }
 
     fn take(&self) -> Vec<(NodeId, Key)> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let first = std::iter::from_fn(|| waiting.pop_first());
         let first = first.take(BATCH);
         first.map(|((target, _), key)| (target, key)).collect()
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<(NodeId, PartitionId), Key>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,13 +4,14 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
 use ringd_gossip::{MemberView, Members};
 use ringd_rpc::{
@@ -79,12 +80,12 @@ pub struct Wires {
 
 impl Wires {
     fn attach(&self, replica: &LocalReplica) {
-        let mut nodes = self.nodes.lock().expect("sound");
+        let mut nodes = self.nodes.lock();
         nodes.insert(replica.node_id.clone(), (replica.clone(), Wire::Up));
     }
 
     fn target(&self, node: &NodeId) -> Option<(LocalReplica, Wire)> {
-        let nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.nodes.lock();
         nodes.get(node).cloned()
     }
 
@@ -395,7 +396,7 @@ impl TestCluster {
     }
 
     pub fn wire(&self, name: &str, wire: Wire) {
-        let mut nodes = self.wires.nodes.lock().expect("sound");
+        let mut nodes = self.wires.nodes.lock();
         nodes.get_mut(&id(name)).expect("a node").1 = wire;
         drop(nodes);
         self.wires.changes.send_replace(());

@@ -8,11 +8,9 @@
 //! [`DataRecovery`] shows the blocked recovery and takes the decision. It is not kept across a restart,
 //! because the decision is about the state of the cluster at that time.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
+use parking_lot::Mutex;
 use ringd_gossip::recovering::RecoveringMembers;
 use ringmaster_shared::{
     event::{EventCode, Severity},
@@ -72,12 +70,12 @@ struct RecoveryState {
 impl DataRecovery {
     /// The blocked recovery, if there is one.
     pub fn stuck(&self) -> Option<BlockedRecovery> {
-        self.state().stuck.clone()
+        self.state.lock().stuck.clone()
     }
 
     /// Accepts the loss of writes that the other replicas do not have. `None` if no recovery is blocked.
     pub fn accept_loss(&self) -> Option<BlockedRecovery> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let stuck = state.stuck.clone()?;
         state.accepted = true;
         drop(state);
@@ -91,7 +89,7 @@ impl DataRecovery {
 
     /// Updates the blocked recovery and returns whether its loss is accepted.
     pub(super) fn observe(&self, stuck: Option<BlockedRecovery>) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // the operator accepted only the loss that was shown
         if stuck.is_none() || (state.stuck.is_some() && state.stuck != stuck) {
             state.accepted = false;
@@ -103,7 +101,7 @@ impl DataRecovery {
     /// Other alive members that are known to have lost their data.
     pub(super) fn others_without_data(&self, ctx: &ReplicationContext) -> BTreeSet<NodeId> {
         let members = ctx.client.network.members();
-        let mut lost = self.state().unfilled.look(&members);
+        let mut lost = self.state.lock().unfilled.look(&members);
         let alive = members
             .iter()
             .filter(|m| m.state.status == MemberStatus::Alive)
@@ -111,10 +109,6 @@ impl DataRecovery {
         let alive: BTreeSet<&NodeId> = alive.collect();
         lost.retain(|id| alive.contains(id) && id != ctx.me());
         lost
-    }
-
-    fn state(&self) -> MutexGuard<'_, RecoveryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,10 +7,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringmaster_shared::{
     api::health::CopyProgress,
     id::{NodeId, PartitionId},
@@ -34,7 +35,7 @@ struct Complete {
 impl Scans {
     /// Begins to copy so many partitions, and discards the scans of another epoch or purpose.
     pub(super) fn begin(&self, ring: &Arc<Topology>, recovery: bool, partitions: usize) {
-        let mut complete = self.lock();
+        let mut complete = self.0.lock();
         let still_valid = complete.of.as_ref().is_some_and(|(before, what)| {
             *what == recovery
                 && (before.epoch == ring.epoch || !recovery && ring.repeats_step_of(before))
@@ -53,27 +54,27 @@ impl Scans {
 
     /// One more partition is complete.
     pub(super) fn copied(&self) {
-        if let Some(progress) = &mut self.lock().progress {
+        if let Some(progress) = &mut self.0.lock().progress {
             progress.copied += 1;
         }
     }
 
     /// There is nothing to copy. Complete scans stay valid.
     pub(super) fn idle(&self) {
-        self.lock().progress = None;
+        self.0.lock().progress = None;
     }
 
     pub fn progress(&self) -> Option<CopyProgress> {
-        self.lock().progress
+        self.0.lock().progress
     }
 
     pub(super) fn of(&self, partition: PartitionId) -> BTreeSet<NodeId> {
-        let complete = self.lock();
+        let complete = self.0.lock();
         complete.by.get(&partition).cloned().unwrap_or_default()
     }
 
     pub(super) fn add(&self, partition: PartitionId, id: &NodeId, keys: usize) {
-        let mut complete = self.lock();
+        let mut complete = self.0.lock();
         let by = complete.by.entry(partition).or_default();
         by.insert(id.clone());
         complete.keys += keys;
@@ -81,10 +82,6 @@ impl Scans {
 
     /// Ends the transfer and returns the number of records that were new here.
     pub(super) fn end(&self) -> usize {
-        std::mem::take(&mut *self.lock()).keys
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Complete> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        std::mem::take(&mut *self.0.lock()).keys
     }
 }

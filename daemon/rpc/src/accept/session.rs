@@ -11,13 +11,14 @@ use std::{
     future::Future,
     io::ErrorKind,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use ringmaster_shared::id::Epoch;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -239,11 +240,7 @@ impl<H: Handler> Session<H> {
     }
 
     fn warn_invalid(&self, error: &str) {
-        let due = {
-            let warnings = WARNINGS.lock();
-            let mut warnings = warnings.unwrap_or_else(PoisonError::into_inner);
-            warnings.due(Instant::now())
-        };
+        let due = WARNINGS.lock().due(Instant::now());
         if let Some(suppressed) = due {
             tracing::warn!(
                 node = %self.caller.node_id, error, not_told = suppressed,

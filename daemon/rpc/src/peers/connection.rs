@@ -10,7 +10,7 @@ use std::{
     collections::HashMap,
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -18,6 +18,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::id::Epoch;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -225,8 +226,8 @@ enum Health {
 }
 
 impl Shared {
-    fn waiters(&self) -> std::sync::MutexGuard<'_, Waiters> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+    fn waiters(&self) -> MutexGuard<'_, Waiters> {
+        self.waiters.lock()
     }
 
     fn wait_for(&self, id: u64) -> Result<oneshot::Receiver<Response>, Fault> {

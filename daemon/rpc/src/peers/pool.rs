@@ -3,12 +3,9 @@
 //! Concurrent callers share an attempt. After a failure, callers get its error until the backoff
 //! ends.
 
-use std::{
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{future::Future, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
 use super::{PeerError, connection::Connection};
@@ -67,7 +64,7 @@ impl Slot {
     }
 
     pub fn ready(&self) -> Option<Connection> {
-        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.lock();
         match &*state {
             SlotState::Ready(connection) if connection.is_open() => Some(connection.clone()),
             _ => None,
@@ -83,7 +80,7 @@ impl Slot {
     where
         F: Future<Output = ConnectOutcome> + Send + 'static,
     {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         match &*state {
             SlotState::Ready(connection)
                 if connection.address() == address && connection.is_open() =>
@@ -137,7 +134,7 @@ impl Slot {
         outcome: &ConnectOutcome,
         backoff: Duration,
     ) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let current = matches!(&*state, SlotState::Connecting { outcome, .. }
             if outcome.same_channel(&attempt.subscribe()));
         if !current {
@@ -152,7 +149,7 @@ impl Slot {
 
     /// Closes the connection and clears a failure.
     pub fn clear(&self) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if let SlotState::Ready(connection) = &*state {
             connection.close();
         }

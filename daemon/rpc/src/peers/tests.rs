@@ -135,7 +135,7 @@ struct Book(Mutex<HashMap<NodeId, String>>);
 
 impl AddressBook for Book {
     fn address_of(&self, node: &NodeId) -> Option<String> {
-        self.0.lock().expect("unpoisoned").get(node).cloned()
+        self.0.lock().get(node).cloned()
     }
 }
 
@@ -365,7 +365,7 @@ async fn a_changed_cluster_or_address_opens_a_new_connection() {
     assert_eq!(ask(&peers, "k", GENEROUS).await, Ok(echo("k")));
     assert_eq!(first.upgrades.load(Ordering::Relaxed), 2);
     let address = second.address.to_string();
-    book.0.lock().expect("unpoisoned").insert(id("b"), address);
+    book.0.lock().insert(id("b"), address);
     assert_eq!(ask(&peers, "k", GENEROUS).await, Ok(echo("k")));
     assert_eq!(second.upgrades.load(Ordering::Relaxed), 1);
 }

@@ -9,10 +9,12 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
+
+use parking_lot::Mutex;
 
 use crate::checkpoint::sync_dir;
 
@@ -122,14 +124,6 @@ impl LogFiles {
         self.closed_bytes.load(Ordering::Relaxed) + self.current_bytes.load(Ordering::Relaxed)
     }
 
-    fn closed_segments(&self) -> std::sync::MutexGuard<'_, VecDeque<Closed>> {
-        self.closed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn spares(&self) -> std::sync::MutexGuard<'_, Vec<PathBuf>> {
-        self.spares.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn set_current(&self, segment: &Segment) {
         self.current_bytes.store(segment.bytes, Ordering::Relaxed);
     }
@@ -138,11 +132,11 @@ impl LogFiles {
     pub(super) fn closed(&self, segment: Segment, end: u64) {
         self.closed_bytes
             .fetch_add(segment.bytes, Ordering::Relaxed);
-        self.closed_segments().push_back(Closed { segment, end });
+        self.closed.lock().push_back(Closed { segment, end });
     }
 
     pub(super) fn take_spare(&self) -> Option<PathBuf> {
-        self.spares().pop()
+        self.spares.lock().pop()
     }
 
     /// Removes the closed segments without entries above `lsn`; with `keep`, some become spares. A
@@ -150,7 +144,7 @@ impl LogFiles {
     pub fn remove_through(&self, lsn: u64, keep: bool) -> io::Result<()> {
         let mut made = Vec::new();
         let done = loop {
-            let mut closed = self.closed_segments();
+            let mut closed = self.closed.lock();
             if closed.front().is_none_or(|c| c.end > lsn + 1) {
                 break Ok(());
             }
@@ -159,7 +153,7 @@ impl LogFiles {
             };
             drop(closed);
             let path = &oldest.segment.path;
-            let room = keep && self.spares().len() + made.len() < self.spares_max;
+            let room = keep && self.spares.lock().len() + made.len() < self.spares_max;
             let gone = if room {
                 let spare = spare_path(&self.dir, oldest.segment.first_lsn);
                 fs::rename(path, &spare).map(|()| made.push(spare))
@@ -167,7 +161,7 @@ impl LogFiles {
                 fs::remove_file(path)
             };
             if let Err(e) = gone {
-                self.closed_segments().push_front(oldest);
+                self.closed.lock().push_front(oldest);
                 break Err(e);
             }
             self.closed_bytes
@@ -175,13 +169,13 @@ impl LogFiles {
         };
         // a spare may be overwritten only once its rename is durable
         sync_dir(&self.dir)?;
-        self.spares().append(&mut made);
+        self.spares.lock().append(&mut made);
         done
     }
 
     /// Deletes the spares to free their space.
     pub fn drop_spares(&self) -> io::Result<()> {
-        let spares = std::mem::take(&mut *self.spares());
+        let spares = std::mem::take(&mut *self.spares.lock());
         for path in spares {
             fs::remove_file(path)?;
         }

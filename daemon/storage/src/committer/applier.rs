@@ -8,11 +8,12 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError,
+        Arc, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::{key::Key, version::Record};
 use tokio::sync::OwnedSemaphorePermit;
@@ -93,8 +94,8 @@ pub(crate) struct Applier {
     guard: Arc<Guard>,
     /// LSN up to which all entries are applied.
     applied: AtomicU64,
-    /// Held while a batch is applied.
-    applying: Mutex<()>,
+    /// Held while a batch is applied. A panic poisons it, which marks the batch as applied in part.
+    applying: std::sync::Mutex<()>,
     slot: Mutex<Slot>,
     wake: Condvar,
 }
@@ -105,7 +106,7 @@ impl Applier {
             core,
             guard,
             applied: AtomicU64::new(applied),
-            applying: Mutex::default(),
+            applying: std::sync::Mutex::default(),
             slot: Mutex::default(),
             wake: Condvar::new(),
         }
@@ -130,14 +131,11 @@ impl Applier {
         self.applied.store(applied, Ordering::Release);
     }
 
-    fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn settled(&self) -> MutexGuard<'_, Slot> {
         let pending = |s: &mut Slot| !s.ended && (s.busy || s.work.is_some());
-        let settled = self.wake.wait_while(self.slot(), pending);
-        settled.unwrap_or_else(PoisonError::into_inner)
+        let mut slot = self.slot.lock();
+        self.wake.wait_while(&mut slot, pending);
+        slot
     }
 
     /// Waits until everything handed over is applied, or the engine has stopped.
@@ -175,22 +173,22 @@ impl Applier {
     pub fn run(&self) {
         loop {
             let idle = |s: &mut Slot| !s.ended && s.work.is_none();
-            let woken = self.wake.wait_while(self.slot(), idle);
-            let mut slot = woken.unwrap_or_else(PoisonError::into_inner);
+            let mut slot = self.slot.lock();
+            self.wake.wait_while(&mut slot, idle);
             let Some(work) = slot.work.take() else {
                 return;
             };
             slot.busy = true;
             drop(slot);
             self.apply(work);
-            self.slot().busy = false;
+            self.slot.lock().busy = false;
             self.wake.notify_all();
         }
     }
 
     /// Stops the thread after its current batch. Also called after it panicked.
     pub fn end(&self) {
-        let mut slot = self.slot();
+        let mut slot = self.slot.lock();
         slot.ended = true;
         drop(slot);
         self.wake.notify_all();

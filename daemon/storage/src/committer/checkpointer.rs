@@ -6,9 +6,11 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::applier::Applier;
 use crate::{
@@ -113,7 +115,7 @@ impl Checkpointer {
     }
 
     fn state(&self) -> MutexGuard<'_, CheckpointState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Requests a checkpoint, after one that may be running.
@@ -146,10 +148,13 @@ impl Checkpointer {
     }
 
     /// Waits until no checkpoint is requested or running.
-    fn idle<'a>(&self, state: MutexGuard<'a, CheckpointState>) -> MutexGuard<'a, CheckpointState> {
+    fn idle<'a>(
+        &self,
+        mut state: MutexGuard<'a, CheckpointState>,
+    ) -> MutexGuard<'a, CheckpointState> {
         let working = |s: &mut CheckpointState| !s.ended && (s.asked || s.running);
-        let idle = self.wake.wait_while(state, working);
-        idle.unwrap_or_else(PoisonError::into_inner)
+        self.wake.wait_while(&mut state, working);
+        state
     }
 
     /// The loop of the thread; returns after [`Self::end`], but not during a checkpoint.
@@ -184,11 +189,9 @@ impl Checkpointer {
             if state.tried == Some(last) {
                 state.asleep = true;
                 let nothing = |s: &mut CheckpointState| s.asleep && nothing(s);
-                let woken = self.wake.wait_while(state, nothing);
-                state = woken.unwrap_or_else(PoisonError::into_inner);
+                self.wake.wait_while(&mut state, nothing);
             } else {
-                let woken = self.wake.wait_timeout_while(state, self.quiet, nothing);
-                state = woken.unwrap_or_else(PoisonError::into_inner).0;
+                self.wake.wait_while_for(&mut state, nothing, self.quiet);
             }
             if !nothing(&mut state) {
                 return state;
@@ -236,8 +239,8 @@ impl Checkpointer {
         self.applier.settle();
         // the guard may request one at any moment, and two at once would write the same files
         let running = |s: &mut CheckpointState| !s.ended && s.running;
-        let idle = self.wake.wait_while(self.state(), running);
-        let mut state = idle.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state();
+        self.wake.wait_while(&mut state, running);
         (state.asked, state.running) = (false, true);
         drop(state);
         let done = self.checkpoint();

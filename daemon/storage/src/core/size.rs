@@ -4,9 +4,10 @@ use std::{
     fs, io,
     os::unix::fs::MetadataExt,
     path::Path,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 use crate::table::Table;
 
@@ -29,7 +30,7 @@ pub(super) struct SizeCache(Mutex<Option<(Instant, Size)>>);
 impl SizeCache {
     /// The size of the store in `dir`. What cannot be measured keeps its last value.
     pub fn get(&self, dir: &Path, table: &Table) -> Size {
-        let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.0.lock();
         let last = match *cached {
             Some((at, size)) if at.elapsed() < TTL => return size,
             stale => stale.map(|(_, size)| size).unwrap_or_default(),

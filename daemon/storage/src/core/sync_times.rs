@@ -1,12 +1,11 @@
 //! How long the disk takes to sync the commit log.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// How long the mean is reported after the last sync.
 const RECENT: Duration = Duration::from_secs(10);
@@ -24,7 +23,7 @@ impl SyncTimes {
     pub fn note(&self, took: Duration, now: Instant) {
         let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.total_us.fetch_add(us, Ordering::Relaxed);
-        let mut mean = self.mean.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut mean = self.mean.lock();
         let recent = mean.filter(|(_, at)| now.duration_since(*at) < RECENT);
         let smoothed = recent.map_or(took, |(mean, _)| {
             (mean * (SMOOTHING - 1) + took) / SMOOTHING
@@ -39,7 +38,7 @@ impl SyncTimes {
 
     /// The mean of the latest syncs; `None` if there were none within [`RECENT`].
     pub fn recent_us(&self) -> Option<u32> {
-        let mean = self.mean.lock().unwrap_or_else(PoisonError::into_inner);
+        let mean = self.mean.lock();
         let (mean, _) = mean.filter(|(_, at)| at.elapsed() < RECENT)?;
         Some(u32::try_from(mean.as_micros()).unwrap_or(u32::MAX))
     }

@@ -10,13 +10,11 @@ use std::{
     io::{self, Write},
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::{
-        Condvar, Mutex, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::{Ballast, Disk, Mode, SpaceLimits};
@@ -140,8 +138,8 @@ impl Guard {
         room
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, SpaceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, SpaceState> {
+        self.state.lock()
     }
 
     /// Checks free space, updates mode and ballast, and returns what changed since the last check.
@@ -307,7 +305,6 @@ impl Guard {
     /// Checks repeatedly until [`Self::stop`], several times a second unless there is plenty of space,
     /// and passes changes to `each`.
     pub fn watch(&self, each: impl Fn(Change)) {
-        let lock = || self.stopped.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
             if let Some(change) = self.look() {
                 each(change);
@@ -317,8 +314,8 @@ impl Guard {
             } else {
                 CHECK_INTERVAL
             };
-            let waited = self.wake.wait_timeout_while(lock(), pause, |stop| !*stop);
-            let (stopped, _) = waited.unwrap_or_else(PoisonError::into_inner);
+            let mut stopped = self.stopped.lock();
+            self.wake.wait_while_for(&mut stopped, |stop| !*stop, pause);
             if *stopped {
                 return;
             }
@@ -326,7 +323,7 @@ impl Guard {
     }
 
     pub fn stop(&self) {
-        *self.stopped.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.stopped.lock() = true;
         self.wake.notify_all();
     }
 }

@@ -17,11 +17,10 @@ use std::{
     io::{self, ErrorKind, Write},
     mem,
     path::{Path, PathBuf},
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
+
+use parking_lot::Mutex;
 
 use crate::checkpoint::sync_dir;
 
@@ -95,7 +94,7 @@ impl Files {
             return Err(e);
         }
         self.bytes.fetch_add(body.len() as u64, Ordering::Relaxed);
-        let mut changed = self.changed();
+        let mut changed = self.changed.lock();
         changed.any = true;
         changed.written.push_back((lsn, file));
         if changed.written.len() > UNSYNCED_MAX
@@ -121,26 +120,27 @@ impl Files {
         let _ = self
             .bytes
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, left);
-        let mut changed = self.changed();
+        let mut changed = self.changed.lock();
         changed.any = true;
         // it need not be synced any more, and frees its space only once it is closed
         changed.written.retain(|(written, _)| *written != lsn);
         Ok(true)
     }
 
-    fn changed(&self) -> MutexGuard<'_, Changed> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     #[cfg(any(test, feature = "testing"))]
     pub fn unsynced(&self) -> Vec<u64> {
-        self.changed().written.iter().map(|(lsn, _)| *lsn).collect()
+        self.changed
+            .lock()
+            .written
+            .iter()
+            .map(|(lsn, _)| *lsn)
+            .collect()
     }
 
     /// Makes all earlier writes and removals durable. After an error their state is unknown, and another
     /// call does not retry them.
     pub fn sync(&self) -> io::Result<()> {
-        let mut changed = self.changed();
+        let mut changed = self.changed.lock();
         if let Some(why) = &changed.failed {
             let why = format!("the sync of a large value failed: {why}");
             return Err(io::Error::other(why));
@@ -213,7 +213,7 @@ mod tests {
         files.write(1, b"short lived").expect("written");
         files.remove(1).expect("removed");
         files.sync().expect("synced");
-        let changed = files.changed.lock().expect("not poisoned");
+        let changed = files.changed.lock();
         assert!(changed.written.is_empty() && !changed.any);
     }
 
@@ -242,7 +242,7 @@ mod tests {
     fn the_first_sync_covers_removals_before_a_restart() {
         let dir = tempfile::tempdir().expect("temp dir");
         let files = Files::open(dir.path()).expect("opens");
-        assert!(files.changed.lock().expect("not poisoned").any);
+        assert!(files.changed.lock().any);
     }
 
     #[test]
