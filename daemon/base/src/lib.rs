@@ -1,6 +1,8 @@
 //! What every part of a node builds on: clock, events, lifecycle and durable identity.
 
 pub mod address;
+pub mod backoff;
+pub mod durable;
 pub mod duration;
 pub mod events;
 pub mod failpoints;
@@ -8,6 +10,7 @@ pub mod failure;
 pub mod identity;
 pub mod large;
 pub mod lifecycle;
+pub mod list;
 pub mod secret;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;

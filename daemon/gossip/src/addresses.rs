@@ -10,14 +10,15 @@ use std::{
     time::Duration,
 };
 
+use ringd_base::backoff::Backoff;
 use ringd_rpc::names;
 
 /// After this time a cached name is looked up again. The old address is used until the result is
 /// there.
 const FRESH_MS: u64 = 30_000;
-/// Delay after a failed lookup. It doubles with each further failure up to [`FRESH_MS`]. Retries
-/// never end.
+/// Delay after the first failed lookup. Retries never end.
 const RETRY_MS: u64 = 1_000;
+const BACKOFF: Backoff = Backoff::from_millis(RETRY_MS, FRESH_MS);
 /// Packets queued for one name.
 const WAITING_MAX: usize = 8;
 /// Names cached.
@@ -49,8 +50,7 @@ struct Name {
 impl Name {
     /// Delay from the last failed lookup to the next one.
     fn retry_ms(&self) -> u64 {
-        let doublings = self.failures.saturating_sub(1).min(5);
-        (RETRY_MS << doublings).min(FRESH_MS)
+        BACKOFF.delay(self.failures.saturating_sub(1)).as_millis() as u64
     }
 }
 

@@ -2,7 +2,10 @@
 
 mod limiter;
 
-use ringd_base::events::{Events, code_name};
+use ringd_base::{
+    events::{Events, code_name},
+    list,
+};
 use ringmaster_shared::{
     event::{EventCode, Severity},
     id::{ClusterId, NodeId},
@@ -334,12 +337,7 @@ pub fn reason(status: MemberStatus, accusers: &[NodeId], silent_ms: u64) -> Opti
 }
 
 fn no_answer(accusers: &[NodeId], silent_ms: u64) -> String {
-    let names: Vec<&str> = accusers.iter().map(NodeId::as_str).collect();
-    let whom = match names.as_slice() {
-        [] => "any node".to_owned(),
-        [one] => (*one).to_owned(),
-        [most @ .., last] => format!("{} and {last}", most.join(", ")),
-    };
+    let whom = list::with_and(accusers, "any node");
     if silent_ms == 0 {
         format!("no answer to {whom}")
     } else {

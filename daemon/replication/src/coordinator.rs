@@ -32,7 +32,7 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
+use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle, list};
 use ringd_gossip::GossipHandle;
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
@@ -176,11 +176,7 @@ pub enum ReplicationError {
 }
 
 fn names_with_reasons(missing: &BTreeMap<NodeId, String>) -> String {
-    let names: Vec<String> = missing
-        .iter()
-        .map(|(id, why)| format!("{id} ({why})"))
-        .collect();
-    names.join(", ")
+    list::with_commas(missing.iter().map(|(id, why)| format!("{id} ({why})")))
 }
 
 fn quorum_message(missing: &BTreeMap<NodeId, String>, needed: usize, available: usize) -> String {

@@ -16,8 +16,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use rand::Rng;
-use ringd_base::{failpoints::broken, time::unix_ms};
+use ringd_base::{backoff::Backoff, failpoints::broken, time::unix_ms};
 use ringd_rpc::frames::{Request, Response};
 use ringd_storage::StorageError;
 use ringmaster_shared::{
@@ -50,8 +49,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(3);
 /// Hints per target and pass that are checked for expiry.
 const EXPIRY_ROWS: usize = 10_000;
-/// First and maximum retry delay; it doubles with each failure.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
+const BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 #[derive(Clone)]
 pub struct Hints {
@@ -98,7 +96,8 @@ impl From<String> for SendError {
 /// When to retry a target that failed.
 struct Retry {
     until: Instant,
-    pause: Duration,
+    /// Consecutive failures.
+    failures: u32,
     /// Hints up to this key were refused and are retried after the others.
     after: Option<Key>,
 }
@@ -282,13 +281,10 @@ impl Hints {
                     Ok(()) => drop(waiting.remove(&target)),
                     Err(Stopped { why, after }) => {
                         tracing::debug!(target = %target, "hint replay stopped; retrying later: {why}");
-                        let pause = waiting.get(&target).map_or(BACKOFF.0, |w| w.pause * 2);
-                        let pause = pause.min(BACKOFF.1);
-                        let jitter = rand::rng().random_range(0.5..1.0);
-                        let until = Instant::now() + pause.mul_f64(jitter);
+                        let earlier = waiting.get(&target).map_or(0, |w| w.failures);
                         let retry = Retry {
-                            until,
-                            pause,
+                            until: Instant::now() + BACKOFF.jittered(earlier),
+                            failures: earlier + 1,
                             after,
                         };
                         waiting.insert(target, retry);

@@ -9,7 +9,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use rand::Rng;
+use ringd_base::backoff::Backoff;
 use ringd_gossip::MemberView;
 use ringd_rpc::{
     frames::{RefusalCode, Request, Response},
@@ -30,8 +30,7 @@ use super::{
 
 /// Attempts per request, after a lost connection or a stale topology.
 const TRIES: u32 = 3;
-/// First retry delay; doubles each time, plus up to 100 % jitter.
-const RETRY_PAUSE: Duration = Duration::from_millis(15);
+const BACKOFF: Backoff = Backoff::from_millis(30, 1_920);
 /// How long writes avoid a replica that refused one because its disk is nearly full.
 const READ_ONLY_FOR: Duration = Duration::from_secs(1);
 
@@ -183,7 +182,8 @@ impl ReplicaClient {
                     }
                 }
             }
-            pause(tries, deadline).await;
+            let until = Instant::now() + BACKOFF.jittered(tries - 1);
+            tokio::time::sleep_until(until.min(deadline)).await;
             tries += 1;
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -364,13 +364,6 @@ fn reason_of(error: &PeerError) -> String {
         PeerError::Timeout { waited_ms, .. } => format!("no answer within {waited_ms} ms"),
         other => other.to_string(),
     }
-}
-
-async fn pause(tries: u32, deadline: Instant) {
-    let base = RETRY_PAUSE * 2_u32.pow(tries.saturating_sub(1).min(6));
-    let jitter = rand::rng().random_range(0.0..1.0);
-    let until = (Instant::now() + base.mul_f64(1.0 + jitter)).min(deadline);
-    tokio::time::sleep_until(until).await;
 }
 
 #[cfg(test)]

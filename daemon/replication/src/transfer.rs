@@ -23,7 +23,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use rand::Rng;
+use ringd_base::{backoff::Backoff, list};
 use ringmaster_shared::{
     event::EventCode,
     id::{Epoch, NodeId, PartitionId},
@@ -43,8 +43,7 @@ use super::context::ReplicationContext;
 const AT_ONCE: usize = 4;
 /// Interval of the worker when the topology does not change.
 const TICK: Duration = Duration::from_secs(2);
-/// First and maximum retry delay; it doubles with each failure.
-const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+const BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
 /// Time between the end of a ring change and dropping partitions.
 const DROP_AFTER: Duration = Duration::from_secs(10);
 
@@ -157,7 +156,7 @@ pub fn start(ctx: Arc<ReplicationContext>) -> (DataRecovery, Scans) {
 
 async fn run(ctx: &ReplicationContext, decision: &DataRecovery, scans: &Scans) {
     let mut topologies = ctx.replica.topology.watch();
-    let mut pause = BACKOFF.0;
+    let mut retries = 0;
     let mut settled_since: Option<(Epoch, Instant)> = None;
     // a repeated reason is logged once
     let mut logged = None;
@@ -166,22 +165,21 @@ async fn run(ctx: &ReplicationContext, decision: &DataRecovery, scans: &Scans) {
         if let Some(topology) = topology {
             match perform(ctx, &topology, &mut settled_since, decision, scans).await {
                 Ok(()) => {
-                    pause = BACKOFF.0;
+                    retries = 0;
                     logged = None;
                 }
                 Err(why) => {
                     // the first attempt after a start often fails, because no members are known yet
-                    if pause > BACKOFF.0 && logged.as_ref() != Some(&why) {
+                    if retries > 0 && logged.as_ref() != Some(&why) {
                         tracing::info!("data transfer postponed: {why}");
                         logged = Some(why);
                     }
-                    let jitter = rand::rng().random_range(0.5..1.0);
                     tokio::select! {
-                        () = tokio::time::sleep(pause.mul_f64(jitter)) => {}
+                        () = tokio::time::sleep(BACKOFF.jittered(retries)) => {}
                         () = decision.decided() => {}
                         changed = topologies.changed() => if changed.is_err() { return },
                     }
-                    pause = (pause * 2).min(BACKOFF.1);
+                    retries += 1;
                     continue;
                 }
             }
@@ -424,13 +422,10 @@ async fn scan_enough(
         }
         return Ok(());
     }
-    let why: Vec<String> = failures
-        .iter()
-        .map(|(id, why)| format!("{id} ({why})"))
-        .collect();
+    let why = failures.iter().map(|(id, why)| format!("{id} ({why})"));
     Err(format!(
         "partition {partition} cannot be copied yet, too few replicas respond: {}",
-        why.join(", ")
+        list::with_commas(why)
     ))
 }
 

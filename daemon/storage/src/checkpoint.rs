@@ -2,11 +2,9 @@
 //!
 //! It is replaced atomically. A file that fails its checksum counts as damaged, not as missing.
 
-use std::{
-    fs::{self, File},
-    io::{self, Write},
-    path::Path,
-};
+use std::{fs, io, path::Path};
+
+use ringd_base::durable;
 
 const NAME: &str = "checkpoint";
 const MAGIC: &[u8; 8] = b"RINGCKP\x01";
@@ -15,11 +13,6 @@ const LEN: usize = 8 + 8 + 4;
 pub(super) enum CheckpointError {
     Io(io::Error),
     Damaged,
-}
-
-/// Makes a rename, creation or removal in `dir` durable.
-pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    File::open(dir)?.sync_all()
 }
 
 pub(super) fn path(dir: &Path) -> std::path::PathBuf {
@@ -31,12 +24,7 @@ pub(super) fn write(dir: &Path, lsn: u64) -> io::Result<()> {
     bytes.extend_from_slice(MAGIC);
     bytes.extend_from_slice(&lsn.to_le_bytes());
     bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
-    let temporary = dir.join(format!("{NAME}.new"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(&bytes)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path(dir))?;
-    sync_dir(dir)
+    durable::replace(dir, NAME, &format!("{NAME}.new"), &bytes)
 }
 
 /// `None`: there was never a checkpoint.

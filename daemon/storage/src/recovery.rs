@@ -17,7 +17,7 @@
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
-    io::{self, Write},
+    io,
     os::unix::fs::MetadataExt,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
@@ -25,9 +25,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use ringd_base::durable::{self, sync_dir};
+
 use super::{
     RecoveryReport, StorageError, StoreConfig,
-    checkpoint::{self, CheckpointError, sync_dir},
+    checkpoint::{self, CheckpointError},
     commit_log::{
         LogState,
         disk::LogDisk,
@@ -88,16 +90,10 @@ const MARKER: &str = "in-use";
 /// written, not that data was lost. The ID in the file tells this store from another one that is
 /// mounted in its place.
 pub(super) fn mark(dir: &Path, id: &str) -> io::Result<()> {
-    let layout = Layout::new(dir);
     if marked_id(dir).as_deref() == Some(id) {
         return Ok(());
     }
-    let new = layout.marker.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(id.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(new, layout.marker)?;
-    sync_dir(&layout.dir)
+    durable::replace(dir, MARKER, &format!("{MARKER}.new"), id.as_bytes())
 }
 
 /// The ID of the store in `dir`. `None`: it is not in use yet, or a released version marked it.

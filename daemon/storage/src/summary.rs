@@ -6,15 +6,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
+use ringd_base::durable::{self, sync_dir};
 use ringmaster_shared::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::{checkpoint::sync_dir, hints::PendingHints};
+use super::hints::PendingHints;
 
 const NAME: &str = "summary";
 const MAGIC: &[u8; 7] = b"RINGSUM";
@@ -52,15 +52,9 @@ fn path(dir: &Path) -> PathBuf {
 /// Durable when it returns.
 pub(super) fn write(dir: &Path, summary: &Summary) -> io::Result<()> {
     let payload = postcard::to_stdvec(summary).map_err(io::Error::other)?;
-    let temporary = dir.join(format!("{NAME}.new"));
-    let mut file = File::create(&temporary)?;
-    file.write_all(MAGIC)?;
-    file.write_all(&[FORMAT])?;
-    file.write_all(&crc32fast::hash(&payload).to_le_bytes())?;
-    file.write_all(&payload)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path(dir))?;
-    sync_dir(dir)
+    let crc = crc32fast::hash(&payload).to_le_bytes();
+    let bytes = [&MAGIC[..], &[FORMAT], &crc, &payload].concat();
+    durable::replace(dir, NAME, &format!("{NAME}.new"), &bytes)
 }
 
 pub(super) fn read(dir: &Path) -> Option<Summary> {

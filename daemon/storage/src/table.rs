@@ -24,11 +24,12 @@ use std::{
     time::{Duration, Instant},
 };
 
+use ringd_base::durable::sync_dir;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use sled::{Db, Tree};
 
 use self::rows::RecordTree;
-use super::{checkpoint::sync_dir, space::guard::is_full};
+use super::space::guard::is_full;
 
 pub(super) use self::rows::Row;
 

@@ -35,7 +35,7 @@
 
 use std::collections::BTreeSet;
 
-use ringd_base::identity::AcceptorState;
+use ringd_base::{identity::AcceptorState, list};
 use ringd_rpc::frames::{RegisterReply, RegisterRequest};
 use ringmaster_shared::{
     id::{Epoch, NodeId},
@@ -82,11 +82,10 @@ pub(super) fn waits_for(base: &Topology, me: &NodeId) -> String {
              that joined later; if there are none, run: ringmaster refill {me} --accept-loss"
         );
     }
-    let others: Vec<&str> = others.iter().map(NodeId::as_str).collect();
     format!(
         "{lost} until enough of {} have reported their topology history. Start those that are down, and \
          do not wipe another node before that",
-        others.join(", ")
+        list::with_commas(others)
     )
 }
 

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use ringd_base::failpoints::broken;
+use ringd_base::{failpoints::broken, list};
 use ringd_gossip::{GossipHandle, Members};
 use ringd_rpc::{
     frames::{MemberState, Request, Response},
@@ -40,7 +40,6 @@ use super::{
 };
 use ballots::{BallotOutcome, Proposing};
 use recovery_task::RecoveryTask;
-use reporting::listed;
 
 pub(super) use reporting::no_majority;
 
@@ -359,7 +358,7 @@ impl<A: Environment> Driver<A> {
             Decision::Blocked(by) => {
                 let message = format!(
                     "a join is blocked: {} would gain partitions, but does not answer",
-                    listed(&by)
+                    list::with_commas(&by)
                 );
                 self.report_once(message, EventCode::RingChangeStalled);
                 IDLE

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use ringd_base::list;
 use ringmaster_shared::{
     event::EventCode,
     id::NodeId,
@@ -220,14 +221,8 @@ fn sentence(ids: &[NodeId], one: &str, many: &str) -> String {
     format!("{} {verb}", names(ids))
 }
 
-/// `a, b and c`.
 fn names(ids: &[NodeId]) -> String {
-    let names: Vec<&str> = ids.iter().map(NodeId::as_str).collect();
-    match names.as_slice() {
-        [] => "no node".to_owned(),
-        [name] => (*name).to_owned(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
-    }
+    list::with_and(ids, "no node")
 }
 
 #[cfg(test)]

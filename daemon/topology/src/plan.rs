@@ -11,6 +11,7 @@ mod token;
 
 use std::collections::BTreeMap;
 
+use ringd_base::list;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse, PlannedShare},
@@ -266,10 +267,9 @@ fn must_be_member(ring: &Topology, node: &NodeId) -> Result<(), String> {
     if ring.contains(node) {
         return Ok(());
     }
-    let members: Vec<&str> = ring.members.iter().map(|m| m.id.as_str()).collect();
     Err(format!(
         "{node} is no member of the ring (members: {})",
-        members.join(", ")
+        list::with_commas(ring.members.iter().map(|m| &m.id))
     ))
 }
 

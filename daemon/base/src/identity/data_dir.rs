@@ -12,6 +12,7 @@ use super::{
     IdentityError,
     file::{FILE_NAME, TEMP_NAME},
 };
+use crate::durable::sync_dir;
 use crate::events::history;
 
 const LOCK_NAME: &str = "lock";
@@ -91,7 +92,7 @@ fn create_durably(dir: &Path) -> io::Result<()> {
     let dir = dir.canonicalize()?;
     // at least one, because the process that created the directory may have ended before its sync
     for parent in dir.ancestors().skip(1).take(missing.max(1)) {
-        match File::open(parent).and_then(|parent| parent.sync_all()) {
+        match sync_dir(parent) {
             // an operator may have prepared the directory in one that this user cannot open
             Err(_) if missing == 0 => {}
             synced => synced?,

@@ -1,13 +1,11 @@
 //! The format of `identity.json`, and its atomic replacement.
 //!
-//! An envelope of format and checksum around a human-readable body. A temporary file is written,
-//! synced and renamed over the old one, and the directory is synced: a crash leaves the old file or
+//! An envelope of format and checksum around a human-readable body. A crash leaves the old file or
 //! the new one.
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -23,6 +21,7 @@ use super::{
     AcceptorState, ClusterMerge, FoundingClaim, IdentityError, REMEMBERED_MAX, RememberedMember,
     Successor,
 };
+use crate::durable;
 use crate::failpoints::broken;
 
 pub(super) const FILE_NAME: &str = "identity.json";
@@ -301,16 +300,7 @@ impl IdentityFile {
             why,
         };
         let text = encode(persisted).map_err(|why| failed(why.into()))?;
-        self.replace(text.as_bytes()).map_err(failed)
-    }
-
-    fn replace(&self, bytes: &[u8]) -> io::Result<()> {
-        let temp = self.dir.join(TEMP_NAME);
-        let mut file = File::create(&temp)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temp, &self.path)?;
-        File::open(&self.dir)?.sync_all()
+        durable::replace(&self.dir, FILE_NAME, TEMP_NAME, text.as_bytes()).map_err(failed)
     }
 }
 

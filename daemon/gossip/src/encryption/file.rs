@@ -8,12 +8,12 @@
 use std::{
     fmt::Write as _,
     fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{self, Read},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
-use ringd_base::secret;
+use ringd_base::{durable, secret};
 use ringd_rpc::frames::Fingerprint;
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -161,21 +161,17 @@ impl KeyringStore {
     }
 
     fn replace(&self, text: &str) -> io::Result<()> {
-        let temp = self.dir.join(SAVED_TEMP_NAME);
-        // a file left by a crash may have any mode
-        match fs::remove_file(&temp) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(OWNER_ONLY)
-            .open(&temp)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temp, self.dir.join(SAVED_NAME))?;
-        File::open(&self.dir)?.sync_all()
+        let bytes = text.as_bytes();
+        durable::replace_with(&self.dir, SAVED_NAME, SAVED_TEMP_NAME, bytes, |temp| {
+            // a file left by a crash may have any mode
+            match fs::remove_file(temp) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+            let mut options = OpenOptions::new();
+            options.write(true).create_new(true).mode(OWNER_ONLY);
+            options.open(temp)
+        })
     }
 }
 
@@ -244,6 +240,7 @@ fn parse(path: &Path, text: &str) -> Result<Content, KeyringFileError> {
 #[cfg(test)]
 mod tests {
     use std::{
+        io::Write,
         os::unix::fs::symlink,
         sync::{Arc, Mutex},
     };

@@ -11,6 +11,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use parking_lot::Mutex;
+use ringd_base::list;
 use ringd_gossip::recovering::RecoveringMembers;
 use ringmaster_shared::{
     event::{EventCode, Severity},
@@ -38,7 +39,6 @@ pub struct BlockedRecovery {
 impl BlockedRecovery {
     /// The message for the operator of `me`.
     pub fn sentence(&self, me: &NodeId) -> String {
-        let with: Vec<&str> = self.with.iter().map(NodeId::as_str).collect();
         let gone = match self.empty {
             0 => String::new(),
             n => format!("; {n} of them have no intact replica"),
@@ -47,7 +47,7 @@ impl BlockedRecovery {
             "{me} and {} lost their data and block each other's recovery in {} partitions{gone}. Writes \
              that existed only on them are lost. To continue with the data of the other replicas: \
              ringmaster refill {me} --accept-loss --yes",
-            with.join(", "),
+            list::with_commas(&self.with),
             self.partitions
         )
     }

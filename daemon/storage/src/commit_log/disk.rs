@@ -132,6 +132,6 @@ impl LogDisk for FileDisk {
     }
 
     fn sync_dir(&mut self, dir: &Path) -> io::Result<()> {
-        crate::checkpoint::sync_dir(dir)
+        ringd_base::durable::sync_dir(dir)
     }
 }

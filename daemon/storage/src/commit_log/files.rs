@@ -15,8 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-
-use crate::checkpoint::sync_dir;
+use ringd_base::durable::sync_dir;
 
 const SEGMENT: &str = "log";
 const SPARE: &str = "spare";

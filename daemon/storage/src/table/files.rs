@@ -21,8 +21,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-
-use crate::checkpoint::sync_dir;
+use ringd_base::durable::sync_dir;
 
 pub(super) struct Files {
     dir: PathBuf,

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use rand::Rng;
-use ringd_base::identity::Ballot;
+use ringd_base::{backoff::Backoff, identity::Ballot};
 use ringd_rpc::frames::{RegisterReply, RegisterRequest, Request, Response};
 use ringmaster_shared::{id::NodeId, topology::Topology};
 use tokio::time::sleep;
@@ -23,7 +23,7 @@ use crate::{
 /// Rounds before the driver re-evaluates what to propose.
 const ROUNDS: u32 = 5;
 /// Doubled each round, with jitter, so that competing proposers get out of step.
-const BACKOFF: Duration = Duration::from_millis(40);
+const BACKOFF: Backoff = Backoff::from_millis(40, 1_280);
 /// Attempts to push a committed topology to a member; after that it learns of it through gossip.
 const PUSH_TRIES: u32 = 3;
 const PUSH_AGAIN: Duration = Duration::from_millis(200);
@@ -239,6 +239,6 @@ async fn push_to<A: Environment>(environment: &A, node: &NodeId, topology: &Topo
 }
 
 pub(super) fn backoff(attempt: u32) -> Duration {
-    let longest = BACKOFF * 2_u32.pow(attempt.min(5));
+    let longest = BACKOFF.delay(attempt);
     longest.mul_f64(rand::rng().random_range(0.25..1.0))
 }

@@ -28,7 +28,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use rand::Rng;
+use ringd_base::backoff::Backoff;
 use ringd_rpc::frames::{RegisterReply, Request, Response};
 use ringmaster_shared::{
     id::{Epoch, NodeId},
@@ -48,13 +48,11 @@ use crate::{
     transition::Progress,
 };
 
-/// Between rounds of requests; doubled with each.
-const ASK_AGAIN: Duration = Duration::from_millis(200);
-const ASK_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Time without a topology change before a new epoch is proposed; doubled after each failure.
-const RENEW_AFTER: Duration = Duration::from_millis(200);
-/// Short, because until then another lost data directory may cost the majority.
-const RENEW_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Between rounds of requests.
+const ASK_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
+/// Time without a topology change before a new epoch is proposed. Short, because until then another lost data
+/// directory may cost the majority.
+const RENEW_BACKOFF: Backoff = Backoff::from_millis(200, 2_000);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Task {
@@ -282,10 +280,8 @@ impl<A: Environment> RecoveryTask<A> {
 
 /// Before the next attempt, with jitter.
 fn pause(task: Task, rounds: u32) -> Duration {
-    let (first, longest) = match task {
-        Task::Ask | Task::Settle => (ASK_AGAIN, ASK_PAUSE_MAX),
-        Task::Renew => (RENEW_AFTER, RENEW_PAUSE_MAX),
-    };
-    let pause = (first * 2_u32.pow(rounds.min(8))).min(longest);
-    pause.mul_f64(rand::rng().random_range(0.5..1.0))
+    match task {
+        Task::Ask | Task::Settle => ASK_BACKOFF.jittered(rounds),
+        Task::Renew => RENEW_BACKOFF.jittered(rounds),
+    }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ringd_base::list;
 use ringmaster_shared::{event::EventCode, id::NodeId, topology::Topology};
 
 use super::{Driver, Environment, STALLED_AFTER};
@@ -25,7 +26,7 @@ impl<A: Environment> Driver<A> {
         let message = format!(
             "aborting the ring change of epoch {}: {} would gain partitions, but has been down for {} s",
             topology.epoch,
-            listed(&down),
+            list::with_commas(&down),
             GAINER_DOWN_MAX.as_secs()
         );
         self.report_once(message, EventCode::RingChangeStalled);
@@ -38,7 +39,7 @@ impl<A: Environment> Driver<A> {
             "aborting the ring change of epoch {}: {} lost data that the previous replicas still have; \
              retry the change when it has recovered",
             topology.epoch,
-            listed(&lost.cloned().collect())
+            list::with_commas(lost.collect::<BTreeSet<_>>())
         );
         self.report_once(message, EventCode::RingChangeStalled);
     }
@@ -69,7 +70,7 @@ impl<A: Environment> Driver<A> {
 pub(crate) fn no_majority(topology: &Topology, abstain: &BTreeSet<NodeId>) -> String {
     let voters: BTreeSet<NodeId> = topology.voters().into_iter().collect();
     let (needed, count) = (topology.voter_majority(), voters.len());
-    let voters = listed(&voters);
+    let voters = list::with_commas(&voters);
     if abstain.is_empty() {
         return format!(
             "no majority of its voters responds ({needed} of {count} needed: {voters})"
@@ -82,11 +83,6 @@ pub(crate) fn no_majority(topology: &Topology, abstain: &BTreeSet<NodeId>) -> St
     };
     format!(
         "no majority of its voters votes ({needed} of {count} needed: {voters}); {} {reason}",
-        listed(abstain)
+        list::with_commas(abstain)
     )
-}
-
-pub(super) fn listed(ids: &BTreeSet<NodeId>) -> String {
-    let names: Vec<&str> = ids.iter().map(NodeId::as_str).collect();
-    names.join(", ")
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ringd_base::list;
 use ringmaster_shared::{
     api::ring::Change,
     id::NodeId,
@@ -66,7 +67,7 @@ fn without_sources(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
             "{} that would move have lost their quorum, so their data cannot be copied safely: start \
              one or more of {}",
             counted(stuck, "partition"),
-            listed(&missing)
+            list::with_commas(&missing)
         )
     })
 }
@@ -91,7 +92,7 @@ fn without_writers(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
             "{} would move to replicas without a reachable quorum and could not be written: start {} \
              first",
             counted(stuck, "partition"),
-            listed(&missing)
+            list::with_commas(&missing)
         )
     })
 }
@@ -231,9 +232,4 @@ pub(super) fn size(bytes: u64) -> String {
     } else {
         format!("{value:.1} {unit}")
     }
-}
-
-fn listed(ids: &BTreeSet<NodeId>) -> String {
-    let names: Vec<&str> = ids.iter().map(NodeId::as_str).collect();
-    names.join(", ")
 }

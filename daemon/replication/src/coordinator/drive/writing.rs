@@ -6,6 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::Rng;
+use ringd_base::backoff::Backoff;
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
@@ -29,9 +30,8 @@ use crate::{
     rounds,
 };
 
-/// The longest first pause after a ballot was outbid; doubles each time.
-const PAUSE: Duration = Duration::from_millis(8);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// The longest pause after a ballot was outbid.
+const BACKOFF: Backoff = Backoff::from_millis(8, 250);
 
 /// The caller of a write, and the callback that runs even if the caller is gone.
 pub struct Reply {
@@ -126,7 +126,7 @@ impl ClientOperation {
         &mut self,
         operation: &mut WriteOperation,
     ) -> Result<Option<Written>, ReplicationError> {
-        let mut longest_pause = PAUSE;
+        let mut retries = 0;
         let mut attempt_began = Instant::now();
         let mut step = operation.attempt(self.least_ballot());
         loop {
@@ -152,8 +152,8 @@ impl ClientOperation {
                 }
                 Step::BackOff => {
                     self.calls.clear();
-                    let pause = rand::rng().random_range(rounds::PACE..longest_pause);
-                    longest_pause = (longest_pause * 2).min(PAUSE_MAX);
+                    let pause = rand::rng().random_range(rounds::PACE..BACKOFF.delay(retries));
+                    retries += 1;
                     sleep_until((Instant::now() + pause).min(self.deadline)).await;
                     step = Step::Attempt;
                     continue;

@@ -1,0 +1,18 @@
+//! Lists in messages.
+
+use std::fmt::Display;
+
+/// `a, b, c`.
+pub fn with_commas(items: impl IntoIterator<Item = impl Display>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    items.join(", ")
+}
+
+/// `a, b and c`.
+pub fn with_and(items: &[impl Display], if_empty: &str) -> String {
+    match items {
+        [] => if_empty.to_owned(),
+        [one] => one.to_string(),
+        [most @ .., last] => format!("{} and {last}", with_commas(most)),
+    }
+}
