@@ -230,7 +230,7 @@ impl IdentityStore {
 
     /// Makes the next start pick a generation above this one, which was used with a lost data
     /// directory, and above all that its process may have leased.
-    pub fn start_above(&self, generation: Generation) -> anyhow::Result<()> {
+    pub fn start_above(&self, generation: Generation) -> Result<(), IdentityError> {
         let passed = generation.saturating_add(GENERATIONS_LEASED);
         self.update(|state| state.leased_generation = state.leased_generation.max(passed))
     }
@@ -241,7 +241,7 @@ impl IdentityStore {
 
     /// Binds the data to a cluster. Switching clusters also drops the topology and acceptor state of
     /// the old one.
-    pub fn set_cluster(&self, id: ClusterId) -> anyhow::Result<()> {
+    pub fn set_cluster(&self, id: ClusterId) -> Result<(), IdentityError> {
         self.update(|state| state.move_to(id))
     }
 
@@ -252,7 +252,7 @@ impl IdentityStore {
         id: ClusterId,
         members: Vec<RememberedMember>,
         ring: Option<Topology>,
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), IdentityError> {
         let members = choose_remembered(members, &self.inner.node_id);
         let ring = ring.filter(|t| t.cluster_id == id && t.is_well_formed());
         self.update(|state| {
@@ -270,15 +270,15 @@ impl IdentityStore {
 
     /// Stores a committed topology. The same write drops acceptor state for earlier epochs, which
     /// cannot decide anything.
-    pub fn save_topology(&self, topology: &Topology) -> anyhow::Result<()> {
+    pub fn save_topology(&self, topology: &Topology) -> Result<(), IdentityError> {
         let mut refused = None;
         self.update(|state| refused = install_topology(state, topology))?;
-        refused.map_or(Ok(()), |why| Err(why.into()))
+        refused.map_or(Ok(()), Err)
     }
 
     /// Stores a topology that assigns this node data which it never received. The same write marks
     /// its data and its acceptor state as lost.
-    pub fn save_topology_of_lost_data(&self, topology: &Topology) -> anyhow::Result<()> {
+    pub fn save_topology_of_lost_data(&self, topology: &Topology) -> Result<(), IdentityError> {
         let mut refused = None;
         self.update_as_new_actor(|state| {
             refused = install_topology(state, topology);
@@ -288,7 +288,7 @@ impl IdentityStore {
                 state.abstain_through = EVERY_EPOCH;
             }
         })?;
-        refused.map_or(Ok(()), |why| Err(why.into()))
+        refused.map_or(Ok(()), Err)
     }
 
     /// `Some` if this node was a member and the current topology does not contain it.
@@ -307,7 +307,7 @@ impl IdentityStore {
         self.state().acceptor.clone()
     }
 
-    pub fn save_acceptor(&self, acceptor: &AcceptorState) -> anyhow::Result<()> {
+    pub fn save_acceptor(&self, acceptor: &AcceptorState) -> Result<(), IdentityError> {
         self.update(|state| state.acceptor = Some(acceptor.clone()))
     }
 
@@ -316,7 +316,7 @@ impl IdentityStore {
     }
 
     /// Replaces the list; at most [`REMEMBERED_MAX`] are kept.
-    pub fn remember(&self, members: Vec<RememberedMember>) -> anyhow::Result<()> {
+    pub fn remember(&self, members: Vec<RememberedMember>) -> Result<(), IdentityError> {
         let members = choose_remembered(members, &self.inner.node_id);
         self.update(|state| state.remembered = members)
     }
@@ -326,7 +326,7 @@ impl IdentityStore {
         self.state().access_enforced
     }
 
-    pub fn set_access_enforced(&self, enforced: bool) -> anyhow::Result<()> {
+    pub fn set_access_enforced(&self, enforced: bool) -> Result<(), IdentityError> {
         self.update(|state| state.access_enforced = enforced)
     }
 
@@ -339,7 +339,7 @@ impl IdentityStore {
     pub fn remember_processes(
         &self,
         mut processes: BTreeMap<NodeId, ProcessInfo>,
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), IdentityError> {
         while processes.len() > REMEMBERED_MAX {
             processes.pop_last();
         }
@@ -355,7 +355,7 @@ impl IdentityStore {
             state.remembered.clear();
         });
         if let Err(why) = written {
-            tracing::error!("cannot clear the remembered members: {why:#}");
+            tracing::error!("cannot clear the remembered members: {why}");
             return 0;
         }
         count
@@ -363,7 +363,7 @@ impl IdentityStore {
 
     /// Records that the data was lost (empty data directory of a known member, or quarantine). The
     /// node takes a new actor, and its replies do not count for reads until it has recovered.
-    pub fn mark_data_lost(&self) -> anyhow::Result<()> {
+    pub fn mark_data_lost(&self) -> Result<(), IdentityError> {
         // dots issued since the last sync may be lost, so no counter of the old actor is safe
         self.update_as_new_actor(|state| {
             state.needs_refill = true;
@@ -381,7 +381,7 @@ impl IdentityStore {
 
     /// Records that the data assigned at `epoch` was recovered. Returns `false`, and changes nothing,
     /// if the node is at another epoch: a later topology may have marked more data as lost.
-    pub fn mark_recovered(&self, epoch: u64) -> anyhow::Result<bool> {
+    pub fn mark_recovered(&self, epoch: u64) -> Result<bool, IdentityError> {
         let mut current = false;
         self.update(|state| {
             let ring = state.topology.as_ref().filter(|t| t.epoch == epoch);
@@ -405,7 +405,7 @@ impl IdentityStore {
         self.state().had_store
     }
 
-    pub fn set_had_store(&self) -> anyhow::Result<()> {
+    pub fn set_had_store(&self) -> Result<(), IdentityError> {
         if self.had_store() {
             return Ok(());
         }
@@ -419,7 +419,7 @@ impl IdentityStore {
 
     /// Records that a store was opened. One that is `new` gets an ID, so that an earlier one that is
     /// mounted again is recognised.
-    pub fn own_store(&self, new: bool) -> anyhow::Result<String> {
+    pub fn own_store(&self, new: bool) -> Result<String, IdentityError> {
         self.set_had_store()?;
         let known = self.state().store.filter(|_| !new);
         let id = known.unwrap_or_else(file::random_directory);
@@ -435,7 +435,7 @@ impl IdentityStore {
 
     /// Records that the acceptor state was lost with the data directory. The node abstains from all
     /// votes until [`Self::limit_abstention`].
-    pub fn mark_acceptor_state_lost(&self) -> anyhow::Result<()> {
+    pub fn mark_acceptor_state_lost(&self) -> Result<(), IdentityError> {
         self.update(|state| state.abstain_through = EVERY_EPOCH)
     }
 
@@ -446,7 +446,7 @@ impl IdentityStore {
 
     /// Limits the abstention to epochs up to `through`: no earlier process voted on top of a later
     /// one. Changes nothing if it is limited already.
-    pub fn limit_abstention(&self, through: Epoch) -> anyhow::Result<()> {
+    pub fn limit_abstention(&self, through: Epoch) -> Result<(), IdentityError> {
         self.update(|state| {
             if state.abstain_through == EVERY_EPOCH {
                 state.abstain_through = through;
@@ -455,13 +455,13 @@ impl IdentityStore {
     }
 
     /// Ends the abstention: the operator accepts the risk of lost acceptor state.
-    pub fn vote_again(&self) -> anyhow::Result<()> {
+    pub fn vote_again(&self) -> Result<(), IdentityError> {
         self.update(|state| state.abstain_through = 0)
     }
 
     /// Records that the partitions gained in the ring change at `epoch` were bootstrapped from a
     /// quorum of the old replicas. Never decreases.
-    pub fn set_filled_epoch(&self, epoch: u64) -> anyhow::Result<()> {
+    pub fn set_filled_epoch(&self, epoch: u64) -> Result<(), IdentityError> {
         self.update(|state| state.filled_epoch = state.filled_epoch.max(epoch))
     }
 
@@ -474,7 +474,7 @@ impl IdentityStore {
         self.state().clock_bound
     }
 
-    pub fn store_clock_bound(&self, unix_ms: u64) -> anyhow::Result<()> {
+    pub fn store_clock_bound(&self, unix_ms: u64) -> Result<(), IdentityError> {
         self.update(|state| state.clock_bound = state.clock_bound.max(unix_ms))
     }
 
@@ -483,12 +483,12 @@ impl IdentityStore {
         self.state().ballot_bound
     }
 
-    pub fn store_ballot_bound(&self, round: u64) -> anyhow::Result<()> {
+    pub fn store_ballot_bound(&self, round: u64) -> Result<(), IdentityError> {
         self.update(|state| state.ballot_bound = state.ballot_bound.max(round))
     }
 
     /// As [`Self::store_ballot_bound`], but also lowers the bound.
-    pub fn reset_ballot_bound(&self, round: u64) -> anyhow::Result<()> {
+    pub fn reset_ballot_bound(&self, round: u64) -> Result<(), IdentityError> {
         self.update(|state| state.ballot_bound = round)
     }
 
@@ -497,7 +497,7 @@ impl IdentityStore {
     }
 
     /// Changes the state on disk, then in memory; neither if the write fails.
-    fn update(&self, change: impl FnOnce(&mut Persisted)) -> anyhow::Result<()> {
+    fn update(&self, change: impl FnOnce(&mut Persisted)) -> Result<(), IdentityError> {
         let _writing = self.inner.writing.lock();
         let now = self.state().clone();
         let mut next = now.clone();

@@ -283,7 +283,7 @@ async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     let new = report.lost_data || report.empty;
     on_disk(node, move |identity| {
         let id = identity.own_store(new)?;
-        Ok(Store::mark_in_use(&dir, &id)?)
+        anyhow::Ok(Store::mark_in_use(&dir, &id)?)
     })
     .await?;
     // set once: `start` runs once per process
@@ -306,9 +306,9 @@ pub async fn mark_data_lost(node: &SharedNode, why: &str) -> Result<(), Failure>
 }
 
 /// Runs a change of the identity file off the async threads.
-pub async fn on_disk<T: Send + 'static>(
+pub async fn on_disk<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     node: &SharedNode,
-    change: impl FnOnce(&IdentityStore) -> anyhow::Result<T> + Send + 'static,
+    change: impl FnOnce(&IdentityStore) -> Result<T, E> + Send + 'static,
 ) -> Result<T, Failure> {
     let identity = node.identity.clone();
     tokio::task::spawn_blocking(move || change(&identity))

@@ -5,7 +5,7 @@ mod reports;
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use ringd_base::{events::Events, time::unix_ms};
+use ringd_base::{events::Events, identity::IdentityError, time::unix_ms};
 use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -56,7 +56,7 @@ impl ReplicationContext {
 
     /// The timestamp of a new version, above `seen`. Later processes of this node use higher ones; that may
     /// need a write to disk first.
-    pub fn stamp_version(&self, seen: Hlc) -> anyhow::Result<Hlc> {
+    pub fn stamp_version(&self, seen: Hlc) -> Result<Hlc, IdentityError> {
         let issued = self.stamp_above(seen);
         let (identity, now_ms) = (&self.replica.identity, self.replica.clock.wall_ms());
         if let Some(bound) = bound_to_store(issued, now_ms, identity.clock_bound()) {

@@ -7,7 +7,10 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::{Mutex, MutexGuard};
-use ringd_base::{failpoints::broken, identity::IdentityStore};
+use ringd_base::{
+    failpoints::broken,
+    identity::{IdentityError, IdentityStore},
+};
 use ringmaster_shared::{key::Key, proposal::WriteBallot};
 
 use super::{
@@ -51,12 +54,12 @@ impl Promises {
         &self,
         key: &Key,
         ballot: WriteBallot,
-    ) -> anyhow::Result<Result<(), WriteBallot>> {
+    ) -> Result<Result<(), WriteBallot>, IdentityError> {
         Ok(self.reserve(ballot.round)?.promise(key.hash(), ballot))
     }
 
     /// Takes over what a replica has promised whose data this one copies.
-    pub fn raise(&self, round: u64) -> anyhow::Result<()> {
+    pub fn raise(&self, round: u64) -> Result<(), IdentityError> {
         self.reserve(round)?.raise(round);
         Ok(())
     }
@@ -67,7 +70,7 @@ impl Promises {
     }
 
     /// Promises all rounds up to `round` instead of what it has promised: see `promise_repair`.
-    pub fn withdraw_above(&self, round: u64) -> anyhow::Result<()> {
+    pub fn withdraw_above(&self, round: u64) -> Result<(), IdentityError> {
         let mut table = self.table.lock();
         self.identity.reset_ballot_bound(round)?;
         *table = PromiseTable::after_start(round);
@@ -76,7 +79,7 @@ impl Promises {
 
     /// The table, once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
     /// so that no request waits for the disk.
-    fn reserve(&self, round: u64) -> anyhow::Result<MutexGuard<'_, PromiseTable>> {
+    fn reserve(&self, round: u64) -> Result<MutexGuard<'_, PromiseTable>, IdentityError> {
         let table = self.table.lock();
         let (bound, next) = (self.identity.ballot_bound(), round.saturating_add(LEASE));
         if round > bound {

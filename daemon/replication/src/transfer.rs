@@ -236,7 +236,7 @@ async fn bootstrap(
     let gained = partitions.len();
     let keys = scan_all(ctx, topology, partitions, None, scans).await?;
     let identity = ctx.replica.identity.clone();
-    set_off_thread(move || identity.set_filled_epoch(epoch)).await?;
+    set_off_thread(move || Ok(identity.set_filled_epoch(epoch)?)).await?;
     if gained > 0 {
         let what = format!("bootstrapped {gained} partitions of epoch {epoch} ({keys} keys)");
         ctx.events.info(EventCode::PartitionsFilled, None, what);

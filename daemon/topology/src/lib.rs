@@ -269,7 +269,7 @@ impl TopologyHandle {
             drop(slot);
             written
         });
-        written.await?
+        Ok(written.await??)
     }
 
     /// The highest ballot promised here for the successor of the current topology.

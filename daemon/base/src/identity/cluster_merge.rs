@@ -7,7 +7,7 @@
 use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use super::{IdentityStore, RememberedMember, choose_remembered};
+use super::{IdentityError, IdentityStore, RememberedMember, choose_remembered};
 
 /// The clusters of a merge, and how to reach the target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl IdentityStore {
     }
 
     /// Schedules a merge for the next start. Refused once the node has left its cluster: that is final.
-    pub fn schedule_merge(&self, seeds: Vec<String>) -> anyhow::Result<()> {
+    pub fn schedule_merge(&self, seeds: Vec<String>) -> Result<(), IdentityError> {
         let mut merging = false;
         self.update(|state| match &state.adopting {
             None | Some(ClusterMerge::Ordered { .. }) => {
@@ -63,15 +63,14 @@ impl IdentityStore {
             }
             Some(_) => merging = true,
         })?;
-        anyhow::ensure!(
-            !merging,
-            "this node is already merging into another cluster"
-        );
+        if merging {
+            return Err(IdentityError::AlreadyMerging);
+        }
         Ok(())
     }
 
     /// Cancels a merge that has not begun.
-    pub fn cancel_merge(&self) -> anyhow::Result<()> {
+    pub fn cancel_merge(&self) -> Result<(), IdentityError> {
         self.update(|state| {
             if matches!(state.adopting, Some(ClusterMerge::Ordered { .. })) {
                 state.adopting = None;
@@ -80,7 +79,7 @@ impl IdentityStore {
     }
 
     /// Leaves the old cluster for good: drops its ID, topology, votes and members, and the actor.
-    pub fn leave_cluster(&self, route: MergeRoute) -> anyhow::Result<()> {
+    pub fn leave_cluster(&self, route: MergeRoute) -> Result<(), IdentityError> {
         self.update_as_new_actor(|state| {
             let last = state.topology.take().map_or(0, |ring| ring.epoch);
             state.cluster_id = None;
@@ -102,7 +101,7 @@ impl IdentityStore {
     }
 
     /// Restarts the copy with another target; only before the store is wiped.
-    pub fn change_merge_target(&self, route: MergeRoute) -> anyhow::Result<()> {
+    pub fn change_merge_target(&self, route: MergeRoute) -> Result<(), IdentityError> {
         self.update(|state| {
             if matches!(state.adopting, Some(ClusterMerge::Pushing(_))) {
                 state.adopting = Some(ClusterMerge::Pushing(route));
@@ -111,7 +110,7 @@ impl IdentityStore {
     }
 
     /// A quorum of the other cluster has all data. The node will send its join request to `members`.
-    pub fn pushed(&self, members: Vec<String>) -> anyhow::Result<()> {
+    pub fn pushed(&self, members: Vec<String>) -> Result<(), IdentityError> {
         self.update(|state| {
             if let Some(ClusterMerge::Pushing(route)) = &state.adopting {
                 let mut route = route.clone();
@@ -124,7 +123,7 @@ impl IdentityStore {
     }
 
     /// The store was wiped; the node joins the other cluster as a new one.
-    pub fn mark_wiped(&self, remembered: Vec<RememberedMember>) -> anyhow::Result<()> {
+    pub fn mark_wiped(&self, remembered: Vec<RememberedMember>) -> Result<(), IdentityError> {
         let remembered = choose_remembered(remembered, &self.inner.node_id);
         let Some(ClusterMerge::Emptying(route)) = self.adopting() else {
             return Ok(());
@@ -142,7 +141,7 @@ impl IdentityStore {
     }
 
     /// The node was admitted. Returns the route of the merge, if there was one.
-    pub fn finish_merge(&self) -> anyhow::Result<Option<MergeRoute>> {
+    pub fn finish_merge(&self) -> Result<Option<MergeRoute>, IdentityError> {
         let Some(ClusterMerge::Joining(route)) = self.adopting() else {
             return Ok(None);
         };

@@ -6,7 +6,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{IdentityStore, RememberedMember, file::random_directory};
+use super::{IdentityError, IdentityStore, RememberedMember, file::random_directory};
 
 /// The data directory that counts as this member instead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,14 +27,14 @@ impl IdentityStore {
         self.state().successor.clone()
     }
 
-    pub fn set_successor(&self, successor: Successor) -> anyhow::Result<()> {
+    pub fn set_successor(&self, successor: Successor) -> Result<(), IdentityError> {
         self.update(|state| state.successor = Some(successor))
     }
 
     /// Turns a copied data directory into one of a cluster of its own, called `name`. It forgets all
     /// addresses, so that it contacts no node of the original. Returns the new cluster; `None` if there
     /// was nothing to do.
-    pub fn become_copy(&self, name: &str) -> anyhow::Result<Option<ClusterId>> {
+    pub fn become_copy(&self, name: &str) -> Result<Option<ClusterId>, IdentityError> {
         let original = self.cluster_id();
         let done = self.state().copy.as_deref() == Some(name);
         let Some(original) = original.filter(|_| !done) else {
@@ -64,7 +64,7 @@ impl IdentityStore {
 
     /// Turns an outdated data directory into an empty one with a new ID, which joins its cluster
     /// again. The caller has set the store aside.
-    pub fn become_empty(&self) -> anyhow::Result<()> {
+    pub fn become_empty(&self) -> Result<(), IdentityError> {
         let own = self.node_id().clone();
         self.update_as_new_actor(|state| {
             if let Some(ring) = state.topology.take()

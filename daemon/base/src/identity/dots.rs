@@ -4,7 +4,7 @@
 use parking_lot::MutexGuard;
 use ringmaster_shared::version::{Actor, Dot};
 
-use super::{IdentityStore, file::Persisted};
+use super::{IdentityError, IdentityStore, file::Persisted};
 use crate::{failpoints::broken, time::unix_ms};
 
 /// Dots leased at a time; a crash wastes at most as many.
@@ -36,7 +36,7 @@ impl IdentityStore {
 
     /// Switches to a new actor. Until that is durable, which this waits for, the old one keeps
     /// issuing dots.
-    pub fn renew_actor(&self) -> anyhow::Result<()> {
+    pub fn renew_actor(&self) -> Result<(), IdentityError> {
         let mut epoch = 0;
         self.update(|state| {
             epoch = unix_ms().max(state.actor_epoch.saturating_add(1));
@@ -58,7 +58,7 @@ impl IdentityStore {
     }
 
     /// Records that each dot of the actor is on a write quorum, or on no replica.
-    pub fn mark_writes_resolved(&self) -> anyhow::Result<()> {
+    pub fn mark_writes_resolved(&self) -> Result<(), IdentityError> {
         let mut dots = self.dots();
         self.update(|state| state.writes_resolved = true)?;
         dots.resolved = true;
@@ -67,7 +67,7 @@ impl IdentityStore {
 
     /// A dot never issued before, not even before a restart. Writes the file for the first one and then once
     /// in a million calls, and fails only if that write does.
-    pub fn next_dot(&self) -> anyhow::Result<Dot> {
+    pub fn next_dot(&self) -> Result<Dot, IdentityError> {
         let mut dots = self.dots();
         if dots.resolved {
             self.update(|state| state.writes_resolved = false)?;
@@ -95,7 +95,7 @@ impl IdentityStore {
     pub(super) fn update_as_new_actor(
         &self,
         change: impl FnOnce(&mut Persisted),
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), IdentityError> {
         let mut dots = self.dots();
         let mut epoch = dots.actor.epoch;
         self.update(|state| {

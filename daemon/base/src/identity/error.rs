@@ -61,6 +61,8 @@ pub enum IdentityError {
         theirs: ClusterId,
         epoch: Epoch,
     },
+    #[error("this node is already merging into another cluster")]
+    AlreadyMerging,
 }
 
 impl IdentityError {
@@ -74,7 +76,8 @@ impl IdentityError {
             | Self::NewerFormat { .. }
             | Self::Read { .. }
             | Self::Write { .. }
-            | Self::NotOurTopology { .. } => false,
+            | Self::NotOurTopology { .. }
+            | Self::AlreadyMerging => false,
         }
     }
 }

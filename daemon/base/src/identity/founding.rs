@@ -6,7 +6,7 @@
 use ringmaster_shared::id::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::IdentityStore;
+use super::{IdentityError, IdentityStore};
 
 /// The right of one node to found one cluster, as long as the nodes that it knows support it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ impl IdentityStore {
 
     /// Supports `claim` unless the node supports another one or belongs to a cluster. Returns the
     /// claim in force afterwards.
-    pub fn support(&self, claim: FoundingClaim) -> anyhow::Result<Option<FoundingClaim>> {
+    pub fn support(&self, claim: FoundingClaim) -> Result<Option<FoundingClaim>, IdentityError> {
         let mut in_force = None;
         self.update(|state| {
             if state.cluster_id.is_none() && state.founding.is_none() {
@@ -37,7 +37,7 @@ impl IdentityStore {
     }
 
     /// Ends the support of `claim`; another claim stays.
-    pub fn withdraw(&self, claim: &FoundingClaim) -> anyhow::Result<()> {
+    pub fn withdraw(&self, claim: &FoundingClaim) -> Result<(), IdentityError> {
         self.update(|state| {
             if state.founding.as_ref() == Some(claim) {
                 state.founding = None;

@@ -1,5 +1,6 @@
 //! The part of a replica in the elections of conditional writes: promises and open proposals.
 
+use ringd_base::identity::IdentityError;
 use ringd_rpc::frames::{Held, RefusalCode, Response};
 use ringd_storage::ProposalPage;
 use ringmaster_shared::{
@@ -16,8 +17,8 @@ fn outbid(promised: WriteBallot) -> ReplicaRefusal {
 }
 
 #[allow(clippy::needless_pass_by_value)] // for `map_err`
-fn not_saved(error: anyhow::Error) -> ReplicaRefusal {
-    refusal(RefusalCode::Storage, format!("{error:#}"))
+fn not_saved(error: IdentityError) -> ReplicaRefusal {
+    refusal(RefusalCode::Storage, error.to_string())
 }
 
 impl LocalReplica {

@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use rand::Rng;
-use ringd_base::backoff::Backoff;
+use ringd_base::{backoff::Backoff, identity::IdentityError};
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
@@ -217,7 +217,7 @@ impl ClientOperation {
                 ActorChangeError::Storage(why) => ReplicationError::Storage(why),
             })?;
         }
-        let failed = |error: anyhow::Error| ReplicationError::Storage(error.to_string());
+        let failed = |error: IdentityError| ReplicationError::Storage(error.to_string());
         let dot = identity.next_dot().map_err(failed)?;
         let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
         Ok((dot, hlc))
