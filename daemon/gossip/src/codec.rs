@@ -145,9 +145,9 @@ pub fn read(content: &[u8]) -> Result<Packet, CodecError> {
 /// A complete plaintext packet.
 #[cfg(test)]
 pub fn encode(packet: &Packet) -> Result<Vec<u8>, CodecError> {
-    let speaks = VersionRange::OURS;
+    let supported = VersionRange::OURS;
     let content = content(packet)?;
-    Ok(envelope::plain(speaks.highest, speaks, &content))
+    Ok(envelope::plain(supported.highest, supported, &content))
 }
 
 #[cfg(test)]

@@ -206,7 +206,7 @@ struct LoopState<E: Exchange> {
 impl<E: Exchange> Driver<E> {
     /// Runs until the stop token is cancelled or all handles are dropped.
     pub async fn run(mut self) {
-        let mut turn = LoopState {
+        let mut state = LoopState {
             addresses: Addresses::new(self.socket.local_addr().ok()),
             jobs: JoinSet::new(),
             exchanging: HashSet::new(),
@@ -225,7 +225,7 @@ impl<E: Exchange> Driver<E> {
         // one byte more than the limit, to detect longer datagrams
         let mut buffer = vec![0; self.wire.datagram_bytes_max() + 1];
         loop {
-            let wake = self.wake_ms(&turn);
+            let wake = self.wake_ms(&state);
             let mut ready = Ok(());
             tokio::select! {
                 biased;
@@ -237,48 +237,48 @@ impl<E: Exchange> Driver<E> {
                     self.take_local();
                 }
                 command = self.commands.recv() => match command {
-                    Some(command) => self.execute(&mut turn, command),
+                    Some(command) => self.execute(&mut state, command),
                     None => break,
                 },
-                Some(done) = turn.jobs.join_next(), if !turn.jobs.is_empty() => {
+                Some(done) = state.jobs.join_next(), if !state.jobs.is_empty() => {
                     if let Ok(done) = done {
-                        self.finish(&mut turn, done);
+                        self.finish(&mut state, done);
                     }
                 }
-                Some(id) = turn.watches.closed() => {
+                Some(id) = state.watches.closed() => {
                     self.core.port_closed(self.clock.now(), &id);
                 }
                 socket = self.socket.readable() => ready = socket,
                 () = tokio::time::sleep_until(self.clock.instant(wake)) => {}
             }
             // always, so that a flood of commands cannot hold up packets and job results
-            self.receive(&mut turn, &mut buffer, ready).await;
+            self.receive(&mut state, &mut buffer, ready).await;
             // all answers that came in time, before the timers run
             for _ in 0..JOBS_MAX {
-                match turn.jobs.try_join_next() {
-                    Some(Ok(done)) => self.finish(&mut turn, done),
+                match state.jobs.try_join_next() {
+                    Some(Ok(done)) => self.finish(&mut state, done),
                     Some(Err(_)) => {}
                     None => break,
                 }
             }
-            turn.dirty = true;
+            state.dirty = true;
             let now = self.clock.now();
             // always, so that a flood of packets cannot hold up the probes
             if now.ms >= self.core.next_wake() {
                 self.core.tick(now);
             }
-            self.flush(&mut turn);
-            self.report_health(&mut turn);
-            self.publish(&mut turn, false);
-            self.finish_announcement(&mut turn);
+            self.flush(&mut state);
+            self.report_health(&mut state);
+            self.publish(&mut state, false);
+            self.finish_announcement(&mut state);
         }
-        self.publish(&mut turn, true);
+        self.publish(&mut state, true);
     }
 
-    fn wake_ms(&self, turn: &LoopState<E>) -> u64 {
+    fn wake_ms(&self, state: &LoopState<E>) -> u64 {
         let core = self.core.next_wake();
-        if turn.dirty {
-            core.min(turn.publish_after_ms)
+        if state.dirty {
+            core.min(state.publish_after_ms)
         } else {
             core
         }
@@ -292,22 +292,22 @@ impl<E: Exchange> Driver<E> {
     // ---- outputs of the core ----------------------------------------------------------------
 
     /// Logs at most once in [`LOG_GAP_MS`]; the counters include the rest.
-    fn log(&self, turn: &mut LoopState<E>, line: impl FnOnce() -> String) {
+    fn log(&self, state: &mut LoopState<E>, line: impl FnOnce() -> String) {
         let now = self.clock.now().ms;
-        if now >= turn.next_log_ms {
-            turn.next_log_ms = now + LOG_GAP_MS;
+        if now >= state.next_log_ms {
+            state.next_log_ms = now + LOG_GAP_MS;
             tracing::warn!("{}", line());
         }
     }
 
-    fn flush(&mut self, turn: &mut LoopState<E>) {
+    fn flush(&mut self, state: &mut LoopState<E>) {
         for output in self.core.take_outputs() {
             match output {
                 Output::Send { to, packet } => {
                     if let Body::Ping { seq } = packet.body {
-                        turn.stats.ping_sent(seq, self.clock.us());
+                        state.stats.ping_sent(seq, self.clock.us());
                     }
-                    self.send(turn, to, &packet);
+                    self.send(state, to, &packet);
                 }
                 Output::TcpProbe {
                     seq,
@@ -316,23 +316,23 @@ impl<E: Exchange> Driver<E> {
                     within_ms,
                 } => {
                     let within = Duration::from_millis(within_ms);
-                    self.probe_by_tcp(turn, (seq, node), address, within);
+                    self.probe_by_tcp(state, (seq, node), address, within);
                 }
-                Output::Exchange { address } => self.start_exchange(turn, address, None),
-                Output::Happened(happening) => {
-                    self.publish_notice(&happening);
-                    turn.stats.happened(&happening);
-                    turn.reporter.report(self.clock.now().ms, &happening);
+                Output::Exchange { address } => self.start_exchange(state, address, None),
+                Output::Happened(event) => {
+                    self.publish_notice(&event);
+                    state.stats.happened(&event);
+                    state.reporter.report(self.clock.now().ms, &event);
                 }
             }
         }
     }
 
-    fn publish_notice(&self, happening: &MembershipEvent) {
+    fn publish_notice(&self, event: &MembershipEvent) {
         if let MembershipEvent::Superseded {
             address,
             generation,
-        } = happening
+        } = event
         {
             self.published
                 .notices
@@ -347,17 +347,17 @@ impl<E: Exchange> Driver<E> {
 
     fn probe_by_tcp(
         &self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         (seq, node): (u32, NodeId),
         address: String,
         within: Duration,
     ) {
-        turn.addresses.expire(&address);
-        if turn.jobs.len() >= JOBS_MAX {
+        state.addresses.expire(&address);
+        if state.jobs.len() >= JOBS_MAX {
             return;
         }
         let exchange = self.exchange.clone();
-        turn.jobs.spawn(async move {
+        state.jobs.spawn(async move {
             let answer = exchange.ping(&address, within).await;
             Done::Probed {
                 seq,
@@ -368,14 +368,14 @@ impl<E: Exchange> Driver<E> {
         });
     }
 
-    fn finish(&mut self, turn: &mut LoopState<E>, done: Done<E::Visit>) {
+    fn finish(&mut self, state: &mut LoopState<E>, done: Done<E::Visit>) {
         let now = self.clock.now();
         match done {
             Done::LookedUp { address, found } => {
                 if found.is_empty() {
-                    self.log(turn, || format!("cannot resolve {address}; retrying"));
+                    self.log(state, || format!("cannot resolve {address}; retrying"));
                 }
-                let known = turn.addresses.resolved(&address, &found, now.ms);
+                let known = state.addresses.resolved(&address, &found, now.ms);
                 if let Some((to, packets)) = known {
                     for bytes in packets {
                         self.send_bytes(to, &bytes);
@@ -393,7 +393,7 @@ impl<E: Exchange> Driver<E> {
                 Err(PeerError::Refused { .. }) => self.core.tcp_refused(now, seq),
                 Err(error) => tracing::debug!(%error, "fallback probe failed"),
             },
-            Done::Said { conversation, said } => self.go_on(turn, *conversation, said),
+            Done::Said { conversation, said } => self.go_on(state, *conversation, said),
         }
     }
 
@@ -405,7 +405,7 @@ impl<E: Exchange> Driver<E> {
 
     // ---- commands ---------------------------------------------------------------------------
 
-    fn execute(&mut self, turn: &mut LoopState<E>, command: Command) {
+    fn execute(&mut self, state: &mut LoopState<E>, command: Command) {
         let now = self.clock.now();
         match command {
             Command::Serve {
@@ -413,28 +413,28 @@ impl<E: Exchange> Driver<E> {
                 message,
                 reply,
             } => {
-                let served = self.serve(turn, &from, &message);
-                self.publish_change(turn);
+                let served = self.serve(state, &from, &message);
+                self.publish_change(state);
                 let _ = reply.send(served);
             }
             Command::Admit { member, reply } => {
                 let from = member.id.clone();
                 self.core.merge(now, &from, vec![Arc::new(member)]);
-                self.publish_change(turn);
+                self.publish_change(state);
                 let _ = reply.send(self.states());
             }
             Command::Contact { address, reply } => {
-                self.start_exchange(turn, address, Some(reply));
+                self.start_exchange(state, address, Some(reply));
             }
             Command::Announce { last, reply } => {
                 self.take_local();
-                turn.announcement = Some(reply);
+                state.announcement = Some(reply);
                 self.core.stop(now, last);
             }
             Command::MarkLeft { node } => self.core.mark_left(now, &node),
             Command::Outrank { generation } => {
                 self.core.outrank(generation);
-                self.publish_change(turn);
+                self.publish_change(state);
             }
             Command::ForeignNode { source, theirs } => {
                 self.core.contact_is_foreign(now, &source, &theirs);
@@ -442,10 +442,10 @@ impl<E: Exchange> Driver<E> {
         }
     }
 
-    fn finish_announcement(&mut self, turn: &mut LoopState<E>) {
-        let over = self.core.is_silent() && turn.exchanging.is_empty();
-        if let Some(reply) = turn.announcement.take_if(|_| over) {
-            self.publish(turn, true);
+    fn finish_announcement(&mut self, state: &mut LoopState<E>) {
+        let over = self.core.is_silent() && state.exchanging.is_empty();
+        if let Some(reply) = state.announcement.take_if(|_| over) {
+            self.publish(state, true);
             let _ = reply.send(());
         }
     }
@@ -454,71 +454,71 @@ impl<E: Exchange> Driver<E> {
 
     /// Publishes changes. In a large cluster this is delayed, as copying the list for each packet
     /// would cost too much.
-    fn publish(&mut self, turn: &mut LoopState<E>, at_once: bool) {
+    fn publish(&mut self, state: &mut LoopState<E>, at_once: bool) {
         let now = self.clock.now();
-        if !at_once && (!turn.dirty || now.ms < turn.publish_after_ms) {
+        if !at_once && (!state.dirty || now.ms < state.publish_after_ms) {
             return;
         }
-        turn.dirty = false;
-        turn.publish_after_ms = now.ms + self.core.others() as u64 / 8;
+        state.dirty = false;
+        state.publish_after_ms = now.ms + self.core.others() as u64 / 8;
         let revision = self.core.revision();
-        let changed = std::mem::replace(&mut turn.seen_revision, revision) != revision;
+        let changed = std::mem::replace(&mut state.seen_revision, revision) != revision;
         let watched = self.core.members_to_watch();
-        turn.watches.set(watched, &self.exchange);
+        state.watches.set(watched, &self.exchange);
         let views = Arc::new(self.core.views(now));
         // replaces the value in any case, but wakes watchers only after a change
         self.published.members.send_if_modified(|members| {
             *members = views;
             changed
         });
-        let report = self.report(turn, now);
+        let report = self.report(state, now);
         self.published.report.send_replace(Arc::new(report));
     }
 
     /// Publishes a change at once, so that the caller sees it when the reply arrives. Without a
     /// change the list is not copied.
-    fn publish_change(&mut self, turn: &mut LoopState<E>) {
-        if self.core.revision() != turn.seen_revision {
-            self.publish(turn, true);
+    fn publish_change(&mut self, state: &mut LoopState<E>) {
+        if self.core.revision() != state.seen_revision {
+            self.publish(state, true);
         }
     }
 
-    fn report(&self, turn: &LoopState<E>, now: Now) -> Report {
+    fn report(&self, state: &LoopState<E>, now: Now) -> Report {
         let queues = GossipQueues {
-            waiting_for_names: turn.addresses.waiting(),
-            exchanges: turn.exchanging.len(),
-            jobs: turn.jobs.len().saturating_sub(turn.exchanging.len()),
+            waiting_for_names: state.addresses.waiting(),
+            exchanges: state.exchanging.len(),
+            jobs: state.jobs.len().saturating_sub(state.exchanging.len()),
             commands: self.commands.len(),
             ..GossipQueues::default()
         };
-        let queue_depth = turn.jobs.len() + queues.commands + queues.waiting_for_names;
+        let queue_depth = state.jobs.len() + queues.commands + queues.waiting_for_names;
         let mut status = self.core.status(queue_depth);
         status.queues = queues;
-        status.counts = turn.stats.counts();
+        status.counts = state.stats.counts();
         let since = now.ms.saturating_sub(stats::WINDOW_MS);
         let ended = self.core.probe_log().since(since);
-        status.probes = turn.stats.figures(now.ms, ended);
+        status.probes = state.stats.figures(now.ms, ended);
         self.core.complete_status(now, &mut status);
         let rumors = self.core.rumors();
         Report { status, rumors }
     }
 
     /// Reports changes of this node's health and events that were held back.
-    fn report_health(&self, turn: &mut LoopState<E>) {
+    fn report_health(&self, state: &mut LoopState<E>) {
         let now = self.clock.now();
         let view = self.core.health(now);
-        if let Some(news) = turn.stats.health(now.ms, view.score) {
-            turn.reporter.health(now.ms, news, &view);
+        if let Some(news) = state.stats.health(now.ms, view.score) {
+            state.reporter.health(now.ms, news, &view);
         }
-        turn.reporter.report_suppressed(now.ms);
+        state.reporter.report_suppressed(now.ms);
     }
 }
 
-fn look_up<E: Exchange>(turn: &mut LoopState<E>, address: String) {
-    if turn.jobs.len() >= JOBS_MAX {
-        return turn.addresses.not_started(&address);
+fn look_up<E: Exchange>(state: &mut LoopState<E>, address: String) {
+    if state.jobs.len() >= JOBS_MAX {
+        return state.addresses.not_started(&address);
     }
-    turn.jobs.spawn(async move {
+    state.jobs.spawn(async move {
         let found = addresses::look_up(&address).await;
         Done::LookedUp { address, found }
     });

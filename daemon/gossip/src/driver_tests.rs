@@ -1,6 +1,6 @@
 //! Engines on local UDP sockets. TCP calls are replaced by a table of the engines' handles.
 
-mod hardening;
+mod hardening_tests;
 
 use std::{
     collections::HashMap,
@@ -150,7 +150,7 @@ fn engine_knowing(
         },
         events: events.clone(),
         encryption: None,
-        speaks: VersionRange::OURS,
+        supported: VersionRange::OURS,
         stop: stop.clone(),
     };
     change(&mut parts);
@@ -411,7 +411,7 @@ async fn config_info_has_readable_durations() {
         exchange: wire,
         events: Events::new(id("a")),
         encryption: None,
-        speaks: VersionRange::OURS,
+        supported: VersionRange::OURS,
         stop: CancellationToken::new(),
     };
     parts.local.zone = "z".repeat(300);

@@ -66,7 +66,7 @@ impl fmt::Display for VersionRange {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Envelope<'a> {
     pub version: u8,
-    pub speaks: VersionRange,
+    pub supported: VersionRange,
     pub sealed: bool,
     pub header: [u8; HEADER_BYTES],
     pub content: &'a [u8],
@@ -88,21 +88,21 @@ impl Envelope<'_> {
     }
 }
 
-pub fn header(version: u8, speaks: VersionRange, sealed: bool) -> [u8; HEADER_BYTES] {
+pub fn header(version: u8, supported: VersionRange, sealed: bool) -> [u8; HEADER_BYTES] {
     let flags = if sealed { ENCRYPTED } else { 0 };
     [
         MAGIC[0],
         MAGIC[1],
         version,
-        speaks.lowest,
-        speaks.highest,
+        supported.lowest,
+        supported.highest,
         flags,
     ]
 }
 
 /// A complete plaintext message.
-pub fn plain(version: u8, speaks: VersionRange, content: &[u8]) -> Vec<u8> {
-    let header = header(version, speaks, false);
+pub fn plain(version: u8, supported: VersionRange, content: &[u8]) -> Vec<u8> {
+    let header = header(version, supported, false);
     let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + content.len());
     bytes.extend_from_slice(&header);
     bytes.extend_from_slice(&checksum(header, content));
@@ -126,13 +126,13 @@ pub fn open(bytes: &[u8]) -> Result<Envelope<'_>, EnvelopeError> {
     let [_, _, version, lowest, highest, flags] = *header;
     let mut envelope = Envelope {
         version,
-        speaks: VersionRange { lowest, highest },
+        supported: VersionRange { lowest, highest },
         sealed: flags & ENCRYPTED != 0,
         header: *header,
         content: rest,
     };
     if version == WITHOUT_ENVELOPE {
-        envelope.speaks = VersionRange {
+        envelope.supported = VersionRange {
             lowest: version,
             highest: version,
         };
@@ -170,9 +170,9 @@ pub struct VersionHello {
 }
 
 impl VersionHello {
-    pub fn message(&self, speaks: VersionRange) -> Vec<u8> {
+    pub fn message(&self, supported: VersionRange) -> Vec<u8> {
         let content = [&[u8::from(self.asks)], self.id.as_str().as_bytes()].concat();
-        plain(HELLO, speaks, &content)
+        plain(HELLO, supported, &content)
     }
 
     pub fn read(content: &[u8]) -> Option<Self> {
@@ -202,16 +202,16 @@ impl Versions {
         }
     }
 
-    pub fn learn(&mut self, id: &NodeId, speaks: VersionRange) {
+    pub fn learn(&mut self, id: &NodeId, supported: VersionRange) {
         if let Some(known) = self.recent.get_mut(id) {
-            *known = speaks;
+            *known = supported;
             return;
         }
         if self.recent.len() >= REMEMBERED_MAX / 2 {
             self.older = std::mem::take(&mut self.recent);
         }
         self.older.remove(id);
-        self.recent.insert(id.clone(), speaks);
+        self.recent.insert(id.clone(), supported);
     }
 
     /// The highest common version; for an unknown node the lowest, which most nodes can read.
@@ -229,7 +229,7 @@ mod tests {
     use super::super::testing::id;
     use super::*;
 
-    fn speaks(lowest: u8, highest: u8) -> VersionRange {
+    fn supported(lowest: u8, highest: u8) -> VersionRange {
         VersionRange { lowest, highest }
     }
 
@@ -245,27 +245,27 @@ mod tests {
         ];
         for (a, b, want) in cases {
             assert_eq!(
-                speaks(a.0, a.1).common(speaks(b.0, b.1)),
+                supported(a.0, a.1).common(supported(b.0, b.1)),
                 want,
                 "{a:?} {b:?}"
             );
         }
-        let mut versions = Versions::new(speaks(2, 5));
+        let mut versions = Versions::new(supported(2, 5));
         assert_eq!(versions.version_for(&id("x")), 2, "an unknown node");
-        versions.learn(&id("x"), speaks(3, 4));
+        versions.learn(&id("x"), supported(3, 4));
         assert_eq!(versions.version_for(&id("x")), 4);
-        versions.learn(&id("x"), speaks(3, 9));
+        versions.learn(&id("x"), supported(3, 9));
         assert_eq!(versions.version_for(&id("x")), 5, "it was upgraded");
-        assert_eq!(speaks(3, 4).to_string(), "3 to 4");
-        assert_eq!(speaks(3, 3).to_string(), "3");
+        assert_eq!(supported(3, 4).to_string(), "3 to 4");
+        assert_eq!(supported(3, 3).to_string(), "3");
     }
 
     #[test]
     fn short_lived_ids_do_not_displace_active_members() {
-        let mut versions = Versions::new(speaks(2, 5));
+        let mut versions = Versions::new(supported(2, 5));
         for n in 0..3 * REMEMBERED_MAX {
-            versions.learn(&id(&format!("n{n}")), speaks(2, 4));
-            versions.learn(&id("busy"), speaks(2, 3));
+            versions.learn(&id(&format!("n{n}")), supported(2, 4));
+            versions.learn(&id("busy"), supported(2, 3));
         }
         assert_eq!(versions.version_for(&id("busy")), 3);
         let newest = id(&format!("n{}", 3 * REMEMBERED_MAX - 1));
@@ -275,15 +275,18 @@ mod tests {
 
     #[test]
     fn the_envelope_of_any_version_can_be_read() {
-        let bytes = plain(77, speaks(70, 80), b"content of the future");
+        let bytes = plain(77, supported(70, 80), b"content of the future");
         let envelope = open(&bytes).expect("an envelope");
-        assert_eq!((envelope.version, envelope.speaks), (77, speaks(70, 80)));
+        assert_eq!(
+            (envelope.version, envelope.supported),
+            (77, supported(70, 80))
+        );
         assert_eq!(envelope.content, b"content of the future");
-        let sealed = sealed(header(77, speaks(70, 80), true), b"encrypted");
+        let sealed = sealed(header(77, supported(70, 80), true), b"encrypted");
         let envelope = open(&sealed).expect("an envelope");
         assert!(envelope.sealed && envelope.content == b"encrypted");
         let old = open(b"RG\x01\xff\xff\xff\xff whatever").expect("the first version");
-        assert_eq!(old.speaks, speaks(1, 1));
+        assert_eq!(old.supported, supported(1, 1));
     }
 
     #[test]
@@ -292,10 +295,10 @@ mod tests {
             id: id("node-3"),
             asks: true,
         };
-        let bytes = card.message(speaks(3, 4));
+        let bytes = card.message(supported(3, 4));
         let envelope = open(&bytes).expect("an envelope");
         assert!(envelope.is_hello());
-        assert_eq!(envelope.speaks, speaks(3, 4));
+        assert_eq!(envelope.supported, supported(3, 4));
         assert_eq!(VersionHello::read(envelope.content), Some(card));
         for wrong in [&b""[..], b"\x00", b"\x01no id!", b"\x01\xff"] {
             assert_eq!(VersionHello::read(wrong), None);
@@ -304,13 +307,13 @@ mod tests {
 
     #[test]
     fn invalid_messages_are_classified() {
-        let good = plain(2, speaks(2, 2), b"x");
+        let good = plain(2, supported(2, 2), b"x");
         assert_eq!(open(b"GET / HTTP/1.1"), Err(EnvelopeError::NotGossip));
         assert_eq!(open(b""), Err(EnvelopeError::NotGossip));
         assert_eq!(open(&good[..4]), Err(EnvelopeError::Damaged));
         let flags = sealed([b'R', b'G', 2, 2, 2, 0b11], b"x");
         assert_eq!(open(&flags), Err(EnvelopeError::Unknown));
-        let inverted = sealed(header(2, speaks(3, 2), true), b"x");
+        let inverted = sealed(header(2, supported(3, 2), true), b"x");
         assert_eq!(open(&inverted), Err(EnvelopeError::Unknown));
     }
 
@@ -321,7 +324,7 @@ mod tests {
             at in any::<prop::sample::Index>(),
             bit in 0..8u8,
         ) {
-            let good = plain(2, speaks(2, 2), &content);
+            let good = plain(2, supported(2, 2), &content);
             let at = at.index(good.len());
             prop_assert!(open(&good[..at]).is_err());
             let mut flipped = good;
@@ -342,7 +345,7 @@ mod tests {
             let sealed = framed.get(5).is_some_and(|flags| flags & ENCRYPTED != 0);
             prop_assert!(open(&framed).is_err() || version_1 || sealed);
             if let Some(card) = VersionHello::read(&bytes) {
-                let message = card.message(speaks(2, 3));
+                let message = card.message(supported(2, 3));
                 let envelope = open(&message).expect("an envelope");
                 prop_assert_eq!(VersionHello::read(envelope.content), Some(card));
             }

@@ -145,7 +145,7 @@ struct EngineParts<E> {
     events: Events,
     round_trips: Histogram,
     encryption: Option<Encryption>,
-    speaks: VersionRange,
+    supported: VersionRange,
     stop: CancellationToken,
 }
 
@@ -168,7 +168,7 @@ impl GossipHandle {
             events: parts.events,
             round_trips: parts.round_trips,
             encryption: parts.encryption,
-            speaks: VersionRange::OURS,
+            supported: VersionRange::OURS,
             stop: parts.stop,
         };
         Self::start_engine(engine, members)
@@ -186,7 +186,7 @@ impl GossipHandle {
         let wire = MessageCodec::new(
             parts.local.id.clone(),
             parts.cluster_id.clone(),
-            parts.speaks,
+            parts.supported,
             parts.encryption.clone(),
             parts.config.packet_bytes_max,
         );

@@ -33,8 +33,8 @@ impl Reporter {
         }
     }
 
-    pub fn report(&mut self, now_ms: u64, happening: &MembershipEvent) {
-        let line = describe(happening, &self.cluster);
+    pub fn report(&mut self, now_ms: u64, event: &MembershipEvent) {
+        let line = describe(event, &self.cluster);
         self.emit(now_ms, line);
     }
 
@@ -78,7 +78,7 @@ struct Line {
     details: Value,
 }
 
-fn describe(happening: &MembershipEvent, cluster: &ClusterId) -> Line {
+fn describe(event: &MembershipEvent, cluster: &ClusterId) -> Line {
     use Severity::{Error, Info, Warning};
     let line = |code, severity, subject: Option<&NodeId>, message: String, details| Line {
         code,
@@ -87,7 +87,7 @@ fn describe(happening: &MembershipEvent, cluster: &ClusterId) -> Line {
         message,
         details,
     };
-    match happening {
+    match event {
         MembershipEvent::Joined { id, address } => line(
             EventCode::MemberJoined,
             Info,
@@ -300,7 +300,7 @@ pub fn health_reasons(view: &HealthView) -> Vec<String> {
             1 => "once".to_owned(),
             n => format!("{n} times"),
         };
-        let what = match r.strain {
+        let what = match r.sign {
             HealthSign::MissedAcks => "its probes got no response, not even from helpers",
             HealthSign::RefutedSuspicion => "others suspected it or marked it dead by mistake",
             HealthSign::Stalled => "it was paused: its timers fired late",
@@ -385,20 +385,20 @@ mod tests {
                 "at most 24.0 s (4.0 s if others confirm it, or too few are left to do so)",
             ),
         ] {
-            let happening = |by| MembershipEvent::Suspected {
+            let event = |by| MembershipEvent::Suspected {
                 id: id("node-3"),
                 by: id(by),
                 wait_ms,
                 least_ms: 4_000,
             };
             assert_eq!(
-                text(happening("node-1")),
+                text(event("node-1")),
                 format!(
                     "node-3 is suspected: no answer to node-1; it will be marked dead in {wait} unless it responds"
                 )
             );
             assert_eq!(
-                text(happening("node-3")),
+                text(event("node-3")),
                 format!("node-3 is suspected and will be marked dead in {wait} unless it responds")
             );
         }

@@ -56,9 +56,9 @@ pub struct GossipStats {
 }
 
 impl GossipStats {
-    pub fn happened(&mut self, happening: &MembershipEvent) {
+    pub fn happened(&mut self, event: &MembershipEvent) {
         let counts = &mut self.counts;
-        match happening {
+        match event {
             MembershipEvent::Suspected { .. } => counts.suspicions_started += 1,
             MembershipEvent::Returned { was, .. } if *was == MemberStatus::Suspected => {
                 counts.suspicions_refuted += 1;
@@ -262,7 +262,7 @@ mod tests {
     fn suspicions_are_counted_by_outcome() {
         let id = |n: &str| super::super::testing::id(n);
         let mut stats = GossipStats::default();
-        let happenings = [
+        let events = [
             MembershipEvent::Suspected {
                 id: id("a"),
                 by: id("b"),
@@ -285,8 +285,8 @@ mod tests {
                 silent_ms: 1,
             },
         ];
-        for happening in &happenings {
-            stats.happened(happening);
+        for event in &events {
+            stats.happened(event);
         }
         let counts = stats.counts();
         let got = (

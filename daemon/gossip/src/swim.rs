@@ -532,8 +532,8 @@ impl Core {
         std::mem::take(&mut self.out)
     }
 
-    fn happened(&mut self, happening: MembershipEvent) {
-        self.out.push(Output::Happened(happening));
+    fn happened(&mut self, event: MembershipEvent) {
+        self.out.push(Output::Happened(event));
     }
 }
 

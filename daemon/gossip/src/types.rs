@@ -87,7 +87,7 @@ pub struct HealthView {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HealthReason {
-    pub strain: HealthSign,
+    pub sign: HealthSign,
     /// How often; for missed answers, the number of answers missed.
     pub times: u64,
     pub last_ms_ago: u64,

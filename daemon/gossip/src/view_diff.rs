@@ -1,6 +1,6 @@
 //! Compares the member views of two nodes with little traffic.
 //!
-//! The requester sends marks: one hash for each bucket of its members. The responder returns the
+//! The requester sends a digest: one hash for each bucket of its members. The responder returns the
 //! members of all buckets that differ, and every unhealthy member. The requester fills in the rest
 //! from its own list. Two nodes that agree about 10,000 members exchange a few kilobytes.
 //!
@@ -24,23 +24,23 @@ const TROUBLED_MAX: usize = 128;
 /// Members in one response.
 const SEEN_MAX: usize = 512;
 
-/// The marks of this node's whole view.
-pub fn marks_of(views: &[MemberView]) -> ViewDigest {
+/// The digest of this node's whole view.
+pub fn digest_of(views: &[MemberView]) -> ViewDigest {
     if views.len() <= ALL_UP_TO {
         return ViewDigest(Vec::new());
     }
     let buckets = views.len().div_ceil(BUCKET_MEMBERS).min(BUCKETS_MAX);
-    ViewDigest(marks(views, buckets))
+    ViewDigest(bucket_hashes(views, buckets))
 }
 
-fn marks(views: &[MemberView], buckets: usize) -> Vec<u64> {
-    let mut marks = vec![0_u64; buckets];
+fn bucket_hashes(views: &[MemberView], buckets: usize) -> Vec<u64> {
+    let mut hashes = vec![0_u64; buckets];
     for view in views {
         // a sum does not depend on the order
-        let mark = &mut marks[bucket_of(&view.state.id, buckets)];
-        *mark = mark.wrapping_add(fingerprint(view));
+        let hash = &mut hashes[bucket_of(&view.state.id, buckets)];
+        *hash = hash.wrapping_add(fingerprint(view));
     }
-    marks
+    hashes
 }
 
 fn bucket_of(id: &NodeId, buckets: usize) -> usize {
@@ -58,15 +58,15 @@ fn fingerprint(view: &MemberView) -> u64 {
 }
 
 /// The response to `asked` from a node with this view.
-pub fn sighting(views: &[MemberView], asked: &ViewDigest) -> ViewDiff {
+pub fn diff(views: &[MemberView], asked: &ViewDigest) -> ViewDiff {
     let buckets = asked.0.len();
     if buckets == 0 || buckets > BUCKETS_MAX {
         return cut(Vec::new(), views.iter().collect());
     }
-    let own = marks(views, buckets);
+    let own = bucket_hashes(views, buckets);
     let differs: Vec<bool> = own.iter().zip(&asked.0).map(|(a, b)| a != b).collect();
     let mut troubled = 0;
-    let told = views.iter().filter(|view| {
+    let listed = views.iter().filter(|view| {
         if differs[bucket_of(&view.state.id, buckets)] {
             return true;
         }
@@ -74,7 +74,7 @@ pub fn sighting(views: &[MemberView], asked: &ViewDigest) -> ViewDiff {
         troubled += usize::from(trouble);
         trouble && troubled <= TROUBLED_MAX
     });
-    let seen = told.collect();
+    let seen = listed.collect();
     let numbered = (0_u16..).zip(&differs);
     let differing = numbered.filter(|(_, differs)| **differs).map(|(n, _)| n);
     cut(differing.collect(), seen)
@@ -84,12 +84,12 @@ fn cut(differing: Vec<u16>, views: Vec<&MemberView>) -> ViewDiff {
     let left_out = views.len().saturating_sub(SEEN_MAX);
     ViewDiff {
         differing,
-        seen: views.into_iter().take(SEEN_MAX).map(seen).collect(),
+        seen: views.into_iter().take(SEEN_MAX).map(to_wire).collect(),
         left_out: u32::try_from(left_out).unwrap_or(u32::MAX),
     }
 }
 
-fn seen(view: &MemberView) -> SeenMember {
+fn to_wire(view: &MemberView) -> SeenMember {
     SeenMember {
         id: view.state.id.clone(),
         status: view.state.status,
@@ -102,7 +102,7 @@ fn seen(view: &MemberView) -> SeenMember {
     }
 }
 
-fn sight(seen: SeenMember) -> Sight {
+fn to_observation(seen: SeenMember) -> Sight {
     Sight {
         status: seen.status,
         generation: seen.generation,
@@ -143,10 +143,10 @@ impl PeerView {
 
 /// The requester's own view of a member.
 pub fn own(view: &MemberView) -> Sight {
-    sight(seen(view))
+    to_observation(to_wire(view))
 }
 
-/// Reads the response to `asked`, the marks of `views`.
+/// Reads the response to `asked`, the digest of `views`.
 ///
 /// # Errors
 ///
@@ -156,8 +156,10 @@ pub fn read(views: &[MemberView], asked: &ViewDigest, answer: ViewDiff) -> Resul
         return Err(answer.left_out);
     }
     let seen = answer.seen.into_iter().take(SEEN_MAX);
-    let mut told = PeerView {
-        sights: seen.map(|seen| (seen.id.clone(), sight(seen))).collect(),
+    let mut peer_view = PeerView {
+        sights: seen
+            .map(|seen| (seen.id.clone(), to_observation(seen)))
+            .collect(),
         unlisted: BTreeSet::new(),
     };
     let buckets = asked.0.len();
@@ -169,22 +171,22 @@ pub fn read(views: &[MemberView], asked: &ViewDigest, answer: ViewDiff) -> Resul
     }
     for view in views {
         let id = &view.state.id;
-        match told.sights.get(id) {
+        match peer_view.sights.get(id) {
             Some(sight) => {
                 // sent only because its bucket differs
                 let plain = view.state.status == MemberStatus::Alive && !sight.is_trouble();
                 let freshness = (view.state.generation, view.state.incarnation);
                 if buckets > 0 && plain && (sight.generation, sight.incarnation) == freshness {
-                    told.sights.remove(id);
+                    peer_view.sights.remove(id);
                 }
             }
             None if differs[bucket_of(id, differs.len())] => {
-                told.unlisted.insert(id.clone());
+                peer_view.unlisted.insert(id.clone());
             }
             None => {}
         }
     }
-    Ok(told)
+    Ok(peer_view)
 }
 
 #[cfg(test)]
@@ -214,14 +216,17 @@ mod tests {
 
     type Plain = BTreeMap<NodeId, (MemberStatus, u64)>;
 
-    /// The complete view that `told` describes.
-    fn whole(told: &PeerView, mine: &[MemberView]) -> Plain {
+    /// The complete view that `peer_view` describes.
+    fn whole(peer_view: &PeerView, mine: &[MemberView]) -> Plain {
         let plain = |s: &Sight| (s.status, s.incarnation);
         let known = mine
             .iter()
-            .filter_map(|v| Some((v.state.id.clone(), plain(&told.of(v)?))));
-        let told = told.sights.iter().map(|(id, s)| (id.clone(), plain(s)));
-        known.chain(told).collect()
+            .filter_map(|v| Some((v.state.id.clone(), plain(&peer_view.of(v)?))));
+        let peer_view = peer_view
+            .sights
+            .iter()
+            .map(|(id, s)| (id.clone(), plain(s)));
+        known.chain(peer_view).collect()
     }
 
     fn held(views: &[MemberView]) -> Plain {
@@ -238,12 +243,12 @@ mod tests {
         let views: Vec<MemberView> = (0..10_000)
             .map(|n| view(&format!("node-{n}"), MemberStatus::Alive, 3))
             .collect();
-        let marks = marks_of(&views);
-        assert!(bytes(&marks) < 7_000, "{}", bytes(&marks));
-        let answer = sighting(&views, &marks);
+        let digest = digest_of(&views);
+        assert!(bytes(&digest) < 7_000, "{}", bytes(&digest));
+        let answer = diff(&views, &digest);
         assert!(bytes(&answer) < 16, "{}", bytes(&answer));
-        let told = read(&views, &marks, answer).expect("it fits");
-        assert_eq!(told, PeerView::default());
+        let peer_view = read(&views, &digest, answer).expect("it fits");
+        assert_eq!(peer_view, PeerView::default());
     }
 
     #[test]
@@ -260,14 +265,14 @@ mod tests {
             },
             ..view("node-500", MemberStatus::Dead, 0)
         };
-        let marks = marks_of(&mine);
-        let answer = sighting(&theirs, &marks);
+        let digest = digest_of(&mine);
+        let answer = diff(&theirs, &digest);
         assert!(answer.seen.len() < 60, "{}", answer.seen.len());
         assert!(bytes(&answer) < 2_000, "{}", bytes(&answer));
-        let told = read(&mine, &marks, answer).expect("it fits");
-        assert_eq!(whole(&told, &mine), held(&theirs));
-        assert_eq!(told.sights.len(), 1);
-        let sight = &told.sights[&id("node-500")];
+        let peer_view = read(&mine, &digest, answer).expect("it fits");
+        assert_eq!(whole(&peer_view, &mine), held(&theirs));
+        assert_eq!(peer_view.sights.len(), 1);
+        let sight = &peer_view.sights[&id("node-500")];
         assert_eq!(sight.by, [id("node-1")]);
         let reason = sight.reason.as_deref();
         assert_eq!(reason, Some("no answer to node-1 for 4.2 s"));
@@ -280,12 +285,12 @@ mod tests {
             .map(|n| view(&format!("node-{n}"), MemberStatus::Alive, 0))
             .collect();
         let everything = ViewDigest(Vec::new());
-        let answer = sighting(&views, &everything);
+        let answer = diff(&views, &everything);
         assert_eq!(answer.seen.len(), SEEN_MAX);
         assert_eq!(read(&[], &everything, answer), Err(7));
         // an invalid number of buckets is answered within bounds, too
         let odd = ViewDigest(vec![0; BUCKETS_MAX + 1]);
-        assert_eq!(sighting(&views, &odd).left_out, 7);
+        assert_eq!(diff(&views, &odd).left_out, 7);
     }
 
     fn any_views() -> impl Strategy<Value = Vec<MemberView>> {
@@ -305,9 +310,9 @@ mod tests {
     proptest! {
         #[test]
         fn the_response_reproduces_the_other_view(mine in any_views(), theirs in any_views()) {
-            let marks = marks_of(&mine);
-            let told = read(&mine, &marks, sighting(&theirs, &marks)).expect("it fits");
-            prop_assert_eq!(whole(&told, &mine), held(&theirs));
+            let digest = digest_of(&mine);
+            let peer_view = read(&mine, &digest, diff(&theirs, &digest)).expect("it fits");
+            prop_assert_eq!(whole(&peer_view, &mine), held(&theirs));
         }
     }
 }

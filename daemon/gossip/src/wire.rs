@@ -42,7 +42,7 @@ pub struct PacketRefusal {
     pub why: Rejected,
     pub text: String,
     /// The sender's versions, if they are the reason.
-    pub speaks: Option<VersionRange>,
+    pub supported: Option<VersionRange>,
 }
 
 impl PacketRefusal {
@@ -50,7 +50,7 @@ impl PacketRefusal {
         Self {
             why,
             text: text.into(),
-            speaks: None,
+            supported: None,
         }
     }
 }
@@ -67,7 +67,7 @@ pub enum Datagram {
 #[derive(Debug, PartialEq, Eq)]
 pub struct ReceivedRequest {
     pub ask: Message<PushPullRequest>,
-    pub bond: ResponseBinding,
+    pub binding: ResponseBinding,
 }
 
 /// The receiver of a request.
@@ -101,20 +101,20 @@ impl MessageCodec {
     pub fn new(
         node: NodeId,
         cluster: ClusterId,
-        speaks: VersionRange,
+        supported: VersionRange,
         encryption: Option<Encryption>,
         packet_bytes_max: usize,
     ) -> Self {
         Self {
             node,
             cluster,
-            versions: Versions::new(speaks),
+            versions: Versions::new(supported),
             encryption,
             datagram_bytes_max: datagram_bytes_max(packet_bytes_max),
         }
     }
 
-    pub fn speaks(&self) -> VersionRange {
+    pub fn supported(&self) -> VersionRange {
         self.versions.ours
     }
 
@@ -150,7 +150,7 @@ impl MessageCodec {
             .map_err(|error| PacketRefusal::new(Rejected::Damaged, error.to_string()))?;
         let sender = (&packet.from.id, packet.from.generation);
         self.admit(unix_ms, Purpose::Packet, sender, decrypted.as_ref())?;
-        self.versions.learn(&packet.from.id, envelope.speaks);
+        self.versions.learn(&packet.from.id, envelope.supported);
         Ok(Datagram::Packet(Box::new(packet)))
     }
 
@@ -172,9 +172,9 @@ impl MessageCodec {
             .as_ref()
             .is_some_and(|s| s.verify().incoming);
         if trusted {
-            self.versions.learn(&card.id, envelope.speaks);
+            self.versions.learn(&card.id, envelope.supported);
         }
-        Ok(Datagram::Card(card, envelope.speaks))
+        Ok(Datagram::Card(card, envelope.supported))
     }
 
     fn check_version(&self, envelope: &Envelope) -> Result<(), PacketRefusal> {
@@ -184,10 +184,10 @@ impl MessageCodec {
         }
         let text = format!(
             "in version {} of the gossip protocol; its sender speaks {}, this node {ours}",
-            envelope.version, envelope.speaks
+            envelope.version, envelope.supported
         );
         Err(PacketRefusal {
-            speaks: Some(envelope.speaks),
+            supported: Some(envelope.supported),
             ..PacketRefusal::new(Rejected::Version, text)
         })
     }
@@ -211,12 +211,12 @@ impl MessageCodec {
         let to = to.map(|(Receiver::Known(to) | Receiver::Believed(to))| (to, now_ms));
         self.use_generation(ask.from.generation);
         let (bytes, nonce) = self.encode(Purpose::Ask, version, to, None, &content);
-        let bond = ResponseBinding {
+        let binding = ResponseBinding {
             version,
             sealed: None,
             request_nonce: nonce,
         };
-        Some((bytes, bond))
+        Some((bytes, binding))
     }
 
     /// The time as in [`Self::read`].
@@ -230,36 +230,42 @@ impl MessageCodec {
         let ask: Message<PushPullRequest> = self.message(&content)?;
         let sender = (&ask.from.id, ask.from.generation);
         self.admit(unix_ms, Purpose::Ask, sender, decrypted.as_ref())?;
-        self.versions.learn(&ask.from.id, envelope.speaks);
-        let bond = ResponseBinding {
+        self.versions.learn(&ask.from.id, envelope.supported);
+        let binding = ResponseBinding {
             version: envelope.version,
             sealed: decrypted.map(|u| (u.nonce, u.key)),
             request_nonce: None,
         };
-        Ok(ReceivedRequest { ask, bond })
+        Ok(ReceivedRequest { ask, binding })
     }
 
     /// Encodes a response in the version of the request and with its key.
     pub fn answer(
         &self,
-        bond: &ResponseBinding,
+        binding: &ResponseBinding,
         answer: &Message<PushPullResponse>,
     ) -> Option<Vec<u8>> {
         let content = postcard::to_stdvec(answer).ok()?;
-        let (bytes, _) = self.encode(Purpose::Answer, bond.version, None, bond.sealed, &content);
+        let (bytes, _) = self.encode(
+            Purpose::Answer,
+            binding.version,
+            None,
+            binding.sealed,
+            &content,
+        );
         Some(bytes)
     }
 
     pub fn read_answer(
         &mut self,
-        bond: &ResponseBinding,
+        binding: &ResponseBinding,
         bytes: &[u8],
     ) -> Result<Message<PushPullResponse>, PacketRefusal> {
         let envelope = self.open_call(bytes)?;
         // cannot be a replay: it is bound to a request that this process sent once
-        let (content, _) = self.decrypt(Purpose::Answer, &envelope, bond.request_nonce)?;
+        let (content, _) = self.decrypt(Purpose::Answer, &envelope, binding.request_nonce)?;
         let answer: Message<PushPullResponse> = self.message(&content)?;
-        self.versions.learn(&answer.from.id, envelope.speaks);
+        self.versions.learn(&answer.from.id, envelope.supported);
         Ok(answer)
     }
 
@@ -309,11 +315,11 @@ impl MessageCodec {
         bound: Option<(Nonce, encryption::Fingerprint)>,
         content: &[u8],
     ) -> (Vec<u8>, Option<Nonce>) {
-        let speaks = self.versions.ours;
+        let supported = self.versions.ours;
         let Some(encryption) = self.encryption.as_ref().filter(|s| s.verify().outgoing) else {
-            return (envelope::plain(version, speaks, content), None);
+            return (envelope::plain(version, supported, content), None);
         };
-        let header = envelope::header(version, speaks, true);
+        let header = envelope::header(version, supported, true);
         let nonce = bound.map(|(nonce, _)| nonce);
         let aad = aad(&self.cluster, &header, nonce.as_ref());
         let sealed = match bound {

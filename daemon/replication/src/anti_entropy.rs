@@ -9,12 +9,12 @@
 //! - Moving partitions are left to `transfer`, except for their damaged records (`record_repair`).
 //! - Both sides only merge, so concurrent or interrupted rounds are harmless.
 
-#[cfg(test)]
-mod bytes;
 mod compare;
 #[cfg(test)]
-mod damage;
+mod damage_tests;
 mod record_repair;
+#[cfg(test)]
+mod traffic_tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

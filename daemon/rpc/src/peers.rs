@@ -241,11 +241,11 @@ impl Peers {
     pub async fn introduce(&self, node: &NodeId) -> Result<(), PeerError> {
         let (address, limits) = (self.address_of(node)?, self.inner.limits);
         let opened = open(address, self.hello(Some(node)), limits, limits.connect).await;
-        self.judge(node, opened).map(drop)
+        self.check_handshake(node, opened).map(drop)
     }
 
     /// Takes what a handshake tells about both stores.
-    fn judge(
+    fn check_handshake(
         &self,
         node: &NodeId,
         opened: Result<Connection, PeerError>,
@@ -445,7 +445,7 @@ impl Peers {
         let (node, to) = (node.clone(), address.to_owned());
         let connect = || async move {
             let opened = open(to, hello, limits, limits.connect).await;
-            this.judge(&node, opened)
+            this.check_handshake(&node, opened)
         };
         let backoff = limits.backoff.mul_f64(rand::rng().random_range(1.0..2.0));
         slot.connection(address, connect, backoff).await

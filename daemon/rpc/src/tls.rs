@@ -192,7 +192,7 @@ impl Tls {
     }
 
     /// Whether to connect to this address with TLS.
-    pub fn is_due(&self, address: &str) -> bool {
+    pub fn should_use_tls(&self, address: &str) -> bool {
         let plain = self.0.plain.lock();
         let known = plain.get(address);
         self.0.enforced || known.is_none_or(|node| node.connected.elapsed() >= PLAIN_FOR)

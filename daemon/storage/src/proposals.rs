@@ -106,7 +106,7 @@ impl Proposals {
 }
 
 /// The table stores records, so the proposal is the value of one.
-fn carrier(proposal: &Proposal) -> Result<Record, TableError> {
+fn to_record(proposal: &Proposal) -> Result<Record, TableError> {
     let bytes = postcard::to_stdvec(proposal)
         .map_err(|e| TableError::Failed(format!("cannot encode a proposal: {e}")))?;
     let siblings = proposal.record.siblings.last().map(|own| Sibling {
@@ -119,8 +119,8 @@ fn carrier(proposal: &Proposal) -> Result<Record, TableError> {
     })
 }
 
-fn proposal_in(carrier: &Record) -> Result<Proposal, TableError> {
-    let value = carrier.siblings.first().and_then(|s| s.value.as_ref());
+fn proposal_in(wrapper: &Record) -> Result<Proposal, TableError> {
+    let value = wrapper.siblings.first().and_then(|s| s.value.as_ref());
     let decoded = match value {
         Some(Value::Raw(bytes)) => postcard::from_bytes(bytes).ok(),
         _ => None,
@@ -137,8 +137,8 @@ impl Core {
             let row = row?;
             bodies.extend(row.meta.body.map(|body| body.lsn));
             let (partition, key) = split_item_key(row.key.as_ref())?;
-            if let Some(carrier) = self.table.proposals.load(row)? {
-                let ballot = proposal_in(&carrier)?.ballot;
+            if let Some(wrapper) = self.table.proposals.load(row)? {
+                let ballot = proposal_in(&wrapper)?.ballot;
                 self.proposals.insert(partition, &key, ballot);
             }
         }
@@ -165,8 +165,8 @@ impl Core {
         if !self.proposals.is_open(key) {
             return Ok(None);
         }
-        let carrier = self.table.proposals.get(&self.record_item(key))?;
-        carrier.as_ref().map(proposal_in).transpose()
+        let wrapper = self.table.proposals.get(&self.record_item(key))?;
+        wrapper.as_ref().map(proposal_in).transpose()
     }
 
     pub(super) fn apply_proposal(
@@ -182,7 +182,9 @@ impl Core {
         {
             return Ok(());
         }
-        self.table.proposals.put(&item, &carrier(proposal)?, lsn)?;
+        self.table
+            .proposals
+            .put(&item, &to_record(proposal)?, lsn)?;
         let partition = key.partition(self.partition_count);
         self.proposals.insert(partition, key, proposal.ballot);
         Ok(())

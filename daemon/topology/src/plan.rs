@@ -113,18 +113,18 @@ impl PlanInput<'_> {
 }
 
 /// Plans a change without committing it.
-pub fn plan(picture: &PlanInput<'_>, change: &Change) -> Plan {
-    let topology = picture.topology;
-    let drafted = draft(picture, change);
+pub fn plan(input: &PlanInput<'_>, change: &Change) -> Plan {
+    let topology = input.topology;
+    let drafted = draft(input, change);
     let (next, mut obstacles) = match drafted {
         Ok(next) => (Some(next), vec![]),
         Err(why) => (None, vec![why]),
     };
     // an impossible change is shown as the current ring
     let shown = next.as_ref().unwrap_or(topology);
-    obstacles.extend(risks::obstacles(picture, shown));
+    obstacles.extend(risks::obstacles(input, shown));
     let risks = match &next {
-        Some(next) => risks::risks(picture, change, next),
+        Some(next) => risks::risks(input, change, next),
         None => vec![],
     };
     let copies = copies(shown);
@@ -133,9 +133,9 @@ pub fn plan(picture: &PlanInput<'_>, change: &Change) -> Plan {
         plan_id: PlanToken::of(topology, next.as_ref(), change).to_text(),
         base_epoch: topology.epoch,
         change: change.clone(),
-        summary: summary(picture, change, next.as_ref(), total),
+        summary: summary(input, change, next.as_ref(), total),
         partitions_moved: transition::moving(shown).count(),
-        bytes_moved: bytes(picture, total),
+        bytes_moved: bytes(input, total),
         copies,
         before: shares(shown, &shown.table, |id| !shown.is_joining(id)),
         after: shares(shown, target(shown), |id| !shown.is_leaving(id)),
@@ -149,8 +149,8 @@ pub fn plan(picture: &PlanInput<'_>, change: &Change) -> Plan {
 }
 
 /// Makes the plan with this ID again from the current state; also returns the topology to propose.
-pub fn resume(picture: &PlanInput<'_>, plan_id: &str) -> Result<(Plan, Topology), PlanError> {
-    let topology = picture.topology;
+pub fn resume(input: &PlanInput<'_>, plan_id: &str) -> Result<(Plan, Topology), PlanError> {
+    let topology = input.topology;
     let ticket = PlanToken::parse(plan_id).ok_or(PlanError::Damaged)?;
     let change = ticket.change().ok_or(PlanError::Damaged)?;
     if ticket.cluster != topology.cluster_id.as_str() {
@@ -165,7 +165,7 @@ pub fn resume(picture: &PlanInput<'_>, plan_id: &str) -> Result<(Plan, Topology)
             current: topology.epoch,
         });
     }
-    let plan = plan(picture, &change);
+    let plan = plan(input, &change);
     if !plan.response.obstacles.is_empty() {
         return Err(PlanError::Obstacles(plan.response.obstacles));
     }
@@ -176,8 +176,8 @@ pub fn resume(picture: &PlanInput<'_>, plan_id: &str) -> Result<(Plan, Topology)
 }
 
 /// The first step of the change, or why it is impossible.
-fn draft(picture: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
-    let ring = picture.topology;
+fn draft(input: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
+    let ring = input.topology;
     if let (Some(under_way), false) = (&ring.transition, matches!(change, Change::Cancel {})) {
         return Err(format!(
             "a change is under way ({}); wait until it is done, or cancel it",
@@ -185,7 +185,7 @@ fn draft(picture: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
         ));
     }
     match change {
-        Change::Join { nodes } => join(picture, nodes),
+        Change::Join { nodes } => join(input, nodes),
         Change::Leave { node } => {
             must_be_member(ring, node)?;
             if ring.members.len() == 1 {
@@ -193,22 +193,22 @@ fn draft(picture: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
                     "{node} is the last member and holds all data; the last one cannot leave"
                 ));
             }
-            if !picture.answers(node) {
+            if !input.answers(node) {
                 return Err(format!(
                     "{node} is {} and cannot hand over its data: start it, or remove it",
-                    picture.state_of(node)
+                    input.state_of(node)
                 ));
             }
             Ok(steps::without_member(
                 ring,
                 ChangeKind::Leave,
                 node,
-                &picture.unavailable(),
+                &input.unavailable(),
             ))
         }
         Change::Remove { node } => {
             must_be_member(ring, node)?;
-            must_be_down(picture, node, "use leave, so that it hands over its data")?;
+            must_be_down(input, node, "use leave, so that it hands over its data")?;
             if ring.members.len() == 1 {
                 return Err(format!("{node} is the last member; it cannot be removed"));
             }
@@ -216,17 +216,17 @@ fn draft(picture: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
                 ring,
                 ChangeKind::Remove,
                 node,
-                &picture.unavailable(),
+                &input.unavailable(),
             ))
         }
         Change::Replace { dead, with } => {
             must_be_member(ring, dead)?;
             must_be_down(
-                picture,
+                input,
                 dead,
                 "admit the new node with join, then let this one leave",
             )?;
-            let with = picture.candidate(with)?;
+            let with = input.candidate(with)?;
             Ok(steps::replacing(ring, dead, &with))
         }
         Change::Rebalance {} => {
@@ -245,21 +245,21 @@ fn draft(picture: &PlanInput<'_>, change: &Change) -> Result<Topology, String> {
     }
 }
 
-fn join(picture: &PlanInput<'_>, nodes: &[NodeId]) -> Result<Topology, String> {
+fn join(input: &PlanInput<'_>, nodes: &[NodeId]) -> Result<Topology, String> {
     if nodes.is_empty() {
         return Err("name the nodes to admit".into());
     }
     let mut joiners: BTreeMap<&NodeId, RingMember> = BTreeMap::new();
     for node in nodes {
-        if joiners.insert(node, picture.candidate(node)?).is_some() {
+        if joiners.insert(node, input.candidate(node)?).is_some() {
             return Err(format!("{node} is named twice"));
         }
     }
     let joiners = joiners.into_values().collect();
     Ok(steps::joining(
-        picture.topology,
+        input.topology,
         joiners,
-        &picture.unavailable(),
+        &input.unavailable(),
     ))
 }
 
@@ -273,8 +273,8 @@ fn must_be_member(ring: &Topology, node: &NodeId) -> Result<(), String> {
     ))
 }
 
-fn must_be_down(picture: &PlanInput<'_>, node: &NodeId, instead: &str) -> Result<(), String> {
-    match picture.member(node).map(|m| m.status) {
+fn must_be_down(input: &PlanInput<'_>, node: &NodeId, instead: &str) -> Result<(), String> {
+    match input.member(node).map(|m| m.status) {
         Some(MemberStatus::Alive) => Err(format!("{node} answers: {instead}")),
         Some(MemberStatus::Suspected) => Err(format!(
             "{node} is only suspected so far; wait until it responds or is marked dead"
@@ -301,14 +301,11 @@ fn copies(ring: &Topology) -> BTreeMap<NodeId, usize> {
 }
 
 /// Estimated bytes of so many copied partitions, from the average size on the current members.
-fn bytes(picture: &PlanInput<'_>, copies: usize) -> u64 {
-    let ring = picture.topology;
+fn bytes(input: &PlanInput<'_>, copies: usize) -> u64 {
+    let ring = input.topology;
     let (mut bytes, mut places) = (0_u128, 0_u128);
     for share in shares(ring, &ring.table, |_| true) {
-        if let Some(m) = picture
-            .member(&share.node_id)
-            .filter(|_| share.replicas > 0)
-        {
+        if let Some(m) = input.member(&share.node_id).filter(|_| share.replicas > 0) {
             bytes += u128::from(m.load.bytes_on_disk);
             places += share.replicas as u128;
         }
@@ -337,7 +334,7 @@ fn shares(ring: &Topology, table: &Table, counts: impl Fn(&NodeId) -> bool) -> V
 }
 
 fn summary(
-    picture: &PlanInput<'_>,
+    input: &PlanInput<'_>,
     change: &Change,
     next: Option<&Topology>,
     copied: usize,
@@ -346,7 +343,7 @@ fn summary(
         return "this change cannot be made".to_owned();
     };
     let Some(transition) = &next.transition else {
-        let under_way = picture.topology.transition.as_ref();
+        let under_way = input.topology.transition.as_ref();
         let what = under_way.map_or_else(String::new, |t| format!(" ({})", epoch_event::intent(t)));
         return format!("the change under way{what} is aborted, the ring stays as it was");
     };
@@ -359,10 +356,10 @@ fn summary(
     };
     let copying = match copied {
         0 => "nothing is copied".to_owned(),
-        1 => format!("1 copy is made (about {})", risks::size(bytes(picture, 1))),
+        1 => format!("1 copy is made (about {})", risks::size(bytes(input, 1))),
         n => format!(
             "{n} copies are made (about {})",
-            risks::size(bytes(picture, n))
+            risks::size(bytes(input, n))
         ),
     };
     format!(

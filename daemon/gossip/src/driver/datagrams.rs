@@ -20,7 +20,7 @@ const HELLO_GAP_MS: u64 = 200;
 impl<E: Exchange> Driver<E> {
     pub(super) async fn receive(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         buffer: &mut [u8],
         ready: io::Result<()>,
     ) {
@@ -28,9 +28,9 @@ impl<E: Exchange> Driver<E> {
         for _ in 0..PACKETS_AT_ONCE {
             match self.socket.try_recv_from(buffer) {
                 Ok((length, source)) => {
-                    turn.receive_errors = 0;
+                    state.receive_errors = 0;
                     self.traffic.received(length);
-                    self.take_datagram(turn, source, &buffer[..length]);
+                    self.take_datagram(state, source, &buffer[..length]);
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
                 Err(e) => {
@@ -41,33 +41,33 @@ impl<E: Exchange> Driver<E> {
         }
         let Some(error) = error else { return };
         // some systems report a peer's closed port here; a persistent error must not spin the loop
-        turn.receive_errors = turn.receive_errors.saturating_add(1);
-        if turn.receive_errors > 3 {
-            self.log(turn, || {
+        state.receive_errors = state.receive_errors.saturating_add(1);
+        if state.receive_errors > 3 {
+            self.log(state, || {
                 format!("gossip cannot read its UDP socket: {error}")
             });
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
-    fn take_datagram(&mut self, turn: &mut LoopState<E>, source: SocketAddr, bytes: &[u8]) {
+    fn take_datagram(&mut self, state: &mut LoopState<E>, source: SocketAddr, bytes: &[u8]) {
         let now = self.clock.now();
         match self.wire.read(now.unix_ms, bytes) {
             Ok(Datagram::Packet(packet)) => {
                 if let Body::Ack { seq } = packet.body
-                    && let Some(us) = turn.stats.ping_answered(seq, self.clock.us())
+                    && let Some(us) = state.stats.ping_answered(seq, self.clock.us())
                 {
                     self.round_trips.observe(us as f64 / 1e6);
                 }
                 self.core.handle(now, source, *packet);
             }
-            Ok(Datagram::Card(card, speaks)) => self.take_hello(turn, source, &card, speaks),
+            Ok(Datagram::Card(card, supported)) => self.take_hello(state, source, &card, supported),
             Err(refusal) => {
                 if refusal.why == Rejected::Version {
-                    self.send_hello(turn, source, true);
+                    self.send_hello(state, source, true);
                 }
                 let bytes = bytes.len();
-                self.refused(turn, &source.to_string(), &refusal, || {
+                self.refused(state, &source.to_string(), &refusal, || {
                     format!("dropped a packet of {bytes} bytes from {source}")
                 });
             }
@@ -77,7 +77,7 @@ impl<E: Exchange> Driver<E> {
     /// Counts a rejected message and logs it. It is an event if only an operator can fix the cause.
     pub(super) fn refused(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         whom: &str,
         refusal: &PacketRefusal,
         what: impl FnOnce() -> String,
@@ -86,33 +86,33 @@ impl<E: Exchange> Driver<E> {
         match refusal.why {
             Rejected::Plaintext | Rejected::Undecryptable => {
                 let text = format!("gossip from {whom} was refused: it is {}", refusal.text);
-                self.complain_of_keys(turn, whom, text);
+                self.complain_of_keys(state, whom, text);
             }
             // nodes of version 1 send no hello with their ID
-            Rejected::Version if refusal.speaks.is_some_and(|theirs| theirs.highest < 2) => {
-                self.warn_of_version(turn, whom, refusal.speaks);
+            Rejected::Version if refusal.supported.is_some_and(|theirs| theirs.highest < 2) => {
+                self.warn_of_version(state, whom, refusal.supported);
             }
             // networks duplicate packets; an attack shows in the counter
             Rejected::Replayed => tracing::debug!("{}: {}", what(), refusal.text),
-            _ => self.log(turn, || format!("{}: {}", what(), refusal.text)),
+            _ => self.log(state, || format!("{}: {}", what(), refusal.text)),
         }
     }
 
-    pub(super) fn complain_of_keys(&mut self, turn: &mut LoopState<E>, whom: &str, text: String) {
-        if turn.complaints.due(whom, self.clock.now().ms) {
+    pub(super) fn complain_of_keys(&mut self, state: &mut LoopState<E>, whom: &str, text: String) {
+        if state.complaints.due(whom, self.clock.now().ms) {
             self.events.warn(EventCode::KeyMismatch, None, text);
         }
     }
 
     fn warn_of_version(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         whom: &str,
         theirs: Option<VersionRange>,
     ) {
         let Some(theirs) = theirs else { return };
-        if turn.complaints.due(whom, self.clock.now().ms) {
-            let ours = self.wire.speaks();
+        if state.complaints.due(whom, self.clock.now().ms) {
+            let ours = self.wire.supported();
             let text = format!(
                 "{whom} speaks gossip protocol {theirs}, this node {ours}: they have no version in common; upgrade the older of the two"
             );
@@ -122,30 +122,30 @@ impl<E: Exchange> Driver<E> {
 
     fn take_hello(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         source: SocketAddr,
         card: &VersionHello,
         theirs: VersionRange,
     ) {
         if card.asks {
-            self.send_hello(turn, source, false);
+            self.send_hello(state, source, false);
         }
-        if self.wire.speaks().common(theirs).is_none() {
+        if self.wire.supported().common(theirs).is_none() {
             self.core.count_rejected(Rejected::Version);
             let whom = format!("{} at {source}", card.id);
-            self.warn_of_version(turn, &whom, Some(theirs));
+            self.warn_of_version(state, &whom, Some(theirs));
         }
     }
 
-    fn send_hello(&mut self, turn: &mut LoopState<E>, to: SocketAddr, asks: bool) {
+    fn send_hello(&mut self, state: &mut LoopState<E>, to: SocketAddr, asks: bool) {
         let now = self.clock.now().ms;
-        if now >= turn.next_hello_ms {
-            turn.next_hello_ms = now + HELLO_GAP_MS;
+        if now >= state.next_hello_ms {
+            state.next_hello_ms = now + HELLO_GAP_MS;
             self.send_bytes(to, &self.wire.hello(asks));
         }
     }
 
-    pub(super) fn send(&mut self, turn: &mut LoopState<E>, to: Dest, packet: &Packet) {
+    pub(super) fn send(&mut self, state: &mut LoopState<E>, to: Dest, packet: &Packet) {
         let Some(bytes) = self.wire.packet(self.clock.now().ms, packet) else {
             return;
         };
@@ -153,13 +153,13 @@ impl<E: Exchange> Driver<E> {
             Dest::Source(source) => return self.send_bytes(source, &bytes),
             Dest::Address(address) => address,
         };
-        match turn.addresses.route(&address, &bytes, self.clock.now().ms) {
+        match state.addresses.route(&address, &bytes, self.clock.now().ms) {
             Route::Now(to) => self.send_bytes(to, &bytes),
             Route::NowAndLookUp(to) => {
                 self.send_bytes(to, &bytes);
-                look_up(turn, address);
+                look_up(state, address);
             }
-            Route::LookUp => look_up(turn, address),
+            Route::LookUp => look_up(state, address),
             Route::Wait => {}
         }
     }

@@ -34,7 +34,7 @@ pub enum Served {
 pub(super) struct OutgoingExchange {
     pub address: String,
     asking: PushPull,
-    bond: ResponseBinding,
+    binding: ResponseBinding,
     deadline: Instant,
     waiting: Option<Waiting>,
     /// Size of the current request.
@@ -44,12 +44,12 @@ pub(super) struct OutgoingExchange {
 impl<E: Exchange> Driver<E> {
     pub(super) fn start_exchange(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         address: String,
         waiting: Option<Waiting>,
     ) {
-        let busy = turn.exchanging.len() >= EXCHANGES_MAX;
-        let repeated = turn.exchanging.contains(&address);
+        let busy = state.exchanging.len() >= EXCHANGES_MAX;
+        let repeated = state.exchanging.contains(&address);
         if busy || repeated {
             match waiting {
                 Some(waiting) => {
@@ -60,7 +60,7 @@ impl<E: Exchange> Driver<E> {
             }
             return;
         }
-        let timeout = if turn.announcement.is_some() {
+        let timeout = if state.announcement.is_some() {
             ANNOUNCEMENT_TIMEOUT
         } else {
             EXCHANGE_TIMEOUT
@@ -68,19 +68,19 @@ impl<E: Exchange> Driver<E> {
         let (asking, ask) = self.core.begin_exchange(rand::random());
         // chooses a key that the member can decrypt
         let there = self.core.member_at(&address).map(Receiver::Believed);
-        let Some((message, bond)) = self.question(there, ask) else {
+        let Some((message, binding)) = self.question(there, ask) else {
             return;
         };
-        turn.exchanging.insert(address.clone());
+        state.exchanging.insert(address.clone());
         let conversation = OutgoingExchange {
             address,
             asking,
-            bond,
+            binding,
             deadline: Instant::now() + timeout,
             waiting,
             asked_bytes: 0,
         };
-        self.say(turn, conversation, None, message);
+        self.say(state, conversation, None, message);
     }
 
     fn question(
@@ -98,7 +98,7 @@ impl<E: Exchange> Driver<E> {
 
     fn say(
         &self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         mut conversation: OutgoingExchange,
         visit: Option<E::Visit>,
         message: Vec<u8>,
@@ -106,7 +106,7 @@ impl<E: Exchange> Driver<E> {
         conversation.asked_bytes = message.len();
         let exchange = self.exchange.clone();
         let left = conversation.deadline - Instant::now();
-        turn.jobs.spawn(async move {
+        state.jobs.spawn(async move {
             let address = &conversation.address;
             let said = exchange.send(visit, address, message, left).await;
             Done::Said {
@@ -119,7 +119,7 @@ impl<E: Exchange> Driver<E> {
     /// Handles the response to a request, or its failure.
     pub(super) fn go_on(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         mut conversation: OutgoingExchange,
         said: Result<Reply<E::Visit>, PeerError>,
     ) {
@@ -131,9 +131,9 @@ impl<E: Exchange> Driver<E> {
             }) => {
                 // counted only here, as nothing is sent if the node cannot be reached
                 self.traffic.exchange_sent(conversation.asked_bytes);
-                match self.take_reply(turn, &mut conversation, &by, reply) {
+                match self.take_reply(state, &mut conversation, &by, reply) {
                     Ok(Some(message)) => {
-                        return self.say(turn, conversation, Some(visit), message);
+                        return self.say(state, conversation, Some(visit), message);
                     }
                     Ok(None) => Ok(by),
                     Err(error) => Err(error),
@@ -141,19 +141,19 @@ impl<E: Exchange> Driver<E> {
             }
             Err(error) => Err(error),
         };
-        self.end(turn, conversation, result);
+        self.end(state, conversation, result);
     }
 
     fn end(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         conversation: OutgoingExchange,
         result: Result<NodeId, PeerError>,
     ) {
         let OutgoingExchange {
             address, waiting, ..
         } = conversation;
-        turn.exchanging.remove(&address);
+        state.exchanging.remove(&address);
         match &result {
             Ok(by) => {
                 let now = self.clock.now();
@@ -172,7 +172,7 @@ impl<E: Exchange> Driver<E> {
         }
         if let Some(waiting) = waiting {
             // the caller must see the merged list when the reply arrives
-            self.publish(turn, true);
+            self.publish(state, true);
             let _ = waiting.send(result);
         }
     }
@@ -180,7 +180,7 @@ impl<E: Exchange> Driver<E> {
     /// The next request; `None` if the exchange is complete.
     fn take_reply(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         conversation: &mut OutgoingExchange,
         by: &NodeId,
         reply: Result<Vec<u8>, ExchangeRefused>,
@@ -194,12 +194,12 @@ impl<E: Exchange> Driver<E> {
             self.core.count_rejected(Rejected::Refused);
             if code == RefusalCode::Keys {
                 let text = format!("{by} at {address} refuses gossip from this node: {reason}");
-                self.complain_of_keys(turn, address, text);
+                self.complain_of_keys(state, address, text);
             }
             failed(reason)
         })?;
         self.traffic.exchange_received(reply.len());
-        let answer = match self.wire.read_answer(&conversation.bond, &reply) {
+        let answer = match self.wire.read_answer(&conversation.binding, &reply) {
             Ok(answer) if answer.from.id == *by => answer,
             Ok(answer) => {
                 self.core.count_rejected(Rejected::Unacceptable);
@@ -208,7 +208,7 @@ impl<E: Exchange> Driver<E> {
             Err(refusal) => {
                 let why = refusal.text.clone();
                 let whom = format!("{by} at {address}");
-                self.refused(turn, &whom, &refusal, || {
+                self.refused(state, &whom, &refusal, || {
                     format!("dropped the response of {whom}")
                 });
                 return Err(failed(why));
@@ -221,8 +221,8 @@ impl<E: Exchange> Driver<E> {
             .take_answer(now, asking, &answer.from, answer.what);
         match next {
             Next::Ask(ask) => match self.question(Some(Receiver::Known(by)), ask) {
-                Some((message, bond)) => {
-                    conversation.bond = bond;
+                Some((message, binding)) => {
+                    conversation.binding = binding;
                     Ok(Some(message))
                 }
                 None => Ok(None),
@@ -241,7 +241,7 @@ impl<E: Exchange> Driver<E> {
     /// Answers a request of an exchange that another node started.
     pub(super) fn serve(
         &mut self,
-        turn: &mut LoopState<E>,
+        state: &mut LoopState<E>,
         from: &NodeId,
         message: &[u8],
     ) -> Served {
@@ -258,7 +258,7 @@ impl<E: Exchange> Driver<E> {
                     _ => RefusalCode::BadRequest,
                 };
                 let whom = from.to_string();
-                self.refused(turn, &whom, &refusal, || {
+                self.refused(state, &whom, &refusal, || {
                     format!("dropped a request of {whom}")
                 });
                 return refused(code, reason);
@@ -282,7 +282,7 @@ impl<E: Exchange> Driver<E> {
             from: self.core.brief(),
             what: answer,
         };
-        match self.wire.answer(&asked.bond, &answer) {
+        match self.wire.answer(&asked.binding, &answer) {
             Some(bytes) => {
                 self.traffic.exchange_sent(bytes.len());
                 Served::Answer(bytes)

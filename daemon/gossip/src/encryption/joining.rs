@@ -60,13 +60,13 @@ pub enum JoinCheck {
     /// node once ran with its clock ahead and has lost its data directory since. Its state must
     /// not be merged. The response is encrypted, so only the real node can use it.
     Earlier {
-        bond: Option<ProofBinding>,
+        binding: Option<ProofBinding>,
         heard_of: Generation,
     },
 }
 
 /// Checks the proof of a join request.
-pub fn judge(
+pub fn check_proof(
     encryption: Option<&Encryption>,
     member: &MemberState,
     proof: &[u8],
@@ -107,12 +107,14 @@ pub fn judge(
         return refused("of another node or generation");
     }
     let outgoing = encryption.verify().outgoing;
-    let bond = outgoing.then_some((opened.nonce, opened.key));
+    let binding = outgoing.then_some((opened.nonce, opened.key));
     if encryption.admit(Purpose::Join, &member.id, &opened) {
-        return Ok(JoinCheck::Welcome(bond));
+        return Ok(JoinCheck::Welcome(binding));
     }
     match encryption.latest_generation(Purpose::Join, &member.id) {
-        Some(heard_of) if heard_of > member.generation => Ok(JoinCheck::Earlier { bond, heard_of }),
+        Some(heard_of) if heard_of > member.generation => {
+            Ok(JoinCheck::Earlier { binding, heard_of })
+        }
         _ => refused("one that was used before"),
     }
 }
@@ -161,11 +163,11 @@ mod tests {
         for (seed, says) in seeds {
             for joiner in [keys(&[1], false, true), keys(&[1], true, true)] {
                 let proof = Proof::of(Some(&joiner), &me);
-                let why = judge(seed.as_ref(), &me, &proof.bytes).expect_err(says);
+                let why = check_proof(seed.as_ref(), &me, &proof.bytes).expect_err(says);
                 assert!(why.contains(says) && why.contains("new at "), "{why}");
             }
             let plain = Proof::of(Some(&keys(&[1], false, false)), &me);
-            let judged = judge(seed.as_ref(), &me, &plain.bytes);
+            let judged = check_proof(seed.as_ref(), &me, &plain.bytes);
             assert_eq!(
                 judged.is_ok(),
                 accepts_plaintext(seed.as_ref()),
@@ -195,7 +197,7 @@ mod tests {
             ("the key", proof(Some(&keys(&[1], true, true))).bytes, None),
         ];
         for (what, proof, refused) in cases {
-            match (judge(Some(&seed), &me, &proof), refused) {
+            match (check_proof(Some(&seed), &me, &proof), refused) {
                 (Ok(JoinCheck::Welcome(Some(_))), None) => {}
                 (Err(why), Some(part)) => assert!(why.contains(part), "{what}: {why}"),
                 (judged, _) => panic!("{what}: {judged:?}"),
@@ -209,9 +211,9 @@ mod tests {
         let proof = Proof::of(Some(&keys(&[1], true, true)), &me);
         let mut other = me.clone();
         other.id = id("other");
-        assert!(judge(Some(&seed), &other, &proof.bytes).is_err());
-        assert!(judge(Some(&seed), &me, &proof.bytes).is_ok());
-        let again = judge(Some(&seed), &me, &proof.bytes).expect_err("a replay");
+        assert!(check_proof(Some(&seed), &other, &proof.bytes).is_err());
+        assert!(check_proof(Some(&seed), &me, &proof.bytes).is_ok());
+        let again = check_proof(Some(&seed), &me, &proof.bytes).expect_err("a replay");
         assert!(again.contains("before"), "{again}");
     }
 
@@ -226,13 +228,13 @@ mod tests {
         for generation in [1, 2, 3] {
             me.generation = generation;
             let proof = Proof::of(Some(&joiner), &me);
-            let judged = judge(Some(&seed), &me, &proof.bytes);
+            let judged = check_proof(Some(&seed), &me, &proof.bytes);
             assert!(judged.is_ok(), "{generation}: {judged:?}");
         }
         me.generation = 2;
         let later = Proof::of(Some(&joiner), &me);
         assert!(
-            judge(Some(&seed), &me, &later.bytes).is_err(),
+            check_proof(Some(&seed), &me, &later.bytes).is_err(),
             "encrypted in generation 3, but states 2"
         );
     }
@@ -244,16 +246,20 @@ mod tests {
             me.generation = generation;
             let process = Encryption::for_tests(&[1], ON, generation);
             let proof = Proof::of(Some(&process), &me);
-            judge(Some(&seed), &me, &proof.bytes)
+            check_proof(Some(&seed), &me, &proof.bytes)
         };
         assert!(matches!(join_as(9), Ok(JoinCheck::Welcome(Some(_)))));
         for _ in 0..2 {
             let earlier = join_as(3);
-            let Ok(JoinCheck::Earlier { bond, heard_of: 9 }) = earlier else {
+            let Ok(JoinCheck::Earlier {
+                binding,
+                heard_of: 9,
+            }) = earlier
+            else {
                 panic!("{earlier:?}");
             };
             assert!(
-                bond.is_some(),
+                binding.is_some(),
                 "encrypted, as only the real node may read it"
             );
         }
@@ -268,11 +274,11 @@ mod tests {
             keys(&[1], true, true),
         );
         let (first, second) = (Proof::of(Some(&joiner), &me), Proof::of(Some(&joiner), &me));
-        let judged = judge(Some(&seed), &me, &first.bytes);
-        let Ok(JoinCheck::Welcome(Some(bond))) = judged else {
+        let judged = check_proof(Some(&seed), &me, &first.bytes);
+        let Ok(JoinCheck::Welcome(Some(binding))) = judged else {
             panic!("not an encrypted welcome: {judged:?}");
         };
-        let welcome = encrypt_welcome(&seed, bond, b"come in");
+        let welcome = encrypt_welcome(&seed, binding, b"come in");
         let opened = first
             .open(Some(&joiner), &welcome)
             .expect("encrypted with the key of the proof");
@@ -297,7 +303,7 @@ mod tests {
                 let proof = Proof::of(joiner.as_ref(), &me);
                 // encryption is turned on once all members have the keys
                 let too_soon = seed.is_none() && !proof.bytes.is_empty();
-                let judged = judge(seed.as_ref(), &me, &proof.bytes);
+                let judged = check_proof(seed.as_ref(), &me, &proof.bytes);
                 assert_eq!(judged.is_err(), too_soon, "{judged:?}");
                 assert!(accepts_plaintext(joiner.as_ref()));
             }

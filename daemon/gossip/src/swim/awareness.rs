@@ -38,12 +38,12 @@ impl Awareness {
     }
 
     /// Adds `points` for a sign that this node is unhealthy.
-    pub fn worsen(&mut self, now: Now, strain: HealthSign, points: u32) {
+    pub fn worsen(&mut self, now: Now, sign: HealthSign, points: u32) {
         if points == 0 || self.score_max == 0 {
             return;
         }
         self.score = self.score.saturating_add(points).min(self.score_max);
-        let tally = &mut self.tallies[strain as usize];
+        let tally = &mut self.tallies[sign as usize];
         tally.times += u64::from(points);
         tally.last_ms = now.ms;
     }
@@ -71,10 +71,10 @@ impl Awareness {
     }
 
     pub fn view(&self, now: Now) -> HealthView {
-        let reason = |strain: HealthSign| {
-            let tally = self.tallies[strain as usize];
+        let reason = |sign: HealthSign| {
+            let tally = self.tallies[sign as usize];
             (tally.times > 0).then(|| HealthReason {
-                strain,
+                sign,
                 times: tally.times,
                 last_ms_ago: now.ms.saturating_sub(tally.last_ms),
             })
@@ -139,8 +139,8 @@ mod tests {
         health.worsen(at(10), HealthSign::Stalled, 1);
         health.worsen(at(20), HealthSign::MissedAcks, 2);
         health.worsen(at(30), HealthSign::MissedAcks, 0);
-        let reason = |strain, times, last_ms_ago| HealthReason {
-            strain,
+        let reason = |sign, times, last_ms_ago| HealthReason {
+            sign,
             times,
             last_ms_ago,
         };
@@ -189,8 +189,8 @@ mod tests {
             let mut health = of_levels(levels);
             for (ms, (sign, points)) in (0u64..).zip(signs) {
                 let before = health.score();
-                if let Some(strain) = HealthSign::ALL.get(sign) {
-                    health.worsen(at(ms), *strain, points);
+                if let Some(sign) = HealthSign::ALL.get(sign) {
+                    health.worsen(at(ms), *sign, points);
                     prop_assert!(health.score() >= before);
                 } else {
                     health.improve();

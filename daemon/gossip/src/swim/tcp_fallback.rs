@@ -113,7 +113,7 @@ impl Core {
 
     fn report_findings(&mut self, found: Vec<Finding>) {
         for finding in found {
-            let happening = match finding {
+            let event = match finding {
                 Finding::Blocked { id } => {
                     let Some(member) = self.members.get(&id) else {
                         continue;
@@ -131,7 +131,7 @@ impl Core {
                 },
                 Finding::OwnOpen { after_ms } => MembershipEvent::UdpOpen { id: None, after_ms },
             };
-            self.happened(happening);
+            self.happened(event);
         }
     }
 }

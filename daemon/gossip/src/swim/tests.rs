@@ -105,7 +105,7 @@ fn freshness_of(core: &Core, name: &str) -> (u64, u64) {
     claim::freshness(&core.members.get(&id(name)).expect("known").state)
 }
 
-fn happenings(core: &mut Core) -> Vec<MembershipEvent> {
+fn events(core: &mut Core) -> Vec<MembershipEvent> {
     let all = core.take_outputs();
     all.into_iter()
         .filter_map(|o| match o {

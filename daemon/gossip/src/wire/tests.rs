@@ -31,12 +31,12 @@ const ENCRYPTS: Verify = Verify {
 /// This node's clock.
 const NOW: u64 = 1_780_000_000_000;
 
-fn speaks(lowest: u8, highest: u8) -> VersionRange {
+fn supported(lowest: u8, highest: u8) -> VersionRange {
     VersionRange { lowest, highest }
 }
 
-fn wire(name: &str, speaks: VersionRange, encryption: Option<Encryption>) -> MessageCodec {
-    MessageCodec::new(id(name), cluster(), speaks, encryption, 1400)
+fn wire(name: &str, supported: VersionRange, encryption: Option<Encryption>) -> MessageCodec {
+    MessageCodec::new(id(name), cluster(), supported, encryption, 1400)
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "the type that engines take")]
@@ -147,14 +147,18 @@ fn responses_are_bound_to_their_request() {
     for verify in [ON, ENCRYPTS, OFF] {
         let mut a = wire("a", VersionRange::OURS, keys(&[1], verify));
         let mut b = wire("b", VersionRange::OURS, keys(&[2, 1], verify));
-        let (first, bond) = a.ask(0, None, &ask("a")).expect("encodes");
-        let (_, other_bond) = a.ask(0, None, &ask("a")).expect("encodes");
+        let (first, binding) = a.ask(0, None, &ask("a")).expect("encodes");
+        let (_, other_binding) = a.ask(0, None, &ask("a")).expect("encodes");
         let asked = b.read_ask(NOW, &first).expect("readable");
         assert_eq!(asked.ask, ask("a"));
-        let answer = b.answer(&asked.bond, &equal("b")).expect("encodes");
-        assert_eq!(a.read_answer(&bond, &answer), Ok(equal("b")), "{verify:?}");
+        let answer = b.answer(&asked.binding, &equal("b")).expect("encodes");
+        assert_eq!(
+            a.read_answer(&binding, &answer),
+            Ok(equal("b")),
+            "{verify:?}"
+        );
         if verify.outgoing {
-            let late = a.read_answer(&other_bond, &answer);
+            let late = a.read_answer(&other_binding, &answer);
             assert_eq!(why(late), Some(Rejected::Undecryptable));
         }
     }
@@ -162,7 +166,10 @@ fn responses_are_bound_to_their_request() {
 
 #[test]
 fn the_highest_common_version_is_used_once_it_is_known() {
-    let (mut a, mut b) = (wire("a", speaks(2, 3), None), wire("b", speaks(2, 5), None));
+    let (mut a, mut b) = (
+        wire("a", supported(2, 3), None),
+        wire("b", supported(2, 5), None),
+    );
     let version = |bytes: &[u8]| bytes[2];
     let first = a.packet(0, &ping("a", "b")).expect("encodes");
     assert_eq!(version(&first), 2, "an unknown node");
@@ -170,26 +177,26 @@ fn the_highest_common_version_is_used_once_it_is_known() {
     let answer = b.packet(0, &ping("b", "a")).expect("encodes");
     assert_eq!(version(&answer), 3);
     assert!(a.read(NOW, &answer).is_ok());
-    let (question, bond) = a
+    let (question, binding) = a
         .ask(0, Some(Receiver::Known(&id("b"))), &ask("a"))
         .expect("encodes");
     assert_eq!(version(&question), 3);
     let asked = b.read_ask(NOW, &question).expect("readable");
-    let answer = b.answer(&asked.bond, &equal("b")).expect("encodes");
+    let answer = b.answer(&asked.binding, &equal("b")).expect("encodes");
     assert_eq!(version(&answer), 3);
-    assert!(a.read_answer(&bond, &answer).is_ok());
+    assert!(a.read_answer(&binding, &answer).is_ok());
 }
 
 #[test]
 fn without_a_common_version_both_sides_learn_who_the_other_is() {
     let (mut new, mut old) = (
-        wire("node-3", speaks(4, 5), None),
-        wire("node-1", speaks(2, 3), None),
+        wire("node-3", supported(4, 5), None),
+        wire("node-1", supported(2, 3), None),
     );
     let packet = new.packet(0, &ping("node-3", "node-1")).expect("encodes");
     let refusal = old.read(NOW, &packet).expect_err("unreadable");
     assert_eq!(refusal.why, Rejected::Version);
-    assert_eq!(refusal.speaks, Some(speaks(4, 5)));
+    assert_eq!(refusal.supported, Some(supported(4, 5)));
     assert!(
         refusal.text.contains("speaks 4 to 5, this node 2 to 3"),
         "{}",
@@ -197,25 +204,28 @@ fn without_a_common_version_both_sides_learn_who_the_other_is() {
     );
     let card = |id, asks| VersionHello { id, asks };
     let read = new.read(NOW, &old.hello(true)).expect("a hello");
-    assert_eq!(read, Datagram::Card(card(id("node-1"), true), speaks(2, 3)));
+    assert_eq!(
+        read,
+        Datagram::Card(card(id("node-1"), true), supported(2, 3))
+    );
     let read = old.read(NOW, &new.hello(false)).expect("a hello");
     assert_eq!(
         read,
-        Datagram::Card(card(id("node-3"), false), speaks(4, 5))
+        Datagram::Card(card(id("node-3"), false), supported(4, 5))
     );
     // a node of the first version has no envelope
     let refusal = old.read(NOW, b"RG\x01abcdefgh").expect_err("unreadable");
     assert_eq!(
-        (refusal.why, refusal.speaks),
-        (Rejected::Version, Some(speaks(1, 1)))
+        (refusal.why, refusal.supported),
+        (Rejected::Version, Some(supported(1, 1)))
     );
 }
 
 #[test]
 fn hellos_are_not_trusted_where_encryption_is_enforced() {
     for (verify, trusted) in [(ON, false), (ENCRYPTS, true)] {
-        let mut a = wire("a", speaks(2, 5), keys(&[1], verify));
-        let card = wire("b", speaks(2, 4), None).hello(false);
+        let mut a = wire("a", supported(2, 5), keys(&[1], verify));
+        let card = wire("b", supported(2, 4), None).hello(false);
         assert!(a.read(NOW, &card).is_ok());
         let bytes = a.packet(0, &ping("a", "b")).expect("encodes");
         assert_eq!(bytes[2] == 4, trusted);
@@ -279,8 +289,8 @@ proptest! {
         let framed = envelope::plain(2, VersionRange::OURS, &bytes);
         let _ = b.read(NOW, &framed);
         let _ = b.read_ask(NOW, &framed);
-        let (_, bond) = b.ask(0, None, &ask("b")).expect("encodes");
-        let _ = b.read_answer(&bond, &framed);
+        let (_, binding) = b.ask(0, None, &ask("b")).expect("encodes");
+        let _ = b.read_answer(&binding, &framed);
     }
 }
 
@@ -337,7 +347,7 @@ fn a_generation_too_far_ahead_does_not_lock_out_the_real_one() {
                 ..member("a")
             };
             let proof = Proof::of(Some(&keyring), &me);
-            let judged = joining::judge(Some(&seed), &me, &proof.bytes);
+            let judged = joining::check_proof(Some(&seed), &me, &proof.bytes);
             assert!(judged.is_ok(), "{generation}: {judged:?}");
         }
     }

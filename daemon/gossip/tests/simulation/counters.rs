@@ -96,8 +96,8 @@ counters! {
 
 impl Counters {
     /// Counts an event of a core.
-    pub fn count(&mut self, happening: &MembershipEvent) {
-        let counter = match happening {
+    pub fn count(&mut self, event: &MembershipEvent) {
+        let counter = match event {
             MembershipEvent::Suspected { .. } => &mut self.suspected,
             MembershipEvent::Dead { .. } => &mut self.dead,
             MembershipEvent::SelfRefuted { .. } => &mut self.refuted,

@@ -39,15 +39,15 @@ impl World {
         }
     }
 
-    pub(super) fn note_happening(&mut self, idx: NodeIndex, happening: &MembershipEvent) {
-        self.counters.count(happening);
+    pub(super) fn note_event(&mut self, idx: NodeIndex, event: &MembershipEvent) {
+        self.counters.count(event);
         if !self.parameters.checked {
             return;
         }
-        self.mix_happening(idx, happening);
-        if let MembershipEvent::Superseded { .. } = happening {
+        self.mix_event(idx, event);
+        if let MembershipEvent::Superseded { .. } = event {
             let rule = Rule::OwnWord;
-            let what = format!("no two processes share an id here, but it reports {happening:?}");
+            let what = format!("no two processes share an id here, but it reports {event:?}");
             self.judged(idx, Err(Violation { rule, what }));
         }
     }
@@ -150,8 +150,8 @@ impl World {
     }
 
     /// As [`Self::mix`], for an event that a core reported.
-    pub(super) fn mix_happening(&mut self, idx: NodeIndex, happening: &MembershipEvent) {
-        let text = format!("{} {idx} {happening:?}", self.now);
+    pub(super) fn mix_event(&mut self, idx: NodeIndex, event: &MembershipEvent) {
+        let text = format!("{} {idx} {event:?}", self.now);
         self.mix_bytes(text.as_bytes());
     }
 

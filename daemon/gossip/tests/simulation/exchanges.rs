@@ -38,7 +38,7 @@ pub struct Conversation {
     /// Distinguishes it from a later one with the same address.
     number: u64,
     asking: PushPull,
-    bond: Option<ResponseBinding>,
+    binding: Option<ResponseBinding>,
     /// The process at the other end of the connection, once it responded.
     with: Option<(NodeIndex, u32)>,
     /// What both sides knew before, if that is checked.
@@ -83,7 +83,7 @@ impl World {
         let conversation = Conversation {
             number,
             asking,
-            bond: None,
+            binding: None,
             with: None,
             ours,
             theirs: None,
@@ -111,8 +111,8 @@ impl World {
                 None => node.core.member_at(&address).map(Receiver::Believed),
             };
             let asked = wire.ask(self.now, to, &message);
-            let (bytes, bond) = asked.expect("a request can be encoded");
-            conversation.bond = Some(bond);
+            let (bytes, binding) = asked.expect("a request can be encoded");
+            conversation.binding = Some(binding);
             (bytes.len(), Said::Bytes(bytes))
         } else {
             (measure(&message), Said::Value(Box::new(message)))
@@ -155,7 +155,7 @@ impl World {
             self.call(idx, from, Call::Foreign { thread, theirs });
             return;
         }
-        let Some((message, bond)) = self.read_ask(idx, thread, said) else {
+        let Some((message, binding)) = self.read_ask(idx, thread, said) else {
             let broken_off = false;
             self.call(idx, from, Call::Refused { thread, broken_off });
             return;
@@ -169,8 +169,8 @@ impl World {
         let lists =
             matches!(&answer, PushPullResponse::Differs { states, .. } if !states.is_empty());
         let message = self::message(theirs, node.core.brief(), answer);
-        let (bytes, said) = if let (Some(wire), Some(bond)) = (&node.wire, bond) {
-            let bytes = wire.answer(&bond, &message);
+        let (bytes, said) = if let (Some(wire), Some(binding)) = (&node.wire, binding) {
+            let bytes = wire.answer(&binding, &message);
             let bytes = bytes.expect("a response can be encoded");
             (bytes.len(), Said::Bytes(bytes))
         } else {
@@ -210,7 +210,7 @@ impl World {
         match self.nodes[idx].wire.as_mut()?.read_ask(unix_ms, &bytes) {
             Ok(asked) => {
                 self.judge_taken(idx, marks);
-                Some((asked.ask, Some(asked.bond)))
+                Some((asked.ask, Some(asked.binding)))
             }
             Err(refusal) => {
                 self.refused(idx, marks, &bytes, &refusal);
@@ -313,7 +313,7 @@ impl World {
             Said::Bytes(bytes) => bytes,
         };
         let wire = self.nodes[idx].wire.as_mut()?;
-        match wire.read_answer(conversation.bond.as_ref()?, &bytes) {
+        match wire.read_answer(conversation.binding.as_ref()?, &bytes) {
             Ok(answer) => {
                 self.judge_taken(idx, marks);
                 Some(answer)

@@ -90,7 +90,7 @@ impl World {
         }
         let node = &self.nodes[idx];
         let newer = (idx as u64 + node.generation).is_multiple_of(2) && self.parameters.mixed;
-        let speaks = VersionRange {
+        let supported = VersionRange {
             highest: VersionRange::OURS.highest + u8::from(newer),
             ..VersionRange::OURS
         };
@@ -98,7 +98,13 @@ impl World {
             .then(|| node.keys.encryption(VERIFY, node.generation));
         let cluster = names::cluster(node.cluster);
         let budget = self.parameters.config.packet_bytes_max;
-        let wire = MessageCodec::new(node.id.clone(), cluster, speaks, encryption.clone(), budget);
+        let wire = MessageCodec::new(
+            node.id.clone(),
+            cluster,
+            supported,
+            encryption.clone(),
+            budget,
+        );
         let node = &mut self.nodes[idx];
         node.wire = Some(wire);
         node.encryption = encryption;
@@ -218,9 +224,9 @@ impl World {
             // with its next message the sender learns that this process speaks fewer versions than
             // the last
             Rejected::Version => {
-                let speaks = self.nodes[idx].wire.as_ref().map(MessageCodec::speaks);
+                let supported = self.nodes[idx].wire.as_ref().map(MessageCodec::supported);
                 let version = bytes.get(2).copied().unwrap_or_default();
-                speaks.is_some_and(|speaks| !speaks.includes(version))
+                supported.is_some_and(|supported| !supported.includes(version))
             }
             _ => false,
         };

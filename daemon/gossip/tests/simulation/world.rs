@@ -319,8 +319,8 @@ impl World {
         self.judge_changes(idx);
         let blocked = self.nodes[idx].hold == Some(Hold::Blocked);
         for output in outputs {
-            if let Output::Happened(happening) = output {
-                self.note_happening(idx, &happening);
+            if let Output::Happened(event) = output {
+                self.note_event(idx, &event);
                 continue;
             }
             if self.parameters.checked && doing == Doing::Ticking {

@@ -138,18 +138,19 @@ impl PeerServer {
         if let Some(reason) = invalid_member(&member, unix_ms()) {
             return refused(RefusalCode::BadRequest, reason);
         }
-        let (bond, welcome) = match joining::judge(self.encryption.as_ref(), &member, proof) {
-            Ok(JoinCheck::Welcome(bond)) => (bond, self.welcome(member, directory).await),
-            Ok(JoinCheck::Earlier { bond, heard_of }) => {
-                (bond, self.answer_earlier_process(&member, heard_of))
-            }
-            Err(why) => return self.refuse_join(&member, JoinRefusal::Keys(why).to_string()),
-        };
-        match (bond, &self.encryption) {
-            (Some(bond), Some(encryption)) if matches!(welcome, Response::Welcome { .. }) => {
+        let (binding, welcome) =
+            match joining::check_proof(self.encryption.as_ref(), &member, proof) {
+                Ok(JoinCheck::Welcome(binding)) => (binding, self.welcome(member, directory).await),
+                Ok(JoinCheck::Earlier { binding, heard_of }) => {
+                    (binding, self.answer_earlier_process(&member, heard_of))
+                }
+                Err(why) => return self.refuse_join(&member, JoinRefusal::Keys(why).to_string()),
+            };
+        match (binding, &self.encryption) {
+            (Some(binding), Some(encryption)) if matches!(welcome, Response::Welcome { .. }) => {
                 match postcard::to_stdvec(&welcome) {
                     Ok(plain) => Response::EncryptedWelcome {
-                        encrypted: joining::encrypt_welcome(encryption, bond, &plain),
+                        encrypted: joining::encrypt_welcome(encryption, binding, &plain),
                     },
                     Err(error) => refused(RefusalCode::BadRequest, error.to_string()),
                 }
@@ -282,7 +283,7 @@ impl PeerServer {
     fn observe(&self, marks: &ViewDigest) -> Response {
         match self.gossip.get() {
             Some(gossip) => Response::Observed {
-                sighting: view_diff::sighting(&gossip.members(), marks),
+                sighting: view_diff::diff(&gossip.members(), marks),
             },
             None => not_ready(),
         }

@@ -117,7 +117,7 @@ impl PeerServer {
 
     /// Checks that the sender holds a gossip key, if encryption is on.
     fn check_proof(&self, from: &Signed) -> Result<(), String> {
-        match joining::judge(self.encryption.as_ref(), &from.member, &from.proof)? {
+        match joining::check_proof(self.encryption.as_ref(), &from.member, &from.proof)? {
             JoinCheck::Welcome(_) => Ok(()),
             JoinCheck::Earlier { .. } => Err("the proof belongs to an earlier process".into()),
         }

@@ -191,7 +191,8 @@ impl<'a> Comparison<'a> {
                     return Err(UNEXPECTED.to_owned());
                 };
                 rest = &rest[at + 1..];
-                entries.retain(|(_, record)| !self.ctx.is_absurd(self.peer, record.max_hlc()));
+                entries
+                    .retain(|(_, record)| !self.ctx.is_too_far_ahead(self.peer, record.max_hlc()));
                 let store = &self.ctx.replica.store;
                 let merged = store.merge_many_issued(entries, self.issued).await;
                 match merged {

@@ -186,7 +186,7 @@ async fn fetch(
         Ok(Response::Records { entries }) => {
             let mut records = entries.into_iter().filter(|(k, _)| k == key);
             let record = records.next().map(|(_, record)| record);
-            Ok(record.filter(|r| !ctx.is_absurd(from, r.max_hlc())))
+            Ok(record.filter(|r| !ctx.is_too_far_ahead(from, r.max_hlc())))
         }
         Ok(_) => Err("unexpected response".to_owned()),
         Err(error) => Err(error.why()),

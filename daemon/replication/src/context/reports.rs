@@ -102,7 +102,7 @@ impl ReplicationContext {
 
     /// Whether a timestamp from `node` is too far in the future. Reports it; the caller must reject
     /// the version.
-    pub fn is_absurd(&self, node: &NodeId, stamp: Hlc) -> bool {
+    pub fn is_too_far_ahead(&self, node: &NodeId, stamp: Hlc) -> bool {
         if node == self.me() || !stamp.exceeds_max_drift(self.replica.identity.least_time_ms()) {
             return false;
         }

@@ -87,7 +87,7 @@ struct ClientOperation {
 }
 
 /// The next input for a state machine.
-enum Turn {
+enum Input {
     Response(NodeId, ReplicaResponse),
     Failed(NodeId, ReplicaFailure),
     /// A later topology was adopted and `view` renewed. Names the replica that refused the old
@@ -159,7 +159,7 @@ impl ClientOperation {
         }
     }
 
-    async fn turn(&mut self) -> Result<Turn, ReplicationError> {
+    async fn next_input(&mut self) -> Result<Input, ReplicationError> {
         let (replica, outcome) = if let Some(here) = self.calls.take_settled() {
             here
         } else {
@@ -173,13 +173,13 @@ impl ClientOperation {
         self.silent.remove(&replica);
         self.has_hedged = false;
         match outcome {
-            Ok(response) => Ok(Turn::Response(replica, response)),
+            Ok(response) => Ok(Input::Response(replica, response)),
             Err(AskError::Failed(failure)) => {
                 if failure.kind == FailureKind::ReadOnly {
                     self.inner.ctx.client.note_read_only(&replica);
                     self.read_only.insert(replica.clone());
                 }
-                Ok(Turn::Failed(replica, failure))
+                Ok(Input::Failed(replica, failure))
             }
             Err(AskError::Newer {
                 topology,
@@ -187,7 +187,7 @@ impl ClientOperation {
             }) => {
                 self.topology_changes += 1;
                 if self.topology_changes > TOPOLOGY_CHANGES_MAX {
-                    return Ok(Turn::Deadline);
+                    return Ok(Input::Deadline);
                 }
                 // Pending requests to the local replica hold its epoch, and adopting the next one
                 // waits for them.
@@ -195,10 +195,10 @@ impl ClientOperation {
                 self.hedge_at = None;
                 if let Err(why) = self.inner.ctx.client.adopt(*topology, self.deadline).await {
                     tracing::warn!("operation failed: {why}");
-                    return Ok(Turn::Deadline);
+                    return Ok(Input::Deadline);
                 }
                 self.view = self.inner.view(&self.key)?;
-                Ok(Turn::TopologyChanged(did_nothing.then_some(replica)))
+                Ok(Input::TopologyChanged(did_nothing.then_some(replica)))
             }
         }
     }
@@ -218,9 +218,9 @@ impl ClientOperation {
         (answer.replica, answer.outcome)
     }
 
-    fn time_is_up(&mut self, until: Instant) -> Turn {
+    fn time_is_up(&mut self, until: Instant) -> Input {
         if until >= self.deadline {
-            return Turn::Deadline;
+            return Input::Deadline;
         }
         self.hedge_at = None;
         for replica in self.calls.reads() {
@@ -228,7 +228,7 @@ impl ClientOperation {
         }
         self.silent.extend(self.calls.replicas().cloned());
         self.has_hedged = true;
-        Turn::Late
+        Input::Late
     }
 
     /// Starts a new attempt with a new `issued` timestamp and drops pending requests.
@@ -352,7 +352,7 @@ impl Inner {
         }
         if response
             .hlc()
-            .is_some_and(|hlc| self.ctx.is_absurd(to, hlc))
+            .is_some_and(|hlc| self.ctx.is_too_far_ahead(to, hlc))
         {
             let why = "holds a version stamped more than a year in the future";
             return Err(failed(FailureKind::NotDone, why));

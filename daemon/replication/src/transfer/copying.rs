@@ -79,7 +79,7 @@ pub(super) async fn scan(
                 next,
                 gc_watermark: watermark,
             }) => {
-                if ctx.is_absurd(from, watermark) {
+                if ctx.is_too_far_ahead(from, watermark) {
                     return Err("its GC watermark is more than a year in the future".into());
                 }
                 highest = highest.max(watermark);
@@ -100,7 +100,7 @@ pub(super) async fn scan(
         };
         if entries
             .iter()
-            .any(|(_, record)| ctx.is_absurd(from, record.max_hlc()))
+            .any(|(_, record)| ctx.is_too_far_ahead(from, record.max_hlc()))
         {
             return Err("holds versions stamped more than a year in the future".into());
         }
@@ -168,7 +168,7 @@ async fn copy_proposals(
         else {
             return Err("unexpected response".into());
         };
-        if ctx.is_absurd(from, Hlc::from_parts(promised, 0)) {
+        if ctx.is_too_far_ahead(from, Hlc::from_parts(promised, 0)) {
             return Err("has promised a ballot more than a year in the future".into());
         }
         let copied = ctx.replica.copy_proposals(found, promised).await;

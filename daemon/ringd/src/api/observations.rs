@@ -84,7 +84,7 @@ pub async fn observations(
 
 async fn ask_all(node: &Node) -> Round {
     let views = node.snapshot().members(&node.facts, node.ring_stamp());
-    let marks = view_diff::marks_of(&views);
+    let marks = view_diff::digest_of(&views);
     let chosen = choose(&views, &node.facts.id, OBSERVERS_MAX);
     let deadline = tokio::time::Instant::now() + ROUND_TIME;
     let mut asked = stream::iter(chosen.asked.clone())

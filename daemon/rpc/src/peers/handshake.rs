@@ -128,14 +128,18 @@ pub(super) async fn connect_any(
     own_connection.ok_or(failure)
 }
 
-/// With TLS, if this node has certificates. While it is not enforced, a node that does not accept it is
-/// connected to without.
+/// Uses TLS if this node has certificates. Falls back to plain TCP while TLS is not enforced.
 async fn connect_one(
     address: &str,
     socket_address: SocketAddr,
     hello: &Hello,
 ) -> Result<(Stream, RemotePeer), PeerError> {
-    let Some(tls) = hello.local.tls.as_ref().filter(|tls| tls.is_due(address)) else {
+    let Some(tls) = hello
+        .local
+        .tls
+        .as_ref()
+        .filter(|tls| tls.should_use_tls(address))
+    else {
         let tcp = tcp(address, socket_address).await?;
         let connected = introduce(address, tcp, hello).await;
         if let (Some(tls), Err(_)) = (&hello.local.tls, &connected) {

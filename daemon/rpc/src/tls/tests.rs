@@ -186,13 +186,13 @@ async fn a_node_without_tls_is_asked_again_after_a_minute() {
     let certificates = load(&files(&ours, &ours.pem(), NODE_NAME, 2999)).expect("usable");
     let tls = Tls::new(certificates, false);
     let wait = async |seconds| tokio::time::sleep(Duration::from_secs(seconds)).await;
-    assert!(tls.is_due("node-2:8081"));
+    assert!(tls.should_use_tls("node-2:8081"));
     tls.note_plain("node-2:8081", "it does not use TLS".into());
     wait(59).await;
-    assert!(!tls.is_due("node-2:8081") && !tls.retries());
+    assert!(!tls.should_use_tls("node-2:8081") && !tls.retries());
     wait(1).await;
     // its connections are closed once
-    assert!(tls.is_due("node-2:8081") && tls.retries() && !tls.retries());
+    assert!(tls.should_use_tls("node-2:8081") && tls.retries() && !tls.retries());
     assert_eq!(tls.plain_nodes().len(), 1);
     tls.forget_plain("node-2:8081");
     assert!(tls.plain_nodes().is_empty());
@@ -230,5 +230,5 @@ async fn a_node_that_refuses_plain_connections_is_asked_for_tls_at_once() {
     };
     let connect = handshake::connect(&address, &hello, Duration::from_secs(20));
     let (connected, ()) = tokio::join!(connect, refuse);
-    assert!(connected.is_err() && tls.is_due(&address));
+    assert!(connected.is_err() && tls.should_use_tls(&address));
 }

@@ -19,11 +19,11 @@ use crate::transition::{moving, needed};
 const NOTABLE_COPY: u64 = 64 * 1024 * 1024;
 
 /// Why the change to `next` cannot be committed, or could not finish, now.
-pub(super) fn obstacles(picture: &PlanInput<'_>, next: &Topology) -> Vec<String> {
+pub(super) fn obstacles(input: &PlanInput<'_>, next: &Topology) -> Vec<String> {
     let mut found = Vec::new();
-    let base = picture.topology;
+    let base = input.topology;
     let voters = base.voters();
-    let answering = voters.iter().filter(|id| picture.answers(id)).count();
+    let answering = voters.iter().filter(|id| input.answers(id)).count();
     if answering < base.voter_majority() {
         found.push(format!(
             "the ring cannot change: {answering} of its {} voters answer, {} are needed",
@@ -35,20 +35,20 @@ pub(super) fn obstacles(picture: &PlanInput<'_>, next: &Topology) -> Vec<String>
     if base.transition.is_some() || next.transition.is_none() {
         return found;
     }
-    for id in needed(next).iter().filter(|id| !picture.answers(id)) {
+    for id in needed(next).iter().filter(|id| !input.answers(id)) {
         found.push(format!(
             "{id} would take over {}, but is {}",
             counted(next.partitions_gained_by(id).len(), "partition"),
-            picture.state_of(id)
+            input.state_of(id)
         ));
     }
-    found.extend(without_sources(picture, next));
-    found.extend(without_writers(picture, next));
+    found.extend(without_sources(input, next));
+    found.extend(without_writers(input, next));
     found
 }
 
 /// New replicas are bootstrapped from a quorum of the old ones.
-fn without_sources(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
+fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
     let (mut stuck, mut missing) = (0, BTreeSet::new());
     for (partition, _) in moving(next) {
         let group = ReplicaGroup::majority_of(next.replicas(partition));
@@ -56,7 +56,7 @@ fn without_sources(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
             .members
             .iter()
             .cloned()
-            .partition(|id| picture.counts(id));
+            .partition(|id| input.counts(id));
         if !group.is_met(&there) {
             stuck += 1;
             missing.extend(away);
@@ -73,7 +73,7 @@ fn without_sources(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
 }
 
 /// From the first step on, writes need a quorum of the new replicas as well.
-fn without_writers(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
+fn without_writers(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
     let (mut stuck, mut missing) = (0, BTreeSet::new());
     for (_, target) in moving(next) {
         let group = ReplicaGroup::majority_of(target);
@@ -81,7 +81,7 @@ fn without_writers(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
             .members
             .iter()
             .cloned()
-            .partition(|id| picture.answers(id));
+            .partition(|id| input.answers(id));
         if !group.is_met(&there) {
             stuck += 1;
             missing.extend(away);
@@ -98,12 +98,12 @@ fn without_writers(picture: &PlanInput<'_>, next: &Topology) -> Option<String> {
 }
 
 /// The most important first.
-pub(super) fn risks(picture: &PlanInput<'_>, change: &Change, next: &Topology) -> Vec<String> {
+pub(super) fn risks(input: &PlanInput<'_>, change: &Change, next: &Topology) -> Vec<String> {
     let mut found = Vec::new();
     let Some(transition) = &next.transition else {
-        return risks_of_cancelling(picture);
+        return risks_of_cancelling(input);
     };
-    let before = picture.topology.members.len();
+    let before = input.topology.members.len();
     let after = next.members.len() - transition.leaving.len();
     let copies_after = usize::from(next.replication_factor).min(after);
     if after < before && copies_after == 1 {
@@ -114,12 +114,12 @@ pub(super) fn risks(picture: &PlanInput<'_>, change: &Change, next: &Topology) -
              failure stops reads and writes"
         ));
     }
-    let down: Vec<&NodeId> = picture
+    let down: Vec<&NodeId> = input
         .topology
         .members
         .iter()
         .map(|m| &m.id)
-        .filter(|id| !picture.counts(id) && !transition.leaving.contains(id))
+        .filter(|id| !input.counts(id) && !transition.leaving.contains(id))
         .collect();
     for id in &down {
         let gains = match next.partitions_gained_by(id).len() {
@@ -128,11 +128,11 @@ pub(super) fn risks(picture: &PlanInput<'_>, change: &Change, next: &Topology) -
         };
         found.push(format!(
             "{id} is {}: {gains}until it recovers its own partitions tolerate one failure less",
-            picture.state_of(id)
+            input.state_of(id)
         ));
     }
     if let Change::Remove { node } | Change::Replace { dead: node, .. } = change
-        && picture
+        && input
             .member(node)
             .is_some_and(|m| m.status == MemberStatus::Stopped)
     {
@@ -141,13 +141,13 @@ pub(super) fn risks(picture: &PlanInput<'_>, change: &Change, next: &Topology) -
              data directory"
         ));
     }
-    found.extend(loss_of_a_zone(picture.topology, next, &transition.target));
-    let away = |id: &NodeId| !picture.counts(id);
+    found.extend(loss_of_a_zone(input.topology, next, &transition.target));
+    let away = |id: &NodeId| !input.counts(id);
     // the hints are for a member that goes, and the others have its writes
     if !(down.is_empty() && transition.leaving.iter().any(away)) {
-        found.extend(pending_hints(picture));
+        found.extend(pending_hints(input));
     }
-    let copied = bytes(picture, copies(next).values().sum());
+    let copied = bytes(input, copies(next).values().sum());
     if copied > NOTABLE_COPY {
         found.push(format!(
             "about {} is copied between nodes; requests may be slower during the change",
@@ -179,11 +179,11 @@ fn loss_of_a_zone(base: &Topology, next: &Topology, target: &Table) -> Option<St
     ))
 }
 
-fn risks_of_cancelling(picture: &PlanInput<'_>) -> Vec<String> {
-    let joining = picture.topology.transition.iter().flat_map(|t| &t.joining);
+fn risks_of_cancelling(input: &PlanInput<'_>) -> Vec<String> {
+    let joining = input.topology.transition.iter().flat_map(|t| &t.joining);
     let may_rejoin = |id: &&NodeId| {
         // a candidate is also `joining` while it is admitted; only its flags tell the two apart
-        let member = picture.member(id);
+        let member = input.member(id);
         member.is_some_and(|m| m.status.is_reachable() && m.lifecycle == Lifecycle::Joining)
     };
     joining
@@ -196,8 +196,8 @@ fn risks_of_cancelling(picture: &PlanInput<'_>) -> Vec<String> {
         .collect()
 }
 
-fn pending_hints(picture: &PlanInput<'_>) -> Option<String> {
-    let holders: Vec<String> = picture
+fn pending_hints(input: &PlanInput<'_>) -> Option<String> {
+    let holders: Vec<String> = input
         .members
         .iter()
         .filter(|m| m.status.is_reachable() && m.load.hints > 0)

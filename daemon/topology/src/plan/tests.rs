@@ -54,7 +54,7 @@ impl Case {
         self.with(name, MemberStatus::Dead)
     }
 
-    fn picture(&self) -> PlanInput<'_> {
+    fn input(&self) -> PlanInput<'_> {
         PlanInput {
             topology: &self.ring,
             members: &self.members,
@@ -62,7 +62,7 @@ impl Case {
     }
 
     fn plan(&self, change: &Change) -> Plan {
-        plan(&self.picture(), change)
+        plan(&self.input(), change)
     }
 
     /// The only obstacle.
@@ -371,7 +371,7 @@ fn cancelling_restores_the_current_ring() {
 fn a_plan_is_resumed_only_while_it_is_valid() {
     let case = Case::new(&["a", "b", "c", "d"]).candidate("e");
     let made = case.plan(&leave("b")).response.plan_id;
-    let (again, next) = resume(&case.picture(), &made).expect("it is still valid");
+    let (again, next) = resume(&case.input(), &made).expect("it is still valid");
     assert_eq!(again.response.plan_id, made);
     assert_eq!(Some(next), case.plan(&leave("b")).next);
 
@@ -382,18 +382,18 @@ fn a_plan_is_resumed_only_while_it_is_valid() {
         &format!("{made}A"),
         &"A".repeat(1 << 18),
     ] {
-        assert_eq!(resume(&case.picture(), bad), Err(PlanError::Damaged));
+        assert_eq!(resume(&case.input(), bad), Err(PlanError::Damaged));
     }
     let mut foreign = Case::new(&["a", "b", "c", "d"]);
     foreign.ring.cluster_id = other_cluster();
     assert!(matches!(
-        resume(&foreign.picture(), &made),
+        resume(&foreign.input(), &made),
         Err(PlanError::OtherCluster { .. })
     ));
     let mut later = Case::new(&["a", "b", "c", "d"]);
     later.ring.epoch = 6;
     assert_eq!(
-        resume(&later.picture(), &made),
+        resume(&later.input(), &made),
         Err(PlanError::Outdated {
             planned: 5,
             current: 6
@@ -401,7 +401,7 @@ fn a_plan_is_resumed_only_while_it_is_valid() {
     );
     let gone = Case::new(&["a", "b", "c", "d"]).dead("b");
     assert!(matches!(
-        resume(&gone.picture(), &made),
+        resume(&gone.input(), &made),
         Err(PlanError::Obstacles(_))
     ));
     // the candidate has restarted in another zone
@@ -409,7 +409,7 @@ fn a_plan_is_resumed_only_while_it_is_valid() {
     let mut moved = Case::new(&["a", "b", "c", "d"]).candidate("e");
     moved.members[4].zone = "west".into();
     assert_eq!(
-        resume(&moved.picture(), &join_plan),
+        resume(&moved.input(), &join_plan),
         Err(PlanError::Different)
     );
 }

@@ -64,7 +64,7 @@ fn a_node_alone_is_not_its_own_seed() {
                     tried += 1;
                     core.contact_answered(now, &address, &id("a"));
                 }
-                Output::Happened(happening) => reported.push(happening),
+                Output::Happened(event) => reported.push(event),
                 _ => {}
             }
         }

@@ -229,7 +229,7 @@ fn a_stalled_node_does_not_suspect_others() {
     );
     core.take_outputs();
     core.tick(at(60_000));
-    let told = happenings(&mut core);
+    let told = events(&mut core);
     assert_eq!(told, vec![], "neither dead nor newly suspected");
     run_until(&mut core, 66_000);
     assert_eq!(

@@ -150,7 +150,7 @@ fn a_suspicion_by_one_slow_node_of_many_waits_for_confirmations() {
         assert_eq!(wait_of(&core, name), (8_000, 0), "{name}");
     }
     // earlier events keep the timeouts as they were then
-    let said = happenings(&mut core);
+    let said = events(&mut core);
     let said = |about: &str| {
         said.iter().find_map(|h| match h {
             MembershipEvent::Suspected {

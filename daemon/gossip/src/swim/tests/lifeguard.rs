@@ -176,13 +176,13 @@ fn refutations_and_stalls_lower_the_health_and_a_forced_leave_does_not() {
         (2, 1)
     );
     core.tick(at(30_000));
-    let strains: Vec<HealthSign> = core
+    let signs: Vec<HealthSign> = core
         .health(at(30_000))
         .reasons
         .iter()
-        .map(|r| r.strain)
+        .map(|r| r.sign)
         .collect();
-    assert_eq!(strains, [HealthSign::RefutedSuspicion, HealthSign::Stalled]);
+    assert_eq!(signs, [HealthSign::RefutedSuspicion, HealthSign::Stalled]);
     assert_eq!(core.status(0).health_score, 2);
 }
 
@@ -415,8 +415,8 @@ fn a_late_confirmation_is_no_stall() {
     assert_eq!(status_of(&core, "b"), Some(MemberStatus::Dead));
     assert_eq!(core.status(0).health_score, score);
     assert!(core.due.probe <= due + 1000, "its probes go on");
-    let strains = core.health(at(20_000)).reasons;
-    assert!(strains.iter().all(|r| r.strain != HealthSign::Stalled));
+    let signs = core.health(at(20_000)).reasons;
+    assert!(signs.iter().all(|r| r.sign != HealthSign::Stalled));
 }
 
 /// An unhealthy node waits for an answer over TCP as long as for any other, and an interval more in

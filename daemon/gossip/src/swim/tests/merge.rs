@@ -39,7 +39,7 @@ fn a_restarted_member_beats_its_own_death() {
     core.take_outputs();
     gossip(&mut core, 9, "x", vec![state("b", 6, 0, Alive)]);
     assert_eq!(status_of(&core, "b"), Some(Alive));
-    let told = happenings(&mut core);
+    let told = events(&mut core);
     assert!(
         matches!(&told[0], MembershipEvent::Restarted { was: Dead, .. }),
         "{told:?}"
@@ -66,7 +66,7 @@ fn a_restarted_member_beats_its_own_death() {
         (status_of(&core, "b"), freshness_of(&core, "b")),
         (Some(Alive), (6, 0))
     );
-    assert_eq!(happenings(&mut core), vec![]);
+    assert_eq!(events(&mut core), vec![]);
 }
 
 /// `apple/swift-cluster-membership#67`, `camunda#61611`: a restart faster than its detection.
@@ -87,7 +87,7 @@ fn an_undetected_restart_is_reported() {
     b.generation = 2;
     b.address = "b:2".into();
     core.handle(at(5), source(), packet(b, "a", Body::Gossip, vec![]));
-    let told = happenings(&mut core);
+    let told = events(&mut core);
     assert!(
         matches!(&told[0], MembershipEvent::AddressChanged { from, to, .. } if from == "b:1" && to == "b:2")
     );

@@ -21,7 +21,7 @@ fn claims_against_this_generation_are_refuted() {
             "{claimed:?}@{incarnation}"
         );
         assert_eq!(core.local.status, Alive);
-        let refuted = happenings(&mut core)
+        let refuted = events(&mut core)
             .iter()
             .any(|h| matches!(h, MembershipEvent::SelfRefuted { .. }));
         assert_eq!(refuted, claimed != Alive, "{claimed:?}");
@@ -48,7 +48,7 @@ fn a_later_generation_supersedes_this_node_and_an_earlier_one_does_not() {
         &id("x"),
         vec![state("a", 9, 50, MemberStatus::Alive).into()],
     );
-    let told = happenings(&mut core);
+    let told = events(&mut core);
     assert!(
         !told.iter().any(|h| matches!(
             h,
@@ -64,7 +64,7 @@ fn a_later_generation_supersedes_this_node_and_an_earlier_one_does_not() {
             vec![state("a", 11, 0, MemberStatus::Alive)],
         );
     }
-    let told = happenings(&mut core);
+    let told = events(&mut core);
     let superseded = told
         .iter()
         .filter(|h| matches!(h, MembershipEvent::Superseded { .. }));
@@ -79,9 +79,9 @@ fn a_process_can_outrank_a_later_one() {
     assert_eq!(core.superseded_by, Some(5000));
     core.outrank(5000);
     assert_eq!((core.local.generation, core.local.incarnation), (5001, 0));
-    happenings(&mut core);
+    events(&mut core);
     gossip(&mut core, 1, "x", later());
-    assert!(core.superseded_by.is_none() && happenings(&mut core).is_empty());
+    assert!(core.superseded_by.is_none() && events(&mut core).is_empty());
     core.outrank(17);
     assert_eq!(core.local.generation, 5001, "it never goes back");
     // and it learns of the next one
@@ -103,7 +103,7 @@ fn processes_with_the_same_id_detect_each_other() {
     let answer = packets(&mut younger).pop().expect("an answer").1;
     older.handle(at(0), source(), answer);
     assert!(
-        happenings(&mut older)
+        events(&mut older)
             .iter()
             .any(|h| matches!(h, MembershipEvent::Superseded { generation: 2, .. }))
     );
@@ -173,7 +173,7 @@ fn a_list_that_marks_this_node_dead_is_refuted() {
         claimed: MemberStatus::Dead,
         incarnation: 4,
     };
-    assert_eq!(happenings(&mut core), [expected]);
+    assert_eq!(events(&mut core), [expected]);
 }
 
 /// There is nothing above the highest incarnation, so the same process refutes with a later
@@ -197,7 +197,7 @@ fn a_claim_at_the_highest_incarnation_is_refuted() {
             );
             assert_eq!(freshness_of(&other, "a"), claim::freshness(&own));
             assert_eq!(status_of(&other, "a"), Some(Alive), "{accusation:?}");
-            let told = happenings(&mut core);
+            let told = events(&mut core);
             let ends = told
                 .iter()
                 .any(|h| matches!(h, MembershipEvent::Superseded { .. }));
@@ -296,7 +296,7 @@ fn a_process_from_the_far_future_is_ignored() {
             let mut forged = packet(later, "a", Body::Gossip, vec![]);
             forged.intro = forged.intro.filter(|_| told);
             core.handle(at(0), source(), forged);
-            let happened = happenings(&mut core);
+            let happened = events(&mut core);
             let ends = happened
                 .iter()
                 .any(|h| matches!(h, MembershipEvent::Superseded { .. }));

@@ -184,7 +184,7 @@ impl World {
                 }
                 self.cores[idx].contact_answered(now, &address, &answerer.id);
             }
-            Output::Happened(happening) => self.happened.push((self.now, idx, happening)),
+            Output::Happened(event) => self.happened.push((self.now, idx, event)),
         }
     }
 

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
 use tokio::time::{Instant, timeout_at};
 
-use super::{ClientOperation, TAIL, Turn, View};
+use super::{ClientOperation, Input, TAIL, View};
 use crate::coordinator::{
     Inner, ReadOutcome, ReplicationError,
     read::{ReadDone, ReadMachine},
@@ -67,9 +67,9 @@ impl ClientOperation {
                     return (machine, Err(error));
                 }
             }
-            step = match self.turn().await {
-                Ok(Turn::Response(replica, response)) => machine.on_response(&replica, response),
-                Ok(Turn::Failed(_, failure))
+            step = match self.next_input().await {
+                Ok(Input::Response(replica, response)) => machine.on_response(&replica, response),
+                Ok(Input::Failed(_, failure))
                     if failure.kind == FailureKind::Stale && again_left > 0 =>
                 {
                     // the record to write back may have been deleted since it was read
@@ -79,15 +79,15 @@ impl ClientOperation {
                     machine = fresh;
                     first
                 }
-                Ok(Turn::Failed(replica, failure)) => machine.on_failure(&replica, failure),
-                Ok(Turn::TopologyChanged(_)) => {
+                Ok(Input::Failed(replica, failure)) => machine.on_failure(&replica, failure),
+                Ok(Input::TopologyChanged(_)) => {
                     // a read has no state to keep
                     let (fresh, first) = start(&self.view);
                     machine = fresh;
                     first
                 }
-                Ok(Turn::Late) => machine.on_late(),
-                Ok(Turn::Deadline) => RoundStep::Failed(machine.on_deadline()),
+                Ok(Input::Late) => machine.on_late(),
+                Ok(Input::Deadline) => RoundStep::Failed(machine.on_deadline()),
                 Err(error) => return (machine, Err(error)),
             };
         }

@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout_at},
 };
 
-use super::{ClientOperation, TAIL, Turn};
+use super::{ClientOperation, Input, TAIL};
 use crate::{
     coordinator::{
         Ended, Inner, ReplicationError, WriteOutcome, WriteRequest,
@@ -172,14 +172,14 @@ impl ClientOperation {
                 Step::Done(written) => return Ok(written),
                 Step::Failed(failure) => return Err(self.error(failure)),
             }
-            step = match self.turn().await? {
-                Turn::Response(replica, response) => operation.on_response(&replica, response),
-                Turn::Failed(replica, failure) => operation.on_failure(&replica, failure),
-                Turn::TopologyChanged(refuser) => {
+            step = match self.next_input().await? {
+                Input::Response(replica, response) => operation.on_response(&replica, response),
+                Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
+                Input::TopologyChanged(refuser) => {
                     operation.on_topology_change(refuser.as_ref(), self.replicas_for_write())
                 }
-                Turn::Late => operation.on_late(),
-                Turn::Deadline => Step::Failed(operation.on_deadline()),
+                Input::Late => operation.on_late(),
+                Input::Deadline => Step::Failed(operation.on_deadline()),
             };
         }
     }

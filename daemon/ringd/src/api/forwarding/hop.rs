@@ -149,7 +149,11 @@ struct Connected {
 
 async fn connect(target: &Target) -> Result<Connected, String> {
     let address = &target.address;
-    let Some(tls) = target.tls.as_ref().filter(|tls| tls.is_due(address)) else {
+    let Some(tls) = target
+        .tls
+        .as_ref()
+        .filter(|tls| tls.should_use_tls(address))
+    else {
         return start(tcp(address).await?, false).await;
     };
     match tls.connect(tcp(address).await?).await {

@@ -24,8 +24,8 @@ fn many(n: usize) -> Vec<MemberView> {
 
 /// The answer of a member with the list `theirs` to one with the list `mine`.
 fn answer(name: &str, mine: &[MemberView], theirs: &[MemberView]) -> ObserverAnswer {
-    let marks = view_diff::marks_of(mine);
-    let told = view_diff::read(mine, &marks, view_diff::sighting(theirs, &marks));
+    let marks = view_diff::digest_of(mine);
+    let told = view_diff::read(mine, &marks, view_diff::diff(theirs, &marks));
     ObserverAnswer {
         node_id: id(name),
         at: Timestamp::UNIX_EPOCH,

@@ -108,7 +108,7 @@ async fn a_missing_common_version_is_reported_on_both_sides() {
     let wire = FakeTcp::default();
     let speaking = |lowest, highest, name: &str, contacts: &[String]| {
         with(&wire, name, contacts, |parts| {
-            parts.speaks = VersionRange { lowest, highest };
+            parts.supported = VersionRange { lowest, highest };
         })
     };
     let a = speaking(2, 3, "a", &[]);
