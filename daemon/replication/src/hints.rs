@@ -17,7 +17,10 @@ use std::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringd_base::{backoff::Backoff, failpoints::broken, time::unix_ms};
-use ringd_rpc::frames::{Request, Response};
+use ringd_rpc::{
+    expect_response,
+    frames::{Request, Response},
+};
 use ringd_storage::StorageError;
 use ringmaster_shared::{
     clock::Hlc,
@@ -455,9 +458,8 @@ impl Hints {
             .ctx
             .client
             .ask_for_repair(target, 0, request, CALL_TIMEOUT, &mut traffic);
-        match ask.await {
-            Ok(Response::Merged { .. }) => self.delete(target, part).await.map_err(SendError::from),
-            Ok(_) => Err("unexpected response".to_owned().into()),
+        match expect_response!(ask.await, Response::Merged { .. } => ()) {
+            Ok(()) => self.delete(target, part).await.map_err(SendError::from),
             Err(error) => Err(SendError {
                 store_failed: error.is_storage_error(),
                 why: error.why(),

@@ -7,6 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use ringd_rpc::{
+    expect_response,
     frames::{Request, Response},
     peers::Class,
 };
@@ -89,11 +90,9 @@ async fn latest_promise(
     let asked = ctx
         .client
         .ask(replica, Class::Bulk, topology.epoch, request, deadline);
-    match asked.await {
-        Ok(Response::Proposals { promised, .. }) => Ok(promised),
-        Ok(_) => Err("unexpected response".to_owned()),
+    match expect_response!(asked.await, Response::Proposals { promised, .. } => promised) {
         // it has lost its promises, and waits for this node; its new epoch ends the ballots from before
         Err(AskError::Failed(failure)) if failure.kind == FailureKind::Recovering => Ok(0),
-        Err(error) => Err(error.why()),
+        promised => Ok(promised?),
     }
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use ringd_base::backoff::Backoff;
 use ringd_gossip::MemberView;
 use ringd_rpc::{
+    UnexpectedResponse,
     frames::{RefusalCode, Request, Response},
     peers::{Class, PeerError},
 };
@@ -73,6 +74,18 @@ impl AskError {
             Self::Newer { topology, .. } => format!("is at the later epoch {}", topology.epoch),
             Self::Failed(failure) => failure.why.clone(),
         }
+    }
+}
+
+impl From<UnexpectedResponse> for AskError {
+    fn from(error: UnexpectedResponse) -> Self {
+        Self::failed(FailureKind::Unknown, error)
+    }
+}
+
+impl From<AskError> for String {
+    fn from(error: AskError) -> Self {
+        error.why()
     }
 }
 

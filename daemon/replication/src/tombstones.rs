@@ -19,7 +19,10 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::Rng;
 use ringd_base::{failpoints::broken, time::unix_ms};
-use ringd_rpc::frames::{Request, Response};
+use ringd_rpc::{
+    UnexpectedResponse, expect_response,
+    frames::{Request, Response},
+};
 use ringd_storage::{StorageError, TombstonePage};
 use ringmaster_shared::{
     clock::Hlc,
@@ -47,7 +50,6 @@ const ROWS_A_ROUND: usize = 20_000;
 const KEYS_A_CHECK: usize = 256;
 /// Minimum time between comparisons requested for members that hold another version.
 const NUDGE_EVERY: Duration = Duration::from_secs(5);
-const UNEXPECTED: &str = "unexpected response";
 
 /// What the worker waits for. Cheap to clone.
 #[derive(Clone, Default)]
@@ -306,12 +308,10 @@ impl Worker {
                     timeout,
                     &mut traffic,
                 );
-                let why = match asked.await {
-                    Ok(Response::Done) => return,
-                    Ok(_) => UNEXPECTED.to_owned(),
-                    Err(error) => error.why(),
-                };
-                tracing::debug!(node = %id, partition, "did not drop tombstones: {why}");
+                if let Err(error) = expect_response!(asked.await, Response::Done => ()) {
+                    let why = error.why();
+                    tracing::debug!(node = %id, partition, "did not drop tombstones: {why}");
+                }
             }
         });
         join_all(dropping).await;
@@ -404,7 +404,7 @@ async fn ask(
             };
             return Some((member.clone(), answer));
         }
-        Ok(_) => UNEXPECTED.to_owned(),
+        Ok(_) => UnexpectedResponse.into(),
         Err(error) => error.why(),
     };
     tracing::debug!(node = %member, partition, "tombstone check failed: {why}");

@@ -7,4 +7,7 @@ pub mod names;
 mod outbox;
 pub mod peers;
 pub mod tls;
+mod unexpected;
 pub mod written;
+
+pub use unexpected::UnexpectedResponse;

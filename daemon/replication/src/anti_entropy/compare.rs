@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use ringd_rpc::frames::{Request, Response};
+use ringd_rpc::{
+    UnexpectedResponse, expect_response,
+    frames::{Request, Response},
+};
 use ringd_storage::{BRANCHES, StorageError, Store};
 use ringmaster_shared::{
     clock::Hlc,
@@ -34,7 +37,6 @@ const FETCH_KEYS: usize = 128;
 const LEAVES_AT_ONCE: usize = 256;
 /// Pause between messages that carry records.
 const PAUSE: Duration = Duration::from_millis(5);
-const UNEXPECTED: &str = "unexpected response";
 
 /// What one comparison exchanged.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -107,9 +109,7 @@ impl<'a> Comparison<'a> {
         let request = Request::DigestRoots {
             partitions: partitions.to_vec(),
         };
-        let Response::Roots { roots: theirs } = self.ask(request).await? else {
-            return Err(UNEXPECTED.to_owned());
-        };
+        let theirs = expect_response!(self.ask(request).await, Response::Roots { roots } => roots)?;
         let wanted = partitions.to_vec();
         let first = partitions.first().copied().unwrap_or_default();
         let ours: Vec<u64> = off_thread(self.ctx, first, move |store| {
@@ -131,9 +131,8 @@ impl<'a> Comparison<'a> {
                 partition,
                 leaves: leaves.to_vec(),
             };
-            let Response::Versions { versions: theirs } = self.ask(request).await? else {
-                return Err(UNEXPECTED.to_owned());
-            };
+            let answer = self.ask(request).await;
+            let theirs = expect_response!(answer, Response::Versions { versions } => versions)?;
             let wanted: BTreeSet<u16> = leaves.iter().copied().collect();
             let read = move |store: &Store| store.leaves_versions(partition, &wanted);
             let ours = off_thread(self.ctx, partition, read).await?;
@@ -147,9 +146,8 @@ impl<'a> Comparison<'a> {
     /// The differing leaves of a partition.
     async fn leaves(&mut self, partition: PartitionId) -> Result<Vec<u16>, String> {
         let request = Request::DigestBranches { partition };
-        let Response::Leaves { leaves: theirs } = self.ask(request).await? else {
-            return Err(UNEXPECTED.to_owned());
-        };
+        let theirs =
+            expect_response!(self.ask(request).await, Response::Leaves { leaves } => leaves)?;
         let store = &self.ctx.replica.store;
         let branches = different(&store.digest_branches(partition), &theirs);
         let branches: Vec<u16> = branches.into_iter().map(|b| b as u16).collect();
@@ -160,9 +158,8 @@ impl<'a> Comparison<'a> {
             partition,
             branches: branches.clone(),
         };
-        let Response::Leaves { leaves: theirs } = self.ask(request).await? else {
-            return Err(UNEXPECTED.to_owned());
-        };
+        let theirs =
+            expect_response!(self.ask(request).await, Response::Leaves { leaves } => leaves)?;
         let mut leaves = Vec::new();
         for (branch, theirs) in branches.into_iter().zip(theirs.chunks(BRANCHES)) {
             let ours = store.digest_leaves(partition, branch);
@@ -181,16 +178,14 @@ impl<'a> Comparison<'a> {
                 let request = Request::FetchRecords {
                     keys: rest.to_vec(),
                 };
-                let Response::Records { mut entries } = self.ask(request).await? else {
-                    return Err(UNEXPECTED.to_owned());
-                };
+                let answer = self.ask(request).await;
+                let mut entries =
+                    expect_response!(answer, Response::Records { entries } => entries)?;
                 let Some((last, _)) = entries.last() else {
                     break;
                 };
-                let Some(at) = rest.iter().position(|key| key == last) else {
-                    return Err(UNEXPECTED.to_owned());
-                };
-                rest = &rest[at + 1..];
+                let at = rest.iter().position(|key| key == last);
+                rest = &rest[at.ok_or(UnexpectedResponse)? + 1..];
                 entries
                     .retain(|(_, record)| !self.ctx.is_too_far_ahead(self.peer, record.max_hlc()));
                 let store = &self.ctx.replica.store;
@@ -248,9 +243,9 @@ impl<'a> Comparison<'a> {
                     entries: part,
                     issued: self.issued,
                 };
-                match self.try_ask(request).await {
-                    Ok(Response::Merged { changed }) => self.tally.pushed += changed as usize,
-                    Ok(_) => return Err(UNEXPECTED.to_owned()),
+                let answer = self.ask(request).await;
+                match expect_response!(answer, Response::Merged { changed } => changed) {
+                    Ok(changed) => self.tally.pushed += changed as usize,
                     // the number of merged records is unknown
                     Err(error) if error.is_storage_error() => self.unreadable = Some(error.why()),
                     Err(error) => return Err(error.why()),
@@ -261,12 +256,7 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    async fn ask(&mut self, request: Request) -> Result<Response, String> {
-        let asked = self.try_ask(request).await;
-        asked.map_err(|error| error.why())
-    }
-
-    async fn try_ask(&mut self, request: Request) -> Result<Response, AskError> {
+    async fn ask(&mut self, request: Request) -> Result<Response, AskError> {
         let traffic = &mut self.tally.traffic;
         let (peer, epoch) = (self.peer, self.epoch);
         let asked = self
@@ -305,7 +295,7 @@ pub(super) async fn equal_on_all_replicas(
         };
         let roots = roots_of(ctx, topology.epoch, &other, request).await?;
         if roots.len() != partitions.len() {
-            return Err(UNEXPECTED.to_owned());
+            return Err(UnexpectedResponse.into());
         }
         for (partition, root) in partitions.iter().zip(roots) {
             if theirs.get(partition) != Some(&root) {
@@ -321,16 +311,12 @@ async fn roots_of(
     epoch: Epoch,
     node: &NodeId,
     request: Request,
-) -> Result<Vec<u64>, String> {
+) -> Result<Vec<u64>, AskError> {
     let mut traffic = Traffic::default();
     let asked = ctx
         .client
         .ask_for_repair(node, epoch, request, CALL_TIMEOUT, &mut traffic);
-    match asked.await {
-        Ok(Response::Roots { roots }) => Ok(roots),
-        Ok(_) => Err(UNEXPECTED.to_owned()),
-        Err(error) => Err(error.why()),
-    }
+    expect_response!(asked.await, Response::Roots { roots } => roots)
 }
 
 /// Positions at which two digests differ, up to the length of the shorter one.

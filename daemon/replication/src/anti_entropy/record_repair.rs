@@ -14,7 +14,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use ringd_rpc::frames::{Request, Response};
+use ringd_rpc::{
+    expect_response,
+    frames::{Request, Response},
+};
 use ringd_storage::StorageError;
 use ringmaster_shared::{id::NodeId, key::Key, topology::Topology, version::Record};
 
@@ -182,13 +185,8 @@ async fn fetch(
     let asked =
         ctx.client
             .ask_for_repair(from, topology.epoch, request, CALL_TIMEOUT, &mut traffic);
-    match asked.await {
-        Ok(Response::Records { entries }) => {
-            let mut records = entries.into_iter().filter(|(k, _)| k == key);
-            let record = records.next().map(|(_, record)| record);
-            Ok(record.filter(|r| !ctx.is_too_far_ahead(from, r.max_hlc())))
-        }
-        Ok(_) => Err("unexpected response".to_owned()),
-        Err(error) => Err(error.why()),
-    }
+    let entries = expect_response!(asked.await, Response::Records { entries } => entries)?;
+    let mut records = entries.into_iter().filter(|(k, _)| k == key);
+    let record = records.next().map(|(_, record)| record);
+    Ok(record.filter(|r| !ctx.is_too_far_ahead(from, r.max_hlc())))
 }

@@ -15,7 +15,7 @@ use std::{
 };
 
 use ringd_base::{failpoints::broken, large::LARGE_BYTES};
-use ringd_rpc::{frames::Response, peers::Class};
+use ringd_rpc::{UnexpectedResponse, frames::Response, peers::Class};
 use ringmaster_shared::{
     clock::Hlc,
     id::{NodeId, PartitionId},
@@ -336,9 +336,7 @@ impl Inner {
             let why = why.to_owned();
             AskError::Failed(ReplicaFailure { kind, why })
         };
-        let Some(response) = ReplicaResponse::from_wire(response) else {
-            return Err(failed(FailureKind::Unknown, "unexpected response"));
-        };
+        let response = ReplicaResponse::from_wire(response).ok_or(UnexpectedResponse)?;
         if let ReplicaResponse::Outbid(promised) = &response {
             // also for this node's own promise: a ballot above it would be refused everywhere
             if self.ctx.replica.is_round_too_far_ahead(promised.round) {

@@ -18,6 +18,7 @@ use futures_util::{
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_rpc::{
+    expect_response,
     frames::{Request, Response},
     peers::Class,
 };
@@ -224,13 +225,11 @@ impl Inner {
                     .ctx
                     .client
                     .ask(&id, Class::Data, epoch, request, deadline);
-                let said = match timeout_at(deadline, ask).await {
-                    Ok(Ok(Response::Version { version })) => Ok(version),
-                    Ok(Ok(_)) => Err("unexpected response".to_owned()),
-                    Ok(Err(error)) => Err(error.why()),
-                    Err(_) => Err("no answer in time".to_owned()),
+                let Ok(answer) = timeout_at(deadline, ask).await else {
+                    return view(id, Err("no answer in time".to_owned()));
                 };
-                view(id, said)
+                let version = expect_response!(answer, Response::Version { version } => version);
+                view(id, version.map_err(String::from))
             }
         });
         let views = futures_util::future::join_all(views).await;

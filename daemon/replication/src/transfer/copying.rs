@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ringd_base::failpoints::broken;
 use ringd_rpc::{
+    UnexpectedResponse,
     frames::{Request, Response},
     peers::Class,
 };
@@ -33,6 +34,15 @@ impl From<String> for ScanError {
         Self {
             why,
             partition_only,
+        }
+    }
+}
+
+impl From<AskError> for ScanError {
+    fn from(error: AskError) -> Self {
+        Self {
+            partition_only: error.is_storage_error(),
+            why: error.why(),
         }
     }
 }
@@ -85,18 +95,13 @@ pub(super) async fn scan(
                 highest = highest.max(watermark);
                 (entries, next)
             }
-            Ok(_) => return Err("unexpected response".into()),
+            Ok(_) => return Err(UnexpectedResponse.to_string().into()),
             Err(AskError::Newer { topology, .. }) => {
                 let later = topology.epoch;
                 ctx.client.adopt(*topology, deadline).await?;
                 return Err(format!("the ring is at the later epoch {later}").into());
             }
-            Err(error) => {
-                return Err(ScanError {
-                    partition_only: error.is_storage_error(),
-                    why: error.why(),
-                });
-            }
+            Err(error) => return Err(error.into()),
         };
         if entries
             .iter()
@@ -161,12 +166,9 @@ async fn copy_proposals(
             found,
             next,
             promised,
-        } = ask.map_err(|error| ScanError {
-            partition_only: error.is_storage_error(),
-            why: error.why(),
-        })?
+        } = ask?
         else {
-            return Err("unexpected response".into());
+            return Err(UnexpectedResponse.to_string().into());
         };
         if ctx.is_too_far_ahead(from, Hlc::from_parts(promised, 0)) {
             return Err("has promised a ballot more than a year in the future".into());
