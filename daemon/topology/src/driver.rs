@@ -143,6 +143,7 @@ pub(super) struct Driver<A> {
     all_have_directories: Option<Instant>,
     /// Messages already reported for the current epoch.
     reported: BTreeSet<String>,
+    stall_reported: bool,
 }
 
 impl<A: Environment> Driver<A> {
@@ -162,6 +163,7 @@ impl<A: Environment> Driver<A> {
             catch_up_after: now,
             all_have_directories: None,
             reported: BTreeSet::new(),
+            stall_reported: false,
         }
     }
 
@@ -223,6 +225,7 @@ impl<A: Environment> Driver<A> {
         self.epoch_since = now;
         self.progress.clear();
         self.reported.clear();
+        self.stall_reported = false;
         let took = self.change_since.map(|since| now - since);
         if let Some(event) = self
             .published

@@ -45,10 +45,10 @@ impl<A: Environment> Driver<A> {
     }
 
     pub(super) fn report_stall(&mut self, topology: &Topology, whom: &BTreeSet<NodeId>) {
-        if self.epoch_since.elapsed() < STALLED_AFTER || self.reported.contains("stalled") {
+        if self.epoch_since.elapsed() < STALLED_AFTER || self.stall_reported {
             return;
         }
-        self.reported.insert("stalled".into());
+        self.stall_reported = true;
         let why = |id: &NodeId| match self.progress.get(id) {
             None => "does not answer",
             Some(p) if p.settled < topology.epoch => "still serves requests of an earlier epoch",
