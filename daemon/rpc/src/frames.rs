@@ -170,7 +170,7 @@ pub enum Request {
     Observe {
         marks: ViewDigest,
     },
-    /// Sent while clusters form or merge, on a connection of its own: a node of an earlier version
+    /// Sent while clusters form or merge, on a connection of its own: the first build of 0.1.0
     /// closes a connection on an unknown request.
     Formation(FormationRequest),
     /// Epoch-checked. Promises to accept no proposal for the key with a lower ballot, and answers what is

@@ -85,9 +85,9 @@ pub struct LocalPeer {
 pub struct RemotePeer {
     pub node_id: NodeId,
     pub cluster_id: Option<ClusterId>,
-    /// `None`: a released version that knows no directory IDs.
+    /// `None`: 0.1.0, which knows no directory IDs.
     pub directory: Option<DirectoryId>,
-    /// Its wall clock during the handshake; `None` from released versions.
+    /// Its wall clock during the handshake; `None` from 0.1.0.
     pub unix_ms: Option<u64>,
     pub written: Option<Written>,
     pub process: Option<Box<ProcessInfo>>,

@@ -31,7 +31,7 @@ use super::{record::Brief, space::guard::is_full};
 /// earlier state of the table leads to the same result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum LogOp {
-    /// The key now holds (at least) this record. Only in logs of earlier versions.
+    /// The key now holds (at least) this record. Only in logs of the first build of 0.1.0.
     Put { key: Key, record: Record },
     /// All records of the partition up to this key, inclusive, are deleted.
     Drop {

@@ -96,7 +96,7 @@ pub(super) fn mark(dir: &Path, id: &str) -> io::Result<()> {
     durable::replace(dir, MARKER, &format!("{MARKER}.new"), id.as_bytes())
 }
 
-/// The ID of the store in `dir`. `None`: it is not in use yet, or a released version marked it.
+/// The ID of the store in `dir`. `None`: it is not in use yet, or 0.1.0 marked it.
 pub(super) fn marked_id(dir: &Path) -> Option<String> {
     let id = fs::read_to_string(Layout::new(dir).marker).ok()?;
     Some(id).filter(|id| !id.is_empty())

@@ -439,7 +439,7 @@ impl<A: Environment> Driver<A> {
         self.environment.directory_of(id)
     }
 
-    /// The first topology with a list of data directories, in a cluster that a released version founded.
+    /// The first topology with a list of data directories, in a cluster that 0.1.0 founded.
     /// The first reachable member proposes it.
     fn first_list(&mut self, topology: &Topology) -> Option<Topology> {
         let mut next = topology.clone();

@@ -37,7 +37,7 @@ const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Persisted {
     pub node_id: NodeId,
-    /// Files of released versions have none.
+    /// Files of 0.1.0 have none.
     #[serde(default = "random_directory")]
     pub directory: DirectoryId,
     /// Another directory has taken the place of this one.
@@ -50,7 +50,7 @@ pub(super) struct Persisted {
     pub actor_epoch: u64,
     /// No dot of this actor has a higher counter.
     pub dots_leased_to: u64,
-    /// Each dot of this actor is on a write quorum, or on no replica. Earlier versions drop the field.
+    /// Each dot of this actor is on a write quorum, or on no replica. 0.2.0 and earlier drop the field.
     #[serde(default)]
     pub writes_resolved: bool,
     /// Upper bound of the timestamps that ran ahead of the wall clock, Unix ms.
@@ -66,7 +66,7 @@ pub(super) struct Persisted {
     /// A store was opened in this data directory before.
     #[serde(default)]
     pub had_store: bool,
-    /// Which store; released versions gave them no ID.
+    /// Which store; 0.1.0 gave them no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<DirectoryId>,
     pub filled_epoch: Epoch,
@@ -141,7 +141,7 @@ impl Persisted {
     /// Moves to a committed topology and records this node's membership in it. Drops acceptor state
     /// for earlier epochs, which cannot decide anything.
     pub(super) fn go_by(&mut self, ring: &Topology) {
-        // the previous one too: files of earlier versions do not record the membership
+        // the previous one too: files from before 0.1.0 do not record the membership
         if let Some(before) = self.topology.replace(ring.clone()) {
             self.note_membership(&before);
             // partitions that were bootstrapped stay so while the change goes on

@@ -34,7 +34,7 @@ pub struct Caller {
     pub generation: Generation,
     /// `None` while it has no cluster.
     pub cluster: Option<ClusterId>,
-    /// `None`: a released version that knows no directory IDs.
+    /// `None`: 0.1.0, which knows no directory IDs.
     pub directory: Option<DirectoryId>,
     pub written: Option<Written>,
 }

@@ -40,16 +40,16 @@ pub const HEADER_NODE: &str = "x-ring-node";
 pub const HEADER_GENERATION: &str = "x-ring-generation";
 /// The node that the sender wants to reach.
 pub const HEADER_TARGET: &str = "x-ring-target";
-/// The data directory of the sender or responder; released versions send none.
+/// The data directory of the sender or responder; 0.1.0 sends none.
 pub const HEADER_DIRECTORY: &str = "x-ring-directory";
-/// The wall clock of the responder, Unix ms; released versions send none.
+/// The wall clock of the responder, Unix ms; 0.1.0 sends none.
 pub const HEADER_TIME: &str = "x-ring-time";
 /// How far the log of the sender or responder is on disk; see `written`.
 pub const HEADER_WRITTEN: &str = "x-ring-written";
-/// How the process of the responder was started, in JSON; released versions send none.
+/// How the process of the responder was started, in JSON; 0.1.0 sends none.
 pub const HEADER_PROCESS: &str = "x-ring-process";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
-/// member; earlier versions send `1`.
+/// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
 
 /// A process with longer flags is not described to others.
@@ -357,7 +357,7 @@ pub fn add_identity_headers(headers: &mut HeaderMap, node: &NodeId, cluster: Opt
     }
 }
 
-/// The headers of an accepted handshake that released versions do not send.
+/// The headers of an accepted handshake that 0.1.0 does not send.
 pub(crate) fn add_state_headers(
     headers: &mut HeaderMap,
     directory: DirectoryId,
