@@ -11,18 +11,21 @@ use std::{
 };
 
 use reqwest::{Client, StatusCode, header};
-use serde_json::{Value, json};
+use ringmaster_shared::event::EventCode;
+use serde_json::json;
+use test_support::{
+    client::http, cluster::Cluster, machine, raw::TIMEOUT, skip::skipped, wait::GENEROUS,
+};
+#[cfg(debug_assertions)]
+use test_support::{
+    latency::{self, ROUND},
+    wait::{eventually, same},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     task::JoinSet,
     time::{sleep, timeout},
-};
-
-#[cfg(debug_assertions)]
-use crate::faults::slow::{ROUND, count_slow_reads};
-use test_support::{
-    client::http, cluster::Cluster, machine, raw::TIMEOUT, skip::skipped, wait::GENEROUS,
 };
 
 const MIB: usize = 1024 * 1024;
@@ -397,15 +400,9 @@ async fn many_large_writes_are_rejected_early_and_small_ones_stay_fast() {
         "p99 {quiet:?} alone, {loaded:?} with large values"
     );
 
-    let page: Value = cluster
-        .api(0)
-        .get("/api/v1/events?limit=1000")
-        .await
-        .expect("events");
-    let events = page["events"].as_array().expect("a list");
-    let is_overload = |e: &&Value| e["code"] == "OVERLOADED";
+    let events = cluster.api(0).events(&[EventCode::Overloaded]).await;
     assert!(
-        events.iter().any(|e| is_overload(&e)),
+        !events.expect("events").is_empty(),
         "no event about the overload"
     );
     cluster.write(0, "after", &json!(1), GENEROUS).await;
@@ -518,6 +515,40 @@ fn room_for_connections() -> usize {
     usize::try_from(open)
         .unwrap_or(usize::MAX)
         .saturating_sub(1000)
+}
+
+/// Number of reads that are slow or fail while one node is paused, with these faults.
+///
+/// All replicas have the keys before: a read writes a record first to a replica that lacks it, which takes as long
+/// as the disk does.
+#[cfg(debug_assertions)]
+async fn count_slow_reads(faults: &str) -> usize {
+    let mut cluster = Cluster::start_with(3, &[("RINGD_BREAK", faults)]).await;
+    latency::round(&cluster).await;
+    for i in 0..ROUND {
+        let path = format!("/api/v1/data/slow-0-{i}?consistency=all");
+        eventually("all replicas hold the key", GENEROUS, async || {
+            let read = cluster
+                .api(0)
+                .send(reqwest::Method::GET, &path, None)
+                .await?;
+            same("status", &read.status, &200)
+        })
+        .await;
+    }
+    cluster.nodes[2].pause();
+    let mut reads = JoinSet::new();
+    for i in 0..ROUND {
+        let api = cluster.api(0);
+        reads.spawn(async move {
+            let began = Instant::now();
+            let read = api.value(&format!("slow-0-{i}")).await;
+            read.is_err() || began.elapsed() > Duration::from_secs(1)
+        });
+    }
+    let slow = reads.join_all().await;
+    cluster.nodes[2].resume();
+    slow.into_iter().filter(|slow| *slow).count()
 }
 
 /// Without hedged requests, `faults::slow` must fail. Only in debug builds.

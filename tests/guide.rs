@@ -3,8 +3,7 @@
 
 mod bootstrap;
 mod forming;
-mod machine;
-pub mod page;
+mod page;
 mod printed;
 mod recovery;
 mod restart;

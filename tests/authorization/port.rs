@@ -8,12 +8,12 @@ use std::{
 
 use reqwest::Method;
 use test_support::{
-    access::{AccessFiles, plain},
-    client::Api,
+    access::AccessFiles,
+    client::{Api, http},
     cluster::Cluster,
-    node::{Node, free_port},
+    node::Node,
+    port::free_port,
     skip::missing,
-    wait::{GENEROUS, eventually},
 };
 
 /// A node's first request. Without the identity of a node, the answer to one that may ask is 400.
@@ -91,7 +91,7 @@ async fn each_connection_may_use_its_own_paths() {
     let port = cluster.nodes[0].port;
 
     let get = async |api: &Api, path| api.send(Method::GET, path, None).await.expect("response");
-    let open = Api::new(plain(), port);
+    let open = Api::new(http(), port);
     for (path, status) in [("/healthz", 200), ("/readyz", 200), ("/api/v1/status", 403)] {
         assert_eq!(
             get(&open, path).await.status,
@@ -160,17 +160,9 @@ async fn a_relay_that_decrypts_gets_nothing() {
     let _relay = Impostor::start(&files, port);
     let root = tempfile::tempdir().expect("a directory");
     let mut node = Node::new("node-1", root.path());
-    for (name, value) in files.environment(1) {
-        node.set_env(&name, &value);
-    }
+    node.enforce_access(&files, 1);
     node.start(&[format!("--seed-node=127.0.0.1:{port}")]);
-    eventually("the node names the reason", GENEROUS, async || {
-        let log = node.log();
-        log.contains("no CA of ca.crt issued")
-            .then_some(())
-            .ok_or(log)
-    })
-    .await;
+    node.prints("no CA of ca.crt issued").await;
     let received = fs::read_to_string(files.path("received")).expect("its output");
     assert!(!received.contains("x-ring-node"), "{received}");
 }

@@ -12,7 +12,7 @@ use test_support::{
     access::AccessFiles,
     client::{Api, http},
     cluster::Cluster,
-    node::free_port,
+    port::free_port,
     skip::missing,
     wait::{GENEROUS, eventually, same},
 };
@@ -86,25 +86,23 @@ async fn a_proxy_passes_on_clients_but_no_nodes() {
     let authorized = [("authorization", authorization.as_str())];
     let get = async |path: &str, headers: &[(&str, &str)]| {
         let reply = api.send_with(Method::GET, path, headers, None).await;
-        reply
-            .map(|reply| reply.status)
-            .map_err(|e| format!("{e:#}"))
+        reply.map(|reply| reply.status)
     };
     eventually("nginx answers", GENEROUS, async || {
         same("status", &get("/api/v1/status", &authorized).await?, &200)
     })
     .await;
-    assert_eq!(get("/api/v1/status", &[]).await, Ok(401));
+    assert_eq!(get("/api/v1/status", &[]).await.expect("response"), 401);
     let mut upgrade = authorized.to_vec();
     upgrade.extend([("connection", "upgrade"), ("sec-websocket-version", "13")]);
     upgrade.push(("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="));
     let mut feed = upgrade.clone();
     feed.push(("upgrade", "websocket"));
-    assert_eq!(get("/ws", &feed).await, Ok(101));
+    assert_eq!(get("/ws", &feed).await.expect("response"), 101);
     let mut node = upgrade;
     node.extend([("upgrade", "ringmaster-peer/1"), ("x-ring-node", "node-2")]);
     node.push(("x-ring-generation", "1"));
-    assert_eq!(get("/internal/peer", &node).await, Ok(403));
+    assert_eq!(get("/internal/peer", &node).await.expect("response"), 403);
 }
 
 #[tokio::test]
@@ -137,7 +135,7 @@ async fn prometheus_scrapes_with_a_token_that_has_no_rights() {
     let api = Api::new(http(), port);
     eventually("Prometheus has the metrics", GENEROUS, async || {
         let query = "/api/v1/query?query=ringd_access_enforced";
-        let answer: Value = api.get(query).await.map_err(|e| format!("{e:#}"))?;
+        let answer: Value = api.get(query).await?;
         let value = &answer["data"]["result"][0]["value"][1];
         same("ringd_access_enforced", &value.as_str(), &Some("1"))
     })

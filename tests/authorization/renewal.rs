@@ -3,12 +3,12 @@
 use std::{fs, path::Path};
 
 use reqwest::Method;
-use ringmaster_shared::{api::admin::EventsResponse, event::EventCode};
+use ringmaster_shared::event::EventCode;
 use test_support::{
     access::{AccessFiles, client},
     client::Api,
     cluster::Cluster,
-    load::Load,
+    load::{GENTLE, Load},
     wait::{GENEROUS, eventually, same},
 };
 
@@ -29,15 +29,8 @@ async fn loaded(cluster: &Cluster, times: usize) {
     for i in 0..NODES {
         let api = cluster.api(i);
         eventually("new certificates are in use", GENEROUS, async || {
-            let events: EventsResponse = api
-                .get("/api/v1/events?limit=1000")
-                .await
-                .map_err(|e| format!("{e:#}"))?;
-            let loaded = events
-                .events
-                .iter()
-                .filter(|e| e.code == EventCode::CertificateLoaded);
-            same("times", &loaded.count(), &times)
+            let loaded = api.events(&[EventCode::CertificateLoaded]).await?;
+            same("times", &loaded.len(), &times)
         })
         .await;
     }
@@ -58,8 +51,8 @@ async fn the_ca_is_replaced_without_a_failed_request() {
     join(&files, &["certs/ca.crt", "new/ca.crt"], "both.crt");
     fs::copy(files.path("both.crt"), files.path("certs/ca.crt")).expect("copied");
     let cluster = Cluster::start_secure(NODES, &files).await;
-    let apis: Vec<Api> = (0..NODES).map(|i| cluster.api(i)).collect();
-    let load = Load::gentle(&apis);
+    let apis = cluster.apis();
+    let load = Load::start(&apis, GENTLE);
 
     for n in 1..=NODES {
         replace(&files, n, &[("both.crt", "ca.crt")]);

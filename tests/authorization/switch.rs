@@ -3,10 +3,10 @@
 use std::fs;
 
 use test_support::{
-    access::{AccessFiles, plain},
-    client::Api,
+    access::AccessFiles,
+    client::{Api, http},
     cluster::Cluster,
-    load::{Load, restart, restart_as},
+    load::{GENTLE, Load, restart, restart_as},
     wait::{GENEROUS, eventually, same},
 };
 
@@ -47,7 +47,7 @@ impl Switching {
         if secure {
             Api::secure(self.files.admin(), port)
         } else {
-            Api::new(plain(), port)
+            Api::new(http(), port)
         }
     }
 
@@ -82,12 +82,12 @@ async fn access_is_turned_on_and_off_without_a_failed_request() {
     switching.cluster.agree().await;
 
     // clients without TLS are served until the last step, those with TLS from the first one on
-    let load = Load::gentle(&switching.apis(false));
+    let load = Load::start(&switching.apis(false), GENTLE);
     for i in 0..NODES {
         switching.configure(i, Some(0));
         restart(&switching.api(i, false), &[&load]).await;
     }
-    let secure = Load::gentle(&switching.apis(true));
+    let secure = Load::start(&switching.apis(true), GENTLE);
     switching.move_to(Some(1), &[&load, &secure]).await;
     load.end_without_loss().await;
 
@@ -101,7 +101,7 @@ async fn access_is_turned_on_and_off_without_a_failed_request() {
     );
     eventually("all nodes use TLS with each other", GENEROUS, async || {
         for api in switching.apis(true) {
-            let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+            let status = api.status().await?;
             let plain = status.access.unwrap_or_default().plain_nodes;
             same("plain_nodes", &plain, &[].into())?;
         }
@@ -117,7 +117,7 @@ async fn access_is_turned_on_and_off_without_a_failed_request() {
     secure.end_without_loss().await;
 
     // a node that enforced access does not become open by forgotten settings; these did not enforce it last
-    let load = Load::gentle(&switching.apis(false));
+    let load = Load::start(&switching.apis(false), GENTLE);
     for i in 0..NODES {
         switching.configure(i, None);
         restart_as(&switching.api(i, true), &switching.api(i, false), &[&load]).await;

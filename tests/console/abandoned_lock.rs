@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use test_support::{
     client::Reply,
     cluster::Cluster,
+    command::{signal, spawn, wait},
     raw,
     wait::{GENEROUS, eventually, same},
 };
@@ -17,8 +18,6 @@ use tokio::{
     task::JoinSet,
     time::timeout,
 };
-
-use super::run::{signal, spawn, wait};
 
 /// A `ringmaster lock` whose request to create the key has not reached its node.
 struct Attempt {
@@ -133,8 +132,7 @@ async fn a_late_attempt_fails_after_the_tombstone_was_collected() {
     assert_eq!((ended.code, &*ended.out), (Some(0), "ran\n"), "{ended:?}");
     for i in 0..3 {
         eventually("the tombstone is collected", GENEROUS, async || {
-            let status = cluster.api(i).status().await;
-            let storage = status.map_err(|e| format!("{e:#}"))?.storage;
+            let storage = cluster.api(i).status().await?.storage;
             same("records", &(storage.key_count, storage.tombstones), &(0, 0))
         })
         .await;

@@ -12,32 +12,22 @@ use std::{
     time::Duration,
 };
 
+use anyhow::Context;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use reqwest::Method;
-use ringmaster_shared::{api::data::ReadResponse, member::Lifecycle};
+use ringmaster_shared::api::data::ReadResponse;
 use serde_json::{Value, json};
 use test_support::{
     client::{Api, http},
     cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    command::{endpoints, interrupt, ringmaster, spawn, succeeds, wait},
+    disk::SmallDisk,
+    wait::{GENEROUS, eventually, holds},
 };
 use tokio::time::sleep;
 
-use super::{
-    endpoints,
-    run::{Ended, interrupt, ringmaster, spawn, wait},
-};
-use crate::faults::disk::SmallDisk;
-
-/// The arguments, with the path of a directory.
-pub async fn run(all: &[String], args: &[&str]) -> Ended {
-    let ended = ringmaster(all, args).await;
-    assert_eq!(ended.code, Some(0), "{args:?}: {ended:?}");
-    ended
-}
-
 async fn export(all: &[String]) -> String {
-    run(all, &["export"]).await.out
+    succeeds(all, &["export"]).await.out
 }
 
 async fn put(api: &Api, key: &str, body: &Value) {
@@ -129,18 +119,20 @@ async fn a_restored_cluster_of_another_size_has_an_equal_export() {
     let dir = tempfile::tempdir().expect("temp dir");
     let dir = dir.path().join("ring");
     let path = dir.to_str().expect("UTF-8");
-    let saved = run(&from, &["backup", path, "-o", "json"]).await.json();
+    let saved = succeeds(&from, &["backup", path, "-o", "json"])
+        .await
+        .json();
     assert_eq!(saved["manifest"]["keys"], 160, "{saved}");
-    run(&from, &["verify", path, "--max-age", "1h"]).await;
+    succeeds(&from, &["verify", path, "--max-age", "1h"]).await;
 
     let copy = Cluster::start(1).await;
     let to = endpoints(&copy);
-    let plan = run(&to, &["restore", path, "-o", "json"]).await.json();
+    let plan = succeeds(&to, &["restore", path, "-o", "json"]).await.json();
     assert_eq!(
         plan,
         json!({"equal": 0, "missing": 160, "differ": 0, "new": 0})
     );
-    let done = run(&to, &["restore", path, "--yes", "-o", "json"])
+    let done = succeeds(&to, &["restore", path, "--yes", "-o", "json"])
         .await
         .json();
     assert_eq!(
@@ -150,7 +142,7 @@ async fn a_restored_cluster_of_another_size_has_an_equal_export() {
     );
     let wants = export(&from).await;
     same(&export(&to).await, &wants);
-    let again = run(&to, &["restore", path, "-o", "json"]).await.json();
+    let again = succeeds(&to, &["restore", path, "-o", "json"]).await.json();
     assert_eq!(
         again,
         json!({"equal": 160, "missing": 0, "differ": 0, "new": 0})
@@ -161,11 +153,11 @@ async fn a_restored_cluster_of_another_size_has_an_equal_export() {
     let file = dir.join("export.jsonl");
     fs::write(&file, &wants).expect("written");
     let file = file.to_str().expect("UTF-8");
-    let imported = run(&endpoints(&third), &["import", file, "--yes", "-o", "json"]).await;
+    let imported = succeeds(&endpoints(&third), &["import", file, "--yes", "-o", "json"]).await;
     assert_eq!(imported.json()["added"], 160);
     same(&export(&endpoints(&third)).await, &wants);
     // and a part of it is listed key by key
-    let some = run(&from, &["export", "large/1"]).await.out;
+    let some = succeeds(&from, &["export", "large/1"]).await.out;
     let large = wants
         .lines()
         .filter(|line| line.contains(r#"{"key":"large/1"#));
@@ -186,7 +178,7 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
     put(&api, "other", &json!({"value": "old"})).await;
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().to_str().expect("UTF-8");
-    run(&all, &["backup", path]).await;
+    succeeds(&all, &["backup", path]).await;
     // the mistake
     for n in 0..10 {
         put(&api, &format!("user:{n}"), &json!({"value": "wrong"})).await;
@@ -201,13 +193,13 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
     let before = export(&all).await;
 
     let users = ["restore", path, "--prefix", "user:", "-o", "json"];
-    let plan = run(&all, &users).await.json();
+    let plan = succeeds(&all, &users).await.json();
     assert_eq!(
         plan,
         json!({"equal": 10, "missing": 10, "differ": 10, "new": 1})
     );
     let by_key = ["restore", path, "--prefix", "user:", "--list"];
-    let named = run(&all, &by_key).await.out;
+    let named = succeeds(&all, &by_key).await.out;
     let mut named: Vec<&str> = named.lines().collect();
     named.sort_unstable();
     let differ = (0..10).map(|n| format!("differ   user:{n}"));
@@ -218,9 +210,11 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
         [&changed[..], &["new      user:new".to_owned()]].concat()
     );
     let one = json!({"key": "user:new", "difference": "new"}).to_string();
-    let as_json = run(&all, &[&by_key[..], &["-o", "json"]].concat()).await;
+    let as_json = succeeds(&all, &[&by_key[..], &["-o", "json"]].concat()).await;
     assert!(as_json.out.lines().any(|line| line == one), "{as_json:?}");
-    let missing = run(&all, &[&users[..], &["--yes"]].concat()).await.json();
+    let missing = succeeds(&all, &[&users[..], &["--yes"]].concat())
+        .await
+        .json();
     assert_eq!(
         (&missing["added"], &missing["kept"]),
         (&json!(10), &json!(10))
@@ -230,7 +224,7 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
         Some(json!("wrong"))
     );
     let whole = [&users[..], &["--overwrite", "--delete", "--yes"]].concat();
-    let done = run(&all, &whole).await.json();
+    let done = succeeds(&all, &whole).await.json();
     assert_eq!(
         (&done["replaced"], &done["deleted"]),
         (&json!(10), &json!(1)),
@@ -245,14 +239,14 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
 
     // what it replaced or deleted is a backup, which the latest one does not include
     let undo = done["undo"].as_str().expect("a path");
-    run(&all, &["restore", undo, "--overwrite", "--yes"]).await;
+    succeeds(&all, &["restore", undo, "--overwrite", "--yes"]).await;
     let after = export(&all).await;
     let lost: Vec<&str> = before
         .lines()
         .filter(|line| !after.contains(line))
         .collect();
     assert_eq!(lost, [""; 0]);
-    let latest = run(&all, &["verify", path, "-o", "json"]).await.json();
+    let latest = succeeds(&all, &["verify", path, "-o", "json"]).await.json();
     assert_eq!(latest["manifest"]["keys"], 31);
 }
 
@@ -266,7 +260,7 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     let dir = tempfile::tempdir().expect("temp dir");
     let path = dir.path().to_str().expect("UTF-8");
     for _ in 0..3 {
-        run(&all, &["backup", path, "--keep", "2"]).await;
+        succeeds(&all, &["backup", path, "--keep", "2"]).await;
     }
     let kept = backups(dir.path());
     assert_eq!(kept.len(), 2, "{kept:?}");
@@ -323,7 +317,7 @@ async fn begins(dir: &Path) {
     eventually("a backup has begun", GENEROUS, async || {
         let mut all = backups(dir).into_iter();
         let begun = all.find(|path| path.extension().is_some_and(|e| e == "partial"));
-        begun.map(drop).ok_or_else(|| "no backup".to_owned())
+        begun.map(drop).context("no backup")
     })
     .await;
 }
@@ -352,7 +346,7 @@ async fn an_interrupted_run_leaves_nothing_that_counts() {
     killed.kill().await.expect("killed");
     let none = ringmaster(&all, &["verify", path]).await;
     assert_eq!(none.code, Some(1), "{none:?}");
-    run(&all, &["backup", path]).await;
+    succeeds(&all, &["backup", path]).await;
     let left = backups(dir.path());
     assert_eq!(left.len(), 1, "{left:?}");
     let none = ringmaster(&[], &["backup", path, "-e", "localhost:1"]).await;
@@ -369,7 +363,7 @@ async fn a_full_disk_leaves_earlier_backups_alone() {
     let (all, api) = (endpoints(&cluster), cluster.api(0));
     let path = disk.path.to_str().expect("UTF-8");
     put(&api, "k", &json!({"value": 1})).await;
-    run(&all, &["backup", path]).await;
+    succeeds(&all, &["backup", path]).await;
     let mut random = StdRng::seed_from_u64(30);
     for n in 0..4 {
         let bytes = (0..1_000_000).map(|_| random.random()).collect();
@@ -379,7 +373,7 @@ async fn a_full_disk_leaves_earlier_backups_alone() {
     assert_eq!(full.code, Some(1), "{full:?}");
     assert!(full.err.contains("No space left on device"), "{full:?}");
     assert_eq!(backups(&disk.path).len(), 1);
-    run(&all, &["verify", path]).await;
+    succeeds(&all, &["verify", path]).await;
 }
 
 /// Between two writes of a client, so that the nodes have processor time to start.
@@ -419,7 +413,7 @@ impl Acknowledged {
         let enough = sum() + 40 * writes;
         eventually("further writes", GENEROUS, async || {
             let is_enough = sum() >= enough;
-            is_enough.then_some(()).ok_or_else(|| "too few".to_owned())
+            holds(is_enough, "too few")
         })
         .await;
     }
@@ -453,7 +447,7 @@ fn numbers(dir: &Path) -> BTreeMap<String, u64> {
 async fn a_backup_has_every_write_acknowledged_before_it_began() {
     let mut cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
-    let apis: Vec<Api> = (0..3).map(|n| cluster.api(n)).collect();
+    let apis = cluster.apis();
     let acknowledged = Arc::new(Acknowledged::default());
     let clients = (0..4).map(|n| count_up(n, apis.clone(), acknowledged.clone()));
     let clients: Vec<_> = clients.map(tokio::spawn).collect();
@@ -465,13 +459,7 @@ async fn a_backup_has_every_write_acknowledged_before_it_began() {
         cluster.nodes[behind].kill9();
         acknowledged.grow(200).await;
         cluster.nodes[behind].start(&[]);
-        let back = cluster.api(behind);
-        eventually("the node serves", GENEROUS, async || {
-            let status = back.status().await.map_err(|e| format!("{e:#}"))?;
-            let is_back = status.node.lifecycle == Lifecycle::Serving;
-            is_back.then_some(()).ok_or_else(|| "not yet".to_owned())
-        })
-        .await;
+        cluster.nodes[behind].serves().await;
         let before = acknowledged.values.lock().expect("no panic").clone();
         let mut first = all.clone();
         first.rotate_left(behind);
@@ -512,16 +500,16 @@ async fn an_interrupted_restore_is_run_again() {
     let file = dir.path().join("keys.jsonl");
     fs::write(&file, lines.join("\n")).expect("written");
     let file = file.to_str().expect("UTF-8");
-    run(&from, &["import", file, "--yes"]).await;
+    succeeds(&from, &["import", file, "--yes"]).await;
     let dir = dir.path().join("ring");
     let path = dir.to_str().expect("UTF-8");
-    run(&from, &["backup", path]).await;
+    succeeds(&from, &["backup", path]).await;
 
     let mut cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
     let some = async || {
         let listed = ringmaster(&all, &["list", "--limit", "1"]).await;
-        (!listed.out.is_empty()).then_some(()).ok_or(listed.err)
+        holds(!listed.out.is_empty(), listed.err)
     };
     let restore = ["restore", path, "--yes"];
     let mut first = spawn(&all, &restore);

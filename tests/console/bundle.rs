@@ -1,27 +1,20 @@
 //! An incident in a file: collected from a cluster with a dead node, and shown when no node runs any more.
 
-use std::{os::unix::fs::PermissionsExt, path::Path, process::Command};
+use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
 use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
-    node::free_port,
+    command::{bundle_text, endpoints, ringmaster},
+    dashboard::{COLUMNS, ROWS, quits},
+    port::free_port,
     pty::Terminal,
     wait::GENEROUS,
 };
 
-use super::{COLUMNS, ROWS, connection::quits, endpoints, run::ringmaster};
-
 const KEY: &str = "customer-4711";
 const VALUE: &str = "value-of-a-customer";
-
-pub fn text_of(file: &Path) -> String {
-    let unpacked = Command::new("gzip").arg("-dc").arg(file).output();
-    let unpacked = unpacked.expect("gzip runs");
-    assert!(unpacked.status.success(), "{unpacked:?}");
-    String::from_utf8(unpacked.stdout).expect("text")
-}
 
 #[tokio::test]
 async fn a_colleague_sees_the_incident() {
@@ -46,7 +39,7 @@ async fn a_colleague_sees_the_incident() {
     let left = dir.path().read_dir().expect("a directory").count();
     assert_eq!(left, 1, "no other file is left");
 
-    let text = text_of(&file);
+    let text = bundle_text(&file);
     assert!(!text.contains(KEY) && !text.contains(VALUE));
     let content: Value = serde_json::from_str(&text).expect("JSON");
     let findings = content["findings"].as_array().expect("findings");

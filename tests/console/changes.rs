@@ -1,14 +1,11 @@
 //! Ring changes and cluster merges with the commands of the console.
 
+use ringmaster_shared::member::Lifecycle;
 use serde_json::{Value, json};
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
+    command::{Ended, endpoints, ringmaster},
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    endpoints,
-    run::{Ended, ringmaster},
 };
 
 const KEYS: usize = 20;
@@ -24,7 +21,7 @@ async fn run_expecting(all: &[String], args: &[&str], code: i32) -> Ended {
 async fn ring_is(cluster: &Cluster, index: usize, want: &[&str]) {
     let api = cluster.api(index);
     eventually("the ring has these members", GENEROUS, async || {
-        let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+        let ring = api.ring().await?;
         let names: Vec<String> = ring.nodes.iter().map(|n| n.id.to_string()).collect();
         same(
             "members",
@@ -36,20 +33,11 @@ async fn ring_is(cluster: &Cluster, index: usize, want: &[&str]) {
     .await;
 }
 
-/// Starts three nodes and writes the keys for [`all_kept`].
+/// Starts three nodes and seeds keys.
 async fn start_with_keys(environment: &[(&str, &str)]) -> Cluster {
-    let cluster = Cluster::start_with(3, environment).await;
-    for n in 0..KEYS {
-        let key = format!("k{n}");
-        cluster.write(n % 3, &key, &json!(n), GENEROUS).await;
-    }
+    let mut cluster = Cluster::start_with(3, environment).await;
+    cluster.seed_keys(KEYS).await;
     cluster
-}
-
-async fn all_kept(cluster: &Cluster, index: usize) {
-    for n in 0..KEYS {
-        cluster.reads(index, &format!("k{n}"), &json!(n)).await;
-    }
 }
 
 /// Both other voters pause between plan and apply, and are not marked dead yet.
@@ -94,29 +82,20 @@ async fn commands_replace_and_remove_members() {
     let mut flags = cluster.seed(0);
     flags.push("--join=manual".into());
     let candidate = cluster.add(&flags).await;
-    let api = cluster.api(candidate);
-    eventually("it is a candidate", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        same("lifecycle", &status.node.lifecycle.as_str(), &"candidate")
-    })
-    .await;
+    cluster.api(candidate).becomes(Lifecycle::Candidate).await;
     cluster.nodes[2].kill9();
     cluster.sees_dead(0, "node-3").await;
     run_expecting(&all, &["replace", "node-3", "node-4", "--yes"], 0).await;
     ring_is(&cluster, 0, &["node-1", "node-2", "node-4"]).await;
-    all_kept(&cluster, candidate).await;
+    cluster.reads_seeded_keys(candidate).await;
 
     // the plan is outdated
     let late = run_expecting(&all, &["ring", "apply", &id], 4).await;
     assert!(late.err.contains("epoch"), "{late:?}");
     run_expecting(&all, &["leave", "node-2", "--yes"], 0).await;
     ring_is(&cluster, 0, &["node-1", "node-4"]).await;
-    eventually("the removed node has exited", GENEROUS, async || {
-        let code = cluster.nodes[1].ended().map(|e| e.code());
-        same("exit code", &code, &Some(Some(0)))
-    })
-    .await;
-    all_kept(&cluster, 0).await;
+    cluster.nodes[1].exits_with(0).await;
+    cluster.reads_seeded_keys(0).await;
 }
 
 #[tokio::test]
@@ -130,19 +109,14 @@ async fn a_removed_member_returns_with_its_data() {
 
     let mut flags = cluster.seed(0);
     cluster.nodes[1].start(&flags);
-    eventually("its join is refused", GENEROUS, async || {
-        let code = cluster.nodes[1].ended().map(|e| e.code());
-        same("exit code", &code, &Some(Some(1)))
-    })
-    .await;
+    cluster.nodes[1].exits_with(1).await;
     let log = cluster.nodes[1].log();
     assert!(log.contains("was removed from cluster"), "{log}");
     flags.push("--adopt".into());
-    cluster.nodes[1].kill9();
     cluster.nodes[1].start(&flags);
     ring_is(&cluster, 0, &["node-1", "node-2", "node-3"]).await;
     cluster.agree().await;
-    all_kept(&cluster, 1).await;
+    cluster.reads_seeded_keys(1).await;
 }
 
 #[tokio::test]

@@ -3,18 +3,11 @@
 use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    pty::Terminal,
-    wait::{GENEROUS, eventually},
+    command::{LONG, endpoints},
+    dashboard::{connected_to, is_well, open, quits, state},
+    feed_proxy::FeedProxy,
+    wait::GENEROUS,
 };
-
-use super::{LONG, connected_to, endpoints, feed_proxy::FeedProxy, is_well, open, state};
-
-/// Quits the dashboard, which must restore the terminal.
-pub fn quits(console: &mut Terminal) {
-    console.press("Q");
-    assert_eq!(console.wait_exit(GENEROUS), Some(0));
-    console.wait_restored(GENEROUS);
-}
 
 #[tokio::test]
 async fn it_switches_nodes_and_survives_the_loss_of_all() {
@@ -100,8 +93,7 @@ async fn all_states_through_a_proxy_that_blocks_the_feed() {
     console.wait_for("Disconnected", GENEROUS, |s| {
         state(s) == Some("Disconnected") && s.contains("STALE") && s.contains("node-1")
     });
-    cluster.nodes[0].start(&[]);
-    assert!(cluster.responds(0).await);
+    cluster.run(0, &[]).await;
     console.wait_for("polling after the restart", GENEROUS, in_fallback);
     proxy.allow_feed(true);
     console.wait_for("the feed after the restart", GENEROUS, |s| is_well(s, 1));
@@ -120,11 +112,7 @@ async fn it_starts_without_nodes_and_connects_when_one_starts() {
             && s.contains("No node has answered yet")
             && s.contains(&all[0])
     });
-    cluster.nodes[0].start(&[]);
-    eventually("it serves", GENEROUS, async || {
-        cluster.api(0).status().await.map_err(|e| e.to_string())
-    })
-    .await;
+    cluster.run(0, &[]).await;
     console.wait_for("the node", GENEROUS, |s| is_well(s, 1));
     // a refresh must not break the connection
     console.press("r");

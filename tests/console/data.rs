@@ -1,18 +1,14 @@
 //! Data commands, on the data screen and on the command line.
 
-use reqwest::Method;
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
 use test_support::{
+    binaries::binaries,
     cluster::Cluster,
+    command::{endpoints, flags, ringmaster, ringmaster_with},
+    dashboard::{COLUMNS, ROWS, connected_to, is_well, open, quits},
+    pty::Terminal,
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    connected_to,
-    connection::quits,
-    endpoints, is_well, open,
-    run::{ringmaster, ringmaster_with},
 };
 
 #[tokio::test]
@@ -71,7 +67,7 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     });
     eventually("the key is deleted", GENEROUS, async || {
         let found = cluster.api(0).value("screen:key").await;
-        same("the value", &found.map_err(|e| e.to_string())?, &None)
+        same("the value", &found?, &None)
     })
     .await;
     console.press("\r");
@@ -85,19 +81,13 @@ async fn a_value_is_edited_in_the_operators_editor() {
     let value = json!({"n": 1, "text": "two words"});
     cluster.write(0, "k", &value, GENEROUS).await;
     let all = endpoints(&cluster);
-    let program = &test_support::binaries::binaries().ringmaster;
+    let program = &binaries().ringmaster;
     // the first run breaks the JSON, the second one corrects it
     let editor = [(
         "VISUAL",
         r#"sh -c 'grep -q broken "$1" && sed -i "s/ broken//; s/1/2/" "$1" || sed -i "s/1/1 broken/" "$1"' sh"#,
     )];
-    let mut console = test_support::pty::Terminal::spawn_with(
-        program,
-        &super::flags(&all),
-        &editor,
-        super::ROWS,
-        super::COLUMNS,
-    );
+    let mut console = Terminal::spawn_with(program, &flags(&all), &editor, ROWS, COLUMNS);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
     console.press(":get k\r");
     console.wait_for("the value", GENEROUS, |s| s.contains("two words"));
@@ -119,17 +109,16 @@ async fn a_value_is_edited_in_the_operators_editor() {
 async fn a_read_only_console_writes_nothing() {
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);
-    let mut flags = super::flags(&all);
+    let mut flags = flags(&all);
     flags.push("--read-only");
-    let program = &test_support::binaries::binaries().ringmaster;
-    let mut console =
-        test_support::pty::Terminal::spawn(program, &flags, super::ROWS, super::COLUMNS);
+    let program = &binaries().ringmaster;
+    let mut console = Terminal::spawn(program, &flags, ROWS, COLUMNS);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
     console.press(":put k v\r");
     console.wait_for("the refusal", GENEROUS, |s| s.contains("--read-only"));
     let found = cluster.api(0).value("k").await;
     assert_eq!(found.expect("an answer"), None);
-    let ended = super::run::ringmaster(&all, &["--read-only", "put", "k", "v"]).await;
+    let ended = ringmaster(&all, &["--read-only", "put", "k", "v"]).await;
     assert_eq!(ended.code, Some(4), "{ended:?}");
     assert!(ended.err.contains("read-only"), "{ended:?}");
     for (word, code) in [("1", 4), ("yes", 4), ("", 0), ("0", 0), ("off", 0)] {
@@ -145,31 +134,12 @@ async fn a_read_only_console_writes_nothing() {
     }
 }
 
-/// Sends an admin request and waits for the resulting lifecycle state.
-pub async fn send_admin(cluster: &Cluster, node: usize, action: &str, becomes: Lifecycle) {
-    let api = cluster.api(node);
-    let path = format!("/api/v1/admin/{action}");
-    let body = match becomes {
-        // longer than any test
-        Lifecycle::Standby => json!({"hold_seconds": 3600}),
-        _ => json!({}),
-    };
-    let reply = api.send(Method::POST, &path, Some(&body)).await;
-    let reply = reply.expect("response");
-    assert!(reply.status < 300, "{action}: {}", reply.text());
-    eventually(action, GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        same("lifecycle", &status.node.lifecycle, &becomes)
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn endpoints_that_do_not_serve_are_skipped() {
     let cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
-    send_admin(&cluster, 0, "standby", Lifecycle::Standby).await;
-    send_admin(&cluster, 1, "drain", Lifecycle::Draining).await;
+    cluster.api(0).order("standby", Lifecycle::Standby).await;
+    cluster.api(1).order("drain", Lifecycle::Draining).await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("values.json");
     std::fs::write(&file, r#"{"b": 2, "c": 3}"#).expect("written");
@@ -198,16 +168,8 @@ async fn endpoints_that_do_not_serve_are_skipped() {
 async fn a_standby_node_as_first_endpoint_does_not_represent_the_cluster() {
     let cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
-    send_admin(&cluster, 0, "standby", Lifecycle::Standby).await;
-    eventually("the others notice", GENEROUS, async || {
-        let seen = cluster
-            .api(1)
-            .members()
-            .await
-            .map_err(|e| format!("{e:#}"))?;
-        same("alive", &seen.alive_members, &2)
-    })
-    .await;
+    cluster.api(0).order("standby", Lifecycle::Standby).await;
+    cluster.sees_alive(1, 2).await;
     for verb in [vec!["status"], vec!["quorum"], vec!["ring", "user:42"]] {
         let ended = ringmaster(&all, &verb).await;
         assert_eq!(ended.code, Some(0), "{verb:?}: {ended:?}");
@@ -253,7 +215,7 @@ async fn a_standby_node_as_first_endpoint_does_not_represent_the_cluster() {
     for wrong in ["No quorum", "nothing was heard"] {
         assert!(!seen.contains(wrong), "{wrong}: {seen}");
     }
-    send_admin(&cluster, 0, "start", Lifecycle::Serving).await;
+    cluster.api(0).order("start", Lifecycle::Serving).await;
     console.press("1");
     console.wait_for("all three", GENEROUS, |s| is_well(s, 3));
     quits(&mut console);

@@ -2,24 +2,21 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
-use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MembersResponse},
-    member::Lifecycle,
-};
+use ringmaster_shared::api::membership::MembersResponse;
 use rustix::process::{Pid, test_kill_process};
 use test_support::{
     binaries::{binaries, install},
     client::{Api, http},
+    command::{self, LONG},
+    dashboard::{COLUMNS, ROWS, connected_to, is_well, quits},
     pty::Terminal,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Child,
     time::timeout,
 };
-
-use super::{COLUMNS, LONG, ROWS, connected_to, connection::quits, is_well, run};
 
 fn api(endpoint: &str) -> Api {
     let port = endpoint
@@ -29,23 +26,13 @@ fn api(endpoint: &str) -> Api {
     Api::new(http(), port.expect("host:port"))
 }
 
-async fn pid(endpoint: &str) -> Pid {
-    let status: StatusResponse = api(endpoint).status().await.expect("response");
-    let raw = status.node.pid.try_into().ok();
-    raw.and_then(Pid::from_raw).expect("a process id")
-}
-
 async fn all_gone(pids: &[Pid]) {
     eventually("the nodes have exited", GENEROUS, async || {
         let left: Vec<&Pid> = pids
             .iter()
             .filter(|pid| test_kill_process(**pid).is_ok())
             .collect();
-        if left.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{left:?} still run"))
-        }
+        holds(left.is_empty(), format!("{left:?} still run"))
     })
     .await;
 }
@@ -66,7 +53,7 @@ impl Running {
             .chain(more)
             .copied()
             .collect();
-        let mut program = run::spawn(&[], &args);
+        let mut program = command::spawn(&[], &args);
         let stdout = program.stdout.take().expect("piped");
         let mut lines = BufReader::new(stdout).lines();
         let (mut endpoints, mut dir) = (Vec::new(), None);
@@ -74,7 +61,7 @@ impl Running {
             let line = timeout(LONG, lines.next_line()).await;
             let line = line.expect("output").expect("readable");
             let Some(line) = line else {
-                panic!("it ended early: {:?}", run::wait(program).await);
+                panic!("it ended early: {:?}", command::wait(program).await);
             };
             if let Some(list) = line.strip_prefix("ready: ") {
                 endpoints = list.split_whitespace().map(str::to_owned).collect();
@@ -85,7 +72,7 @@ impl Running {
         }
         let mut pids = Vec::new();
         for endpoint in &endpoints {
-            pids.push(pid(endpoint).await);
+            pids.push(api(endpoint).pid().await);
         }
         Self {
             program,
@@ -97,8 +84,8 @@ impl Running {
 
     /// Sends SIGINT and waits until everything has exited.
     async fn stop(self) {
-        run::interrupt(&self.program);
-        let ended = run::wait(self.program).await;
+        command::interrupt(&self.program);
+        let ended = command::wait(self.program).await;
         assert_eq!(ended.code, Some(0), "{ended:?}");
         all_gone(&self.pids).await;
     }
@@ -113,20 +100,20 @@ async fn without_dashboard_it_runs_until_sigint() {
         let members = api(endpoint).members().await.expect("response");
         assert_eq!(members.alive_members, 3);
     }
-    let put = run::ringmaster(&demo.endpoints, &["put", "demo", "works"]).await;
+    let put = command::ringmaster(&demo.endpoints, &["put", "demo", "works"]).await;
     assert_eq!(put.code, Some(0), "{put:?}");
-    let check = run::ringmaster(&demo.endpoints, &["check"]).await;
+    let check = command::ringmaster(&demo.endpoints, &["check"]).await;
     assert_eq!(check.code, Some(0), "{check:?}");
     let root = tempfile::tempdir().expect("a temporary directory");
     let saved = root.path().to_str().expect("UTF-8");
-    let backup = run::ringmaster(&demo.endpoints, &["backup", saved]).await;
+    let backup = command::ringmaster(&demo.endpoints, &["backup", saved]).await;
     assert_eq!(backup.code, Some(0), "{backup:?}");
     let dir = demo.dir.clone();
     demo.stop().await;
     assert!(!dir.exists(), "{} was left behind", dir.display());
 
     let demo = Running::start(&["--nodes=1", "--from", saved]).await;
-    let get = run::ringmaster(&demo.endpoints, &["get", "demo"]).await;
+    let get = command::ringmaster(&demo.endpoints, &["get", "demo"]).await;
     assert_eq!(
         (get.code, get.out.as_str()),
         (Some(0), "works\n"),
@@ -142,12 +129,12 @@ async fn a_given_data_directory_is_kept() {
     let flag = format!("--data-dir={}", dir.display());
     let demo = Running::start(&[&flag, "--nodes=2"]).await;
     assert_eq!(demo.endpoints.len(), 2);
-    let put = run::ringmaster(&demo.endpoints, &["put", "kept", "yes"]).await;
+    let put = command::ringmaster(&demo.endpoints, &["put", "kept", "yes"]).await;
     assert_eq!(put.code, Some(0), "{put:?}");
     demo.stop().await;
     assert!(dir.is_dir(), "the data directory must stay");
     let demo = Running::start(&[&flag, "--nodes=2"]).await;
-    let get = run::ringmaster(&demo.endpoints, &["get", "kept"]).await;
+    let get = command::ringmaster(&demo.endpoints, &["get", "kept"]).await;
     assert_eq!((get.code, get.out.as_str()), (Some(0), "yes\n"), "{get:?}");
     demo.stop().await;
 }
@@ -189,21 +176,9 @@ async fn nodes_exit_when_the_demo_is_killed() {
     let mut demo = Running::start(&["--nodes=2"]).await;
     // also after a restart, which replaces the process image
     let (pid_before, first) = (demo.pids[0], api(&demo.endpoints[0]));
-    let old = first.status().await.expect("response").node.generation;
-    let restart = format!("http://{}/api/v1/admin/restart", demo.endpoints[0]);
-    let answer = http().post(restart).send().await.expect("response");
-    assert!(answer.status().is_success(), "{answer:?}");
-    eventually("it serves again", GENEROUS, async || {
-        let node = first.status().await.map_err(|e| e.to_string())?.node;
-        if node.generation > old && node.lifecycle == Lifecycle::Serving {
-            Ok(())
-        } else {
-            Err(format!("{:?} of {}", node.lifecycle, node.generation))
-        }
-    })
-    .await;
+    first.restart().await;
     assert_eq!(
-        pid(&demo.endpoints[0]).await,
+        api(&demo.endpoints[0]).pid().await,
         pid_before,
         "the same process"
     );
@@ -221,7 +196,7 @@ async fn nodes_exit_with_the_dashboard() {
     let members: MembersResponse = api(&endpoint).members().await.expect("response");
     let mut pids = Vec::new();
     for member in members.cluster_members.values() {
-        pids.push(pid(&member.address).await);
+        pids.push(api(&member.address).pid().await);
     }
     assert_eq!(pids.len(), 3);
     quits(&mut console);

@@ -2,13 +2,13 @@
 
 use std::{fs, process::Command};
 
+use anyhow::Context;
 use test_support::{
     cluster::Cluster,
+    command::{endpoints, succeeds},
     registry,
     wait::{GENEROUS, eventually},
 };
-
-use super::{backup::run, endpoints};
 
 /// Runs a tool of a registry until it succeeds, because the registry may still start.
 async fn tool(program: &str, args: &[&str]) -> Vec<u8> {
@@ -18,7 +18,7 @@ async fn tool(program: &str, args: &[&str]) -> Vec<u8> {
         let is_done = ended.status.success();
         is_done
             .then_some(ended.stdout)
-            .ok_or_else(|| String::from_utf8_lossy(&ended.stderr).into_owned())
+            .with_context(|| String::from_utf8_lossy(&ended.stderr).into_owned())
     })
     .await
 }
@@ -30,8 +30,8 @@ async fn imported(content: &[u8]) -> String {
     fs::write(&file, content).expect("written");
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);
-    run(&all, &["import", file.to_str().expect("UTF-8"), "--yes"]).await;
-    run(&all, &["export", "app/"]).await.out
+    succeeds(&all, &["import", file.to_str().expect("UTF-8"), "--yes"]).await;
+    succeeds(&all, &["export", "app/"]).await.out
 }
 
 const CONF: &str = r#"{"key":"app/conf","value":{"a":1}}"#;

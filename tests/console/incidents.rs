@@ -7,18 +7,12 @@ use serde_json::json;
 use test_support::{
     binaries::binaries,
     cluster::Cluster,
-    netns::{self, Traffic},
+    command::{LONG, endpoints},
+    dashboard::{COLUMNS, ROWS, both_are_well, both_show, connected_to, is_well, open, quits},
+    network::Traffic,
     pty::Terminal,
+    restarts::paused_restart,
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    COLUMNS, LONG, ROWS, connected_to,
-    connection::quits,
-    data::send_admin,
-    endpoints, is_well, open,
-    remedies::{both_are_well, both_show},
-    vanish::paused_restart,
 };
 
 /// A restart without its console ends by itself after this time.
@@ -30,7 +24,7 @@ async fn one_key_ends_the_standby_of_all_nodes() {
     let mut before = open(&endpoints(&cluster));
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     for node in 0..3 {
-        send_admin(&cluster, node, "standby", Lifecycle::Standby).await;
+        cluster.api(node).order("standby", Lifecycle::Standby).await;
     }
     // the node that it is given knows the others only from the ring
     let mut consoles = [before, open(&endpoints(&cluster)[..1])];
@@ -75,7 +69,7 @@ async fn a_dead_node_is_the_first_row_and_is_taken_out_of_the_ring() {
     take_out_node_4(later);
     let api = cluster.api(0);
     eventually("the ring has three members", GENEROUS, async || {
-        let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+        let ring = api.ring().await?;
         same("members", &ring.nodes.len(), &3)?;
         same("a change is running", &ring.transition.is_some(), &false)
     })
@@ -182,19 +176,21 @@ async fn a_split_cluster_is_merged_whole() {
 /// Its messages reach the others, but nothing that they begin reaches it.
 #[tokio::test]
 async fn a_node_that_no_other_reaches_is_named() {
-    let Some(mut cluster) = netns::Cluster::start(3).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &[]).await else {
         return;
     };
-    let mut console = open(&[cluster.address(0)]);
+    let mut console = open(&[cluster.nodes[0].address()]);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     for other in [0, 1] {
-        cluster.network.drop_packets(other, 2, Traffic::Unsolicited);
+        cluster
+            .network()
+            .drop_packets(other, 2, Traffic::Unsolicited);
     }
-    let mut consoles = [console, open(&[cluster.address(0)])];
+    let mut consoles = [console, open(&[cluster.nodes[0].address()])];
     both_show(&mut consoles, "the finding", |s| {
         s.contains("node-3 is unstable")
     });
-    cluster.network.heal();
+    cluster.network().heal();
     both_are_well(consoles, 3);
 }
 

@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use ringmaster_shared::event::EventCode;
 use serde_json::{Value, json};
 use test_support::{
-    cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    cluster::{Cluster, id},
+    command::{endpoints, ringmaster},
+    wait::GENEROUS,
 };
-
-use super::{endpoints, run::ringmaster};
 
 const KEYRING: &str = "RINGD_GOSSIP_KEYRING_FILE";
 
@@ -24,14 +24,6 @@ async fn new_key(dir: &Path, name: &str) -> (PathBuf, String) {
     std::fs::write(&path, &made.out).expect("written");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("set");
     (path, made.out.trim().to_owned())
-}
-
-async fn events(cluster: &Cluster, node: usize, codes: &[&str]) -> Vec<Value> {
-    let path = "/api/v1/events?limit=1000";
-    let answer: Value = cluster.api(node).get(path).await.expect("response");
-    let all = answer["events"].as_array().expect("a list").clone();
-    let wanted = |e: &Value| codes.iter().any(|code| e["code"] == *code);
-    all.into_iter().filter(wanted).collect()
 }
 
 /// Runs a `keys` command with JSON output and checks its exit code.
@@ -59,14 +51,12 @@ async fn cannot_join(cluster: &mut Cluster, keyring: &str, why: &str) {
     let node = cluster
         .add_wrapped(&seeds, Vec::new(), &[(KEYRING, keyring)])
         .await;
-    eventually("the node logs the reason", GENEROUS, async || {
-        let log = cluster.nodes[node].log();
-        if log.contains(why) { Ok(()) } else { Err(log) }
-    })
-    .await;
-    let events = events(cluster, 0, &["KEY_MISMATCH"]).await;
-    let mut messages = events.iter().filter_map(|e| e["message"].as_str());
-    let reported = messages.any(|text| text.contains(why));
+    cluster.nodes[node].prints(why).await;
+    let events = cluster.api(0).events(&[EventCode::KeyMismatch]).await;
+    let reported = events
+        .expect("response")
+        .iter()
+        .any(|e| e.message.contains(why));
     assert!(reported, "node-1 must report it too: {why}");
     let members = cluster.api(0).members().await.expect("response");
     assert!(
@@ -126,8 +116,7 @@ async fn keys_are_rotated_without_downtime() {
 
     // it returns with the old key, which the others still accept
     let seed = cluster.seed(0);
-    cluster.nodes[2].start(&seed);
-    assert!(cluster.responds(2).await);
+    cluster.run(2, &seed).await;
     cluster.agree().await;
     let listed = ringmaster(&all, &["keys", "list"]).await;
     assert_eq!(listed.code, Some(1), "{listed:?}");
@@ -152,19 +141,16 @@ async fn keys_are_rotated_without_downtime() {
     let mode = std::fs::metadata(&kept).expect("kept").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let seed = cluster.seed(0);
-    cluster.nodes[1].start(&seed);
-    assert!(cluster.responds(1).await);
+    cluster.run(1, &seed).await;
     cluster.agree().await;
     keys(&all, &["list"], 0).await;
 
     for (i, node) in cluster.nodes.iter().enumerate() {
         let log = node.log();
         assert!(!log.contains(&old) && !log.contains(&new), "{}", node.id);
-        let suspected = events(&cluster, i, &["MEMBER_SUSPECTED"]).await;
-        let wrong: Vec<&Value> = suspected
-            .iter()
-            .filter(|e| e["subject"] != "node-3")
-            .collect();
+        let suspected = cluster.api(i).events(&[EventCode::MemberSuspected]).await;
+        let mut wrong = suspected.expect("response");
+        wrong.retain(|e| e.subject != Some(id(2)));
         assert!(wrong.is_empty(), "only node-3 was killed: {wrong:?}");
     }
 }
@@ -195,13 +181,16 @@ async fn encryption_is_enabled_without_downtime() {
             let mut flags = cluster.seed(other);
             flags.push(keyring.clone());
             flags.extend(step.iter().map(|flag| (*flag).to_owned()));
-            cluster.nodes[i].start(&flags);
-            assert!(cluster.responds(i).await);
+            cluster.run(i, &flags).await;
             cluster.agree().await;
             cluster.reads(i, "news", &value).await;
             for node in 0..3 {
-                let codes = ["MEMBER_SUSPECTED", "MEMBER_DEAD", "KEY_MISMATCH"];
-                let wrong = events(&cluster, node, &codes).await;
+                let codes = [
+                    EventCode::MemberSuspected,
+                    EventCode::MemberDead,
+                    EventCode::KeyMismatch,
+                ];
+                let wrong = cluster.api(node).events(&codes).await.expect("response");
                 assert!(wrong.is_empty(), "step {n}, node-{}: {wrong:?}", i + 1);
             }
         }

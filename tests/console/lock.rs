@@ -2,19 +2,16 @@
 
 use std::fs;
 
+use anyhow::Context;
 use rustix::process::Signal;
 use test_support::{
     cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    command::{endpoints, ringmaster, signal, spawn, wait},
+    wait::{GENEROUS, eventually, holds},
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     time::timeout,
-};
-
-use super::{
-    endpoints,
-    run::{ringmaster, signal, spawn, wait},
 };
 
 /// Adds one line for the beginning and one for the end to a file.
@@ -123,7 +120,7 @@ async fn is_locked(all: &[String]) {
     eventually("it is locked", GENEROUS, async || {
         let listed = ringmaster(all, &["list", "--locks"]).await;
         let is_locked = listed.out.contains("sh -c") || listed.out.contains("sleep");
-        is_locked.then_some(()).ok_or(listed.out)
+        holds(is_locked, listed.out)
     })
     .await;
 }
@@ -138,7 +135,7 @@ async fn the_lock_of_a_killed_holder_stays_until_it_is_deleted() {
     let listed = eventually("the lock is listed", GENEROUS, async || {
         let listed = ringmaster(&all, &["list", "--locks"]).await;
         let has = listed.out.contains("a b") && listed.out.contains("kill -0");
-        has.then_some(listed.out.clone()).ok_or(listed.out)
+        has.then_some(listed.out.clone()).context(listed.out)
     })
     .await;
     let pid = holder.id().expect("it runs").to_string();

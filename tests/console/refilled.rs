@@ -2,12 +2,10 @@
 
 use std::{fs::OpenOptions, os::unix::fs::FileExt, path::Path};
 
-use test_support::wait::{GENEROUS, eventually};
-
-use super::{
-    endpoints,
-    restart::{restarted_with_data, same_cluster_with_data, start_with_keys, statuses},
-    run::ringmaster,
+use test_support::{
+    command::{endpoints, ringmaster},
+    restarts::{restarted_with_data, same_cluster_with_data, start_with_keys},
+    wait::{GENEROUS, eventually},
 };
 
 /// Inverts some bytes in the log of the store.
@@ -34,7 +32,7 @@ async fn a_clean_restart_succeeds_with_a_damaged_store() {
     let mut cluster = start_with_keys().await;
     let all = endpoints(&cluster);
     for victim in [0, 1] {
-        let before = statuses(&cluster).await;
+        let before = cluster.statuses().await;
         damage(&cluster.data_dir(victim));
         let done = ringmaster(&all, &["restart", "--clean", "--yes", "-o", "json"]).await;
         assert_eq!(done.code, Some(0), "{done:?}");
@@ -57,10 +55,10 @@ async fn a_clean_restart_succeeds_with_a_damaged_store() {
 async fn a_bootstrap_node_without_data_founds_no_cluster() {
     let mut cluster = start_with_keys().await;
     let all = endpoints(&cluster);
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     // the node runs, and may write a file in between
     eventually("its data directory is gone", GENEROUS, async || {
-        std::fs::remove_dir_all(cluster.data_dir(0)).map_err(|e| e.to_string())
+        Ok(std::fs::remove_dir_all(cluster.data_dir(0))?)
     })
     .await;
     let ended = ringmaster(&all, &["restart", "--clean", "--yes"]).await;

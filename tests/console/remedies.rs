@@ -5,39 +5,11 @@ use serde_json::json;
 use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
-    netns::{self, Traffic},
-    pty::Terminal,
-    wait::{GENEROUS, eventually},
+    command::{Ended, LONG, endpoints, ringmaster},
+    dashboard::{both_are_well, both_show, is_well, open},
+    network::Traffic,
+    wait::{GENEROUS, eventually, holds},
 };
-
-use super::{
-    LONG,
-    connection::quits,
-    data::send_admin,
-    endpoints, is_well, open,
-    run::{Ended, ringmaster},
-};
-
-/// Waits until both consoles show the same on the doctor's screen.
-pub fn both_show(
-    consoles: &mut [Terminal; 2],
-    what: &str,
-    shows: impl Fn(&str) -> bool,
-) -> Vec<String> {
-    let seen = consoles.iter_mut().map(|console| {
-        console.press("8");
-        console.wait_for(what, GENEROUS, &shows)
-    });
-    seen.collect()
-}
-
-pub fn both_are_well(consoles: [Terminal; 2], count: usize) {
-    for mut console in consoles {
-        console.press("1");
-        console.wait_for("a healthy cluster", LONG, |s| is_well(s, count));
-        quits(&mut console);
-    }
-}
 
 /// The verdicts of the commands, which must agree at any moment.
 async fn verdict(all: &[String]) -> (String, [Ended; 3]) {
@@ -59,14 +31,14 @@ async fn verdict(all: &[String]) -> (String, [Ended; 3]) {
 /// A clean restart would end the service that two of three nodes still give.
 #[tokio::test]
 async fn a_cut_network_is_named_and_heals_without_a_restart() {
-    let Some(mut cluster) = netns::Cluster::start_with(3, &FAST_DETECTION).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
         return;
     };
-    let all: Vec<String> = (0..3).map(|node| cluster.address(node)).collect();
+    let all = endpoints(&cluster);
     let mut before = open(&all);
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     for other in [1, 2] {
-        cluster.network.cut(0, other, Traffic::All);
+        cluster.network().cut(0, other, Traffic::All);
     }
     // no node reports it yet
     let at_once = ringmaster(&all, &["restart", "--clean", "--yes"]).await;
@@ -94,25 +66,25 @@ async fn a_cut_network_is_named_and_heals_without_a_restart() {
     assert_eq!(put.code, Some(0), "{put:?}");
     let (word, _) = verdict(&all).await;
     assert_eq!(word, "needs_attention");
-    cluster.network.heal();
+    cluster.network().heal();
     both_are_well(consoles, 3);
 }
 
 /// Only one path is cut: gossip reaches both nodes through the third.
 #[tokio::test]
 async fn a_single_cut_path_is_named() {
-    let Some(mut cluster) = netns::Cluster::start_with(3, &FAST_DETECTION).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
         return;
     };
-    let all: Vec<String> = (0..3).map(|node| cluster.address(node)).collect();
+    let all = endpoints(&cluster);
     let mut before = open(&all);
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
-    cluster.network.cut(0, 1, Traffic::All);
+    cluster.network().cut(0, 1, Traffic::All);
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "the cut path", |s| {
         s.contains("node-1 and node-2 do not reach each other") && s.contains("over TCP and UDP")
     });
-    cluster.network.heal();
+    cluster.network().heal();
     both_are_well(consoles, 3);
 }
 
@@ -194,14 +166,10 @@ async fn a_drained_node_is_resumed_with_one_key() {
     let all = endpoints(&cluster);
     let mut before = open(&all);
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
-    send_admin(&cluster, 2, "drain", Lifecycle::Draining).await;
+    cluster.api(2).order("drain", Lifecycle::Draining).await;
     eventually("all commands say so", GENEROUS, async || {
         let (word, _) = verdict(&all).await;
-        if word == "degraded" {
-            Ok(())
-        } else {
-            Err(word)
-        }
+        holds(word == "degraded", word)
     })
     .await;
     let mut consoles = [before, open(&all)];
@@ -226,8 +194,7 @@ async fn a_slow_disk_is_named() {
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 2));
     cluster.prepare(1);
     cluster.nodes[2].set_env("RINGD_BREAK", "slow-sync");
-    cluster.nodes[2].start(&seed);
-    assert!(cluster.responds(2).await);
+    cluster.run(2, &seed).await;
     cluster.agree().await;
     let all = endpoints(&cluster);
     eventually("the finding", GENEROUS, async || {
@@ -237,11 +204,7 @@ async fn a_slow_disk_is_named() {
                 .await;
         }
         let check = ringmaster(&all, &["check"]).await;
-        if check.out.contains("The disk of node-3 is slow") {
-            Ok(())
-        } else {
-            Err(check.out)
-        }
+        holds(check.out.contains("The disk of node-3 is slow"), check.out)
     })
     .await;
     let mut consoles = [before, open(&all)];
@@ -260,11 +223,7 @@ async fn a_slow_disk_is_named() {
 async fn an_interrupted_upgrade_is_continued() {
     let mut cluster = Cluster::empty().await;
     cluster.install(&binaries().ringd);
-    cluster.add(&[]).await;
-    let seed = cluster.seed(0);
-    cluster.add(&seed).await;
-    cluster.add(&seed).await;
-    cluster.agree().await;
+    cluster.form(3).await;
     let all = endpoints(&cluster);
     cluster.install(&binaries().ringd);
     let mut before = open(&all);
@@ -272,7 +231,7 @@ async fn an_interrupted_upgrade_is_continued() {
     before.wait_for("the new program", GENEROUS, |s| {
         s.contains("no node runs it yet")
     });
-    send_admin(&cluster, 0, "restart", Lifecycle::Serving).await;
+    cluster.api(0).order("restart", Lifecycle::Serving).await;
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "what is left", |s| {
         s.contains("An upgrade is unfinished: node-2 and node-3 still run the old program")

@@ -1,115 +1,21 @@
 //! Clean restart: from the dashboard, from scripts, refused, and cancelled.
 
+use anyhow::bail;
 use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
 use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
-    pty::Terminal,
-    wait::{GENEROUS, eventually, same},
+    command::{LONG, endpoints, interrupt, ringmaster, spawn, wait},
+    dashboard::{confirm, is_well, open, open_preview, quits},
+    restarts::{has_started, restarted_with_data, same_cluster_with_data, start_with_keys},
+    wait::{GENEROUS, eventually},
 };
-
-use super::{
-    LONG,
-    connection::quits,
-    endpoints, is_well, open,
-    run::{interrupt, ringmaster, spawn, wait},
-};
-
-const KEYS: usize = 30;
-
-/// The status of each node, by index.
-pub async fn statuses(cluster: &Cluster) -> Vec<StatusResponse> {
-    let mut all = Vec::new();
-    for i in 0..cluster.nodes.len() {
-        all.push(cluster.api(i).status().await.expect("response"));
-    }
-    all
-}
-
-/// Starts three nodes and writes [`KEYS`] keys.
-pub async fn start_with_keys() -> Cluster {
-    let cluster = Cluster::start(3).await;
-    write_keys(&cluster).await;
-    cluster
-}
-
-pub async fn write_keys(cluster: &Cluster) {
-    for n in 0..KEYS {
-        let key = format!("kept-{n}");
-        cluster
-            .write(n % 3, &key, &json!({ "n": n }), GENEROUS)
-            .await;
-    }
-}
-
-/// All nodes must have restarted with the same process ID, in the same cluster, with all keys.
-pub async fn restarted_with_data(cluster: &mut Cluster, before: &[StatusResponse]) {
-    cluster.agree().await;
-    let after = statuses(cluster).await;
-    for (old, new) in before.iter().zip(&after) {
-        let id = &old.node.id;
-        assert_eq!(new.node.pid, old.node.pid, "{id} is another process");
-        assert!(
-            new.node.generation > old.node.generation,
-            "{id} did not restart"
-        );
-        assert_eq!(new.cluster.cluster_id, old.cluster.cluster_id, "{id}");
-        assert!(new.cluster.ring_epoch >= old.cluster.ring_epoch, "{id}");
-        assert_eq!(
-            new.cluster.ring_digest, after[0].cluster.ring_digest,
-            "{id}"
-        );
-    }
-    for i in 0..cluster.nodes.len() {
-        for n in 0..KEYS {
-            cluster
-                .reads(i, &format!("kept-{n}"), &json!({ "n": n }))
-                .await;
-        }
-    }
-}
-
-/// All nodes must be in the same cluster as before, with all keys.
-pub async fn same_cluster_with_data(cluster: &Cluster, before: &[StatusResponse]) {
-    for status in statuses(cluster).await {
-        let id = &status.cluster.cluster_id;
-        assert_eq!(id, &before[0].cluster.cluster_id, "{}", status.node.id);
-    }
-    for i in 0..cluster.nodes.len() {
-        for n in 0..KEYS {
-            let key = format!("kept-{n}");
-            cluster.reads(i, &key, &json!({ "n": n })).await;
-        }
-    }
-}
-
-/// Waits until a node stops serving.
-pub async fn has_started(cluster: &Cluster) {
-    eventually("the restart begins", GENEROUS, async || {
-        if stopped_serving(cluster).await {
-            return Ok(());
-        }
-        Err("all nodes serve".to_owned())
-    })
-    .await;
-}
-
-/// Whether a node does not serve.
-pub async fn stopped_serving(cluster: &Cluster) -> bool {
-    for i in 0..cluster.nodes.len() {
-        match cluster.api(i).status().await {
-            Ok(status) if status.node.lifecycle == Lifecycle::Serving => {}
-            _ => return true,
-        }
-    }
-    false
-}
 
 #[tokio::test]
 async fn from_the_dashboard_with_preview_and_confirmation() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let mut console = open(&endpoints(&cluster));
     let steps = [
         "put in standby",
@@ -124,7 +30,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     console.press("yes\r");
     let refused = "type exactly: clean restart 3 nodes";
     console.wait_for("the refusal", GENEROUS, |s| s.contains(refused));
-    for (old, new) in before.iter().zip(statuses(&cluster).await) {
+    for (old, new) in before.iter().zip(cluster.statuses().await) {
         let (old, new) = (old.node.generation, new.node.generation);
         assert_eq!(old, new, "restarted without confirmation");
     }
@@ -146,7 +52,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     assert_eq!(canary, None, "the canary key was not deleted");
 
     // then a rolling restart from the same screen
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     open_preview(&mut console, "rolling", &["restart node-1; continue when"]);
     confirm(&mut console, "rolling");
     let done = "rolling restart of 3 nodes done in";
@@ -158,7 +64,7 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
 #[tokio::test]
 async fn nodes_return_after_a_cancel_on_the_dashboard() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let mut console = open(&endpoints(&cluster));
     open_preview(&mut console, "clean", &[]);
     confirm(&mut console, "clean");
@@ -175,31 +81,11 @@ async fn nodes_return_after_a_cancel_on_the_dashboard() {
     quits(&mut console);
 }
 
-pub fn confirm(console: &mut Terminal, kind: &str) {
-    console.press("\r");
-    let words = format!("{kind} restart 3 nodes");
-    let question = format!("Type {words}");
-    console.wait_for("the question", GENEROUS, |s| s.contains(&question));
-    console.press(&format!("{words}\r"));
-}
-
-/// Opens the preview of a restart, and waits until it has the status of all nodes.
-pub fn open_preview(console: &mut Terminal, kind: &str, steps: &[&str]) {
-    console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
-    let command = format!(":restart {kind}\r");
-    let ready = |s: &str| s.contains("Ready to start");
-    let seen = console.press_until(&command, "the preview", GENEROUS, ready);
-    assert!(seen.contains("not started"), "{seen}");
-    for step in steps {
-        assert!(seen.contains(step), "no {step}: {seen}");
-    }
-}
-
 #[tokio::test]
 async fn from_a_script_after_a_plan() {
     let mut cluster = start_with_keys().await;
     let all = endpoints(&cluster);
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let plan = ringmaster(&all, &["restart", "--clean"]).await;
     assert_eq!(plan.code, Some(0), "{plan:?}");
     assert!(
@@ -214,7 +100,7 @@ async fn from_a_script_after_a_plan() {
         Some(6),
         "{plan:?}"
     );
-    for (old, new) in before.iter().zip(statuses(&cluster).await) {
+    for (old, new) in before.iter().zip(cluster.statuses().await) {
         assert_eq!(
             old.node.generation, new.node.generation,
             "the plan restarted it"
@@ -232,7 +118,7 @@ async fn from_a_script_after_a_plan() {
     assert!(steps.iter().all(|step| step["state"] == "done"), "{report}");
     restarted_with_data(&mut cluster, &before).await;
 
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let done = ringmaster(&all, &["restart", "--clean", "--yes"]).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(done.out.contains("clean restart done in"), "{done:?}");
@@ -285,7 +171,7 @@ const STANDBY: &str = "/api/v1/admin/standby";
 #[tokio::test]
 async fn nodes_return_when_their_standby_times_out() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     send_to_all(&cluster, STANDBY, &json!({"hold_seconds": 2})).await;
     wait_for_new_generations(&cluster, &before).await;
     restarted_with_data(&mut cluster, &before).await;
@@ -294,17 +180,11 @@ async fn nodes_return_when_their_standby_times_out() {
 #[tokio::test]
 async fn nodes_return_from_standby_with_cleared_gossip_state() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     send_to_all(&cluster, STANDBY, &json!({"hold_seconds": 300})).await;
-    eventually("all in standby", GENEROUS, async || {
-        for i in 0..3 {
-            let status = cluster.api(i).status().await;
-            let lifecycle = status.map_err(|e| format!("{e:#}"))?.node.lifecycle;
-            same("lifecycle", &lifecycle, &Lifecycle::Standby)?;
-        }
-        Ok(())
-    })
-    .await;
+    for api in cluster.apis() {
+        api.becomes(Lifecycle::Standby).await;
+    }
     send_to_all(&cluster, "/api/v1/admin/clear-gossip", &json!({})).await;
     // a request during standby changes its duration
     send_to_all(&cluster, STANDBY, &json!({"hold_seconds": 1})).await;
@@ -315,13 +195,9 @@ async fn nodes_return_from_standby_with_cleared_gossip_state() {
 async fn wait_for_new_generations(cluster: &Cluster, before: &[StatusResponse]) {
     eventually("all nodes restarted", LONG, async || {
         for (i, old) in before.iter().enumerate() {
-            let status = cluster
-                .api(i)
-                .status()
-                .await
-                .map_err(|e| format!("{e:#}"))?;
+            let status = cluster.api(i).status().await?;
             if status.node.generation <= old.node.generation {
-                return Err(format!("{} has not restarted", old.node.id));
+                bail!("{} has not restarted", old.node.id);
             }
         }
         Ok(())
@@ -332,7 +208,7 @@ async fn wait_for_new_generations(cluster: &Cluster, before: &[StatusResponse]) 
 #[tokio::test]
 async fn nodes_return_after_a_cancel_with_sigint() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let restart = spawn(&endpoints(&cluster), &["restart", "--clean", "--yes"]);
     has_started(&cluster).await;
     interrupt(&restart);

@@ -2,21 +2,18 @@
 
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
-use test_support::cluster::Cluster;
-
-use super::{
-    endpoints,
-    load::Load,
-    restart::{restarted_with_data, start_with_keys, statuses},
-    run::{ringmaster, signal, wait},
-    vanish::paused_when,
+use test_support::{
+    cluster::Cluster,
+    command::{endpoints, ringmaster, signal, wait},
+    load::{Load, STRICT},
+    restarts::{paused_when, restarted_with_data, start_with_keys},
 };
 
 /// Clients that retry a request once must see no failure.
 async fn restart_under_load(cluster: &mut Cluster) {
     let all = endpoints(cluster);
-    let before = statuses(cluster).await;
-    let load = Load::start(cluster);
+    let before = cluster.statuses().await;
+    let load = Load::start(&cluster.apis(), STRICT);
     let done = ringmaster(&all, &["restart", "--rolling", "--yes", "--output", "json"]).await;
     let tally = load.stop().await;
     assert_eq!(done.code, Some(0), "{done:?}");
@@ -27,7 +24,7 @@ async fn restart_under_load(cluster: &mut Cluster) {
     assert!(steps.iter().all(|step| step["state"] == "done"), "{report}");
     assert_eq!(steps.len(), 4, "preflight and three nodes: {report}");
     restarted_with_data(cluster, &before).await;
-    tally.assert_none_failed();
+    tally.assert_retried_without_loss();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,7 +42,7 @@ async fn a_rolling_restart_loses_no_request() {
 #[tokio::test]
 async fn an_interrupted_restart_continues_where_it_was() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let restarted = async || {
         let status = cluster.api(0).status().await;
         status.is_ok_and(|now| {
@@ -58,7 +55,7 @@ async fn an_interrupted_restart_continues_where_it_was() {
     signal(&console, Signal::CONT);
     let ended = wait(console).await;
     assert_ne!(ended.code, Some(0), "{ended:?}");
-    let first = statuses(&cluster).await[0].node.generation;
+    let first = cluster.statuses().await[0].node.generation;
 
     let all = endpoints(&cluster);
     let report = ringmaster(&all, &["doctor"]).await;
@@ -68,7 +65,7 @@ async fn an_interrupted_restart_continues_where_it_was() {
     let done = ringmaster(&all, &rest).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     restarted_with_data(&mut cluster, &before).await;
-    assert_eq!(statuses(&cluster).await[0].node.generation, first);
+    assert_eq!(cluster.statuses().await[0].node.generation, first);
     let report = ringmaster(&all, &["doctor"]).await;
     assert!(!report.out.contains("RESTART_UNFINISHED"), "{report:?}");
 }

@@ -2,9 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use test_support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
-
-use super::{COLUMNS, ROWS, connection::quits, endpoints, flags, is_well, open};
+use test_support::{
+    binaries::binaries,
+    cluster::Cluster,
+    command::{endpoints, flags},
+    dashboard::{COLUMNS, ROWS, is_well, open, quits},
+    pty::Terminal,
+    wait::GENEROUS,
+};
 
 /// Key, and a text that only its screen has.
 const SCREENS: [(&str, &str); 9] = [

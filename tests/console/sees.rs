@@ -1,35 +1,29 @@
 //! Membership views and gossip status, in the API and on the dashboard, with a killed node, a
 //! paused node, and an unreachable seed.
 
+use anyhow::{Context, bail};
 use ringmaster_shared::{
     api::{
         membership::{GossipStatusResponse, ObservationsResponse, RumorsResponse},
         observations::disagreements,
     },
-    id::NodeId,
     member::MemberStatus,
 };
 use test_support::{
     client::Api,
-    cluster::{Cluster, FAST_DETECTION},
-    node::free_port,
-    wait::{GENEROUS, eventually},
+    cluster::{Cluster, FAST_DETECTION, id},
+    command::endpoints,
+    dashboard::{is_well, open, quits},
+    port::free_port,
+    wait::{GENEROUS, eventually, holds},
 };
 
-use super::{connection::quits, endpoints, is_well, open};
-
-fn id(index: usize) -> NodeId {
-    NodeId::new(&format!("node-{}", index + 1)).expect("a name")
+async fn observations(api: &Api) -> anyhow::Result<ObservationsResponse> {
+    api.get("/api/v1/observations").await
 }
 
-async fn observations(api: &Api) -> Result<ObservationsResponse, String> {
-    let seen = api.get("/api/v1/observations").await;
-    seen.map_err(|e| format!("{e:#}"))
-}
-
-async fn gossip_status(api: &Api) -> Result<GossipStatusResponse, String> {
-    let status = api.get("/gossip/status").await;
-    status.map_err(|e| format!("{e:#}"))
+async fn gossip_status(api: &Api) -> anyhow::Result<GossipStatusResponse> {
+    api.get("/gossip/status").await
 }
 
 #[tokio::test]
@@ -43,7 +37,7 @@ async fn views_and_gossip_status_of_a_healthy_cluster() {
         let full = seen.observers.iter().all(|o| o.sees.len() == 3);
         (answered == 3 && full && seen.disagreements.is_empty())
             .then_some(seen.clone())
-            .ok_or(format!("{seen:?}"))
+            .with_context(|| format!("{seen:?}"))
     })
     .await;
     for observer in &seen.observers {
@@ -63,7 +57,7 @@ async fn views_and_gossip_status_of_a_healthy_cluster() {
         let status = gossip_status(&api).await?.gossip_status;
         (status.probes.direct > 2)
             .then_some(status.clone())
-            .ok_or(format!("{status:?}"))
+            .with_context(|| format!("{status:?}"))
     })
     .await;
     assert!(status.probes.round_trip_p50_ms.is_some_and(|ms| ms > 0.0));
@@ -94,9 +88,10 @@ async fn a_killed_node_is_marked_dead_with_a_reason() {
                 let sight = seen.observers[i].views.get(&id(2));
                 sight.is_some_and(|s| s.status == MemberStatus::Dead && !s.by.is_empty())
             };
-            (seen.observers.len() == 3 && dead(0) && dead(1))
-                .then_some(())
-                .ok_or(format!("{seen:?}"))
+            holds(
+                seen.observers.len() == 3 && dead(0) && dead(1),
+                format!("{seen:?}"),
+            )
         },
     )
     .await;
@@ -149,12 +144,12 @@ async fn suspicions_and_unreachable_seeds_are_listed() {
         async || {
             let seeds = gossip_status(&api).await?.gossip_status.seeds;
             let [first, second] = seeds.as_slice() else {
-                return Err(format!("{seeds:?}"));
+                bail!("{seeds:?}");
             };
             let good = first.reachable && first.answered_by == Some(id(0));
             let bad =
                 !second.reachable && second.address == unreachable && second.last_error.is_some();
-            (good && bad).then_some(()).ok_or(format!("{seeds:?}"))
+            holds(good && bad, format!("{seeds:?}"))
         },
     )
     .await;
@@ -163,7 +158,9 @@ async fn suspicions_and_unreachable_seeds_are_listed() {
         let status = gossip_status(&api).await?.gossip_status;
         let about = status.suspicions.iter().find(|s| s.about == id(1));
         let named = about.filter(|s| !s.accusers.is_empty());
-        named.cloned().ok_or(format!("{:?}", status.suspicions))
+        named
+            .cloned()
+            .with_context(|| format!("{:?}", status.suspicions))
     })
     .await;
     assert!(suspicion.ends_in_ms > 0 && suspicion.confirmations <= suspicion.wanted);
@@ -171,9 +168,10 @@ async fn suspicions_and_unreachable_seeds_are_listed() {
     cluster.agree().await;
     eventually("a refuted suspicion, or a death", GENEROUS, async || {
         let counts = gossip_status(&api).await?.gossip_status.counts;
-        (counts.suspicions_refuted + counts.deaths > 0)
-            .then_some(())
-            .ok_or(format!("{counts:?}"))
+        holds(
+            counts.suspicions_refuted + counts.deaths > 0,
+            format!("{counts:?}"),
+        )
     })
     .await;
 }

@@ -3,14 +3,9 @@
 use ringmaster_shared::member::Lifecycle;
 use test_support::{
     cluster::Cluster,
-    node::free_port,
+    command::{Ended, endpoints, ringmaster},
+    port::free_port,
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    endpoints,
-    restart::statuses,
-    run::{Ended, ringmaster},
 };
 
 /// The message must name all clusters, all endpoints, and the solution.
@@ -29,7 +24,7 @@ async fn check_and_restart_refuse_three_separate_clusters() {
         cluster.sees_quorum(i, true).await;
     }
     let all = endpoints(&cluster);
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let ids: Vec<String> = before
         .iter()
         .map(|s| s.cluster.cluster_id.clone())
@@ -48,7 +43,7 @@ async fn check_and_restart_refuse_three_separate_clusters() {
         assert!(refused.err.contains("refused"), "{how}: {refused:?}");
         names_all(&refused.err, &ids, &all, &refused);
     }
-    for (old, new) in before.iter().zip(statuses(&cluster).await) {
+    for (old, new) in before.iter().zip(cluster.statuses().await) {
         let id = &old.node.id;
         assert_eq!(new.node.generation, old.node.generation, "{id} restarted");
         assert_eq!(new.node.lifecycle, Lifecycle::Serving, "{id}");
@@ -65,7 +60,7 @@ async fn a_joining_endpoint_does_not_hide_the_cluster() {
     cluster.add(&[unreachable]).await;
     let joining = cluster.api(1);
     eventually("it waits for its seed", GENEROUS, async || {
-        let status = joining.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = joining.status().await?;
         same("lifecycle", &status.node.lifecycle, &Lifecycle::Joining)?;
         same(
             "waiting_for is set",

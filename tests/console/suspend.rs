@@ -1,8 +1,12 @@
 //! Ctrl+Z and `fg` with the dashboard, in a shell with job control.
 
-use test_support::{binaries::binaries, node::free_port, pty::Terminal, wait::GENEROUS};
-
-use super::{COLUMNS, ROWS};
+use test_support::{
+    binaries::binaries,
+    dashboard::{COLUMNS, ROWS},
+    port::free_port,
+    pty::Terminal,
+    wait::GENEROUS,
+};
 
 /// The job includes the shell of a script, and the other commands of a pipeline.
 #[test]

@@ -3,13 +3,15 @@
 use std::process::Stdio;
 
 use reqwest::Method;
-use test_support::{binaries::binaries, cluster::Cluster, pty::Terminal, wait::GENEROUS};
-use tokio::process::Command;
-
-use super::{
-    endpoints, is_well, open,
-    run::{Ended, wait},
+use test_support::{
+    binaries::binaries,
+    cluster::Cluster,
+    command::{Ended, endpoints, flags, wait},
+    dashboard::{COLUMNS, ROWS, is_well, open},
+    pty::Terminal,
+    wait::GENEROUS,
 };
+use tokio::process::Command;
 
 /// Runs a shell script with `ringmaster` in its `PATH`.
 async fn shell(cluster: &Cluster, script: &str) -> Ended {
@@ -268,8 +270,8 @@ async fn control_characters_are_escaped() {
     let all = endpoints(&cluster);
     for output in ["table", "json"] {
         let mut args = vec!["get", "k", "--output", output];
-        args.extend(super::flags(&all));
-        let mut terminal = Terminal::spawn(program, &args, super::ROWS, super::COLUMNS);
+        args.extend(flags(&all));
+        let mut terminal = Terminal::spawn(program, &args, ROWS, COLUMNS);
         terminal.wait_for("the value, escaped", GENEROUS, |s| s.contains(escaped));
     }
 }

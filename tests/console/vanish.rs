@@ -1,44 +1,28 @@
 //! Restarts whose console exits or hangs: the nodes recover by themselves, or a second operator
 //! takes over. Concurrent restarts.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use anyhow::bail;
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
 use test_support::{
     cluster::Cluster,
+    command::{endpoints, ringmaster, signal, spawn, wait},
+    dashboard::{confirm, is_well, open, open_preview},
+    restarts::{has_started, paused_restart, same_cluster_with_data, start_with_keys},
     wait::{GENEROUS, eventually},
-};
-use tokio::time::sleep;
-
-use super::{
-    endpoints, open,
-    restart::{
-        confirm, has_started, open_preview, same_cluster_with_data, start_with_keys, statuses,
-        stopped_serving,
-    },
-    run::{ringmaster, signal, spawn, wait},
 };
 
 /// Seconds until all nodes serve again, according to the operations guide.
 const RECOVERY_LIMIT: u64 = 15;
-/// How long a restart runs between two looks at the nodes.
-const STEP: Duration = Duration::from_millis(5);
-
 /// Waits until all nodes serve, and checks the time limit.
 async fn all_serve_again(cluster: &mut Cluster, since: Instant, how: &str) {
     eventually(&format!("all serve after {how}"), GENEROUS, async || {
         for i in 0..cluster.nodes.len() {
-            let status = cluster
-                .api(i)
-                .status()
-                .await
-                .map_err(|e| format!("{e:#}"))?;
+            let status = cluster.api(i).status().await?;
             if status.node.lifecycle != Lifecycle::Serving {
-                return Err(format!(
-                    "{} is {:?}",
-                    status.node.id, status.node.waiting_for
-                ));
+                bail!("{} is {:?}", status.node.id, status.node.waiting_for);
             }
         }
         Ok(())
@@ -52,7 +36,7 @@ async fn all_serve_again(cluster: &mut Cluster, since: Instant, how: &str) {
 #[tokio::test]
 async fn nodes_recover_when_the_command_is_killed() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     for how in [Signal::KILL, Signal::HUP, Signal::TERM, Signal::INT] {
         let restart = paused_restart(&cluster).await;
         signal(&restart, how);
@@ -68,7 +52,7 @@ async fn nodes_recover_when_the_command_is_killed() {
 #[tokio::test]
 async fn nodes_recover_when_the_dashboard_is_killed() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     for how in [Signal::KILL, Signal::HUP] {
         let mut console = open(&endpoints(&cluster));
         open_preview(&mut console, "clean", &[]);
@@ -82,36 +66,10 @@ async fn nodes_recover_when_the_dashboard_is_killed() {
     same_cluster_with_data(&cluster, &before).await;
 }
 
-/// Starts a clean restart and pauses its console in the middle, like a suspended laptop.
-pub async fn paused_restart(cluster: &Cluster) -> tokio::process::Child {
-    paused_when(cluster, "--clean", async || stopped_serving(cluster).await).await
-}
-
-/// Starts a restart, and pauses its console when `is_there`. The console is paused for each look at the nodes, so
-/// that it cannot finish between them.
-pub async fn paused_when(
-    cluster: &Cluster,
-    kind: &str,
-    is_there: impl AsyncFn() -> bool,
-) -> tokio::process::Child {
-    let mut console = spawn(&endpoints(cluster), &["restart", kind, "--yes"]);
-    loop {
-        signal(&console, Signal::STOP);
-        if is_there().await {
-            return console;
-        }
-        if let Some(exit) = console.try_wait().expect("a child") {
-            panic!("the restart is over, {exit}: {:?}", wait(console).await);
-        }
-        signal(&console, Signal::CONT);
-        sleep(STEP).await;
-    }
-}
-
 #[tokio::test]
 async fn a_second_operator_can_finish_the_restart() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let all = endpoints(&cluster);
     let first = paused_restart(&cluster).await;
     let others = ["restart", "--rolling", "--yes"];
@@ -122,13 +80,13 @@ async fn a_second_operator_can_finish_the_restart() {
     let done = ringmaster(&all, &["restart", "--finish", "--yes"]).await;
     assert_eq!(done.code, Some(0), "{done:?}");
     assert!(done.out.contains("clean restart done in"), "{done:?}");
-    let finished = statuses(&cluster).await;
+    let finished = cluster.statuses().await;
     // the first console continues and must not restart the nodes again
     signal(&first, Signal::CONT);
     let ended = wait(first).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
     cluster.agree().await;
-    for (after, now) in finished.iter().zip(statuses(&cluster).await) {
+    for (after, now) in finished.iter().zip(cluster.statuses().await) {
         assert_eq!(
             after.node.generation, now.node.generation,
             "restarted again"
@@ -140,9 +98,9 @@ async fn a_second_operator_can_finish_the_restart() {
 #[tokio::test]
 async fn a_second_operator_can_abort_the_restart() {
     let mut cluster = start_with_keys().await;
-    let before = statuses(&cluster).await;
+    let before = cluster.statuses().await;
     let mut console = open(&endpoints(&cluster));
-    console.wait_for("a connection", GENEROUS, |s| super::is_well(s, 3));
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     console.press("7");
     let first = paused_restart(&cluster).await;
     let since = Instant::now();

@@ -3,24 +3,14 @@
 use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
-    node::free_port,
+    command::{endpoints, ringmaster, succeeds},
+    port::free_port,
     wait::{GENEROUS, eventually, same},
 };
 
-use super::{
-    endpoints,
-    run::{Ended, ringmaster},
-};
-
-async fn ok(all: &[String], args: &[&str]) -> Ended {
-    let ended = ringmaster(all, args).await;
-    assert_eq!(ended.code, Some(0), "{args:?}: {ended:?}");
-    ended
-}
-
 async fn ok_json(all: &[String], args: &[&str]) -> Value {
     let args: Vec<&str> = args.iter().copied().chain(["--output", "json"]).collect();
-    ok(all, &args).await.json()
+    succeeds(all, &args).await.json()
 }
 
 /// The command must fail with `why` on standard error and nothing on standard output.
@@ -50,12 +40,12 @@ async fn output_and_exit_codes() {
     assert_eq!(check.code, Some(1), "{check:?}");
     assert_eq!(check.json()["ok"], false);
     assert!(check.out.contains("node-3"), "{check:?}");
-    ok(&all, &["status"]).await;
-    ok(&all, &["quorum"]).await;
-    ok(&all, &["put", "with:two", "enough"]).await;
+    succeeds(&all, &["status"]).await;
+    succeeds(&all, &["quorum"]).await;
+    succeeds(&all, &["put", "with:two", "enough"]).await;
     // the first endpoint is down, so the console uses the next one
     let reversed: Vec<String> = all.iter().rev().cloned().collect();
-    ok(&reversed, &["get", "with:two"]).await;
+    succeeds(&reversed, &["get", "with:two"]).await;
 
     cluster.nodes[1].kill9();
     cluster.sees_quorum(0, false).await;
@@ -82,25 +72,25 @@ async fn output_and_exit_codes() {
 }
 
 async fn tables(all: &[String]) {
-    let status = ok(all, &["status"]).await.out;
+    let status = succeeds(all, &["status"]).await.out;
     assert!(
         status.contains("node-1") && status.contains("healthy"),
         "{status}"
     );
     assert!(status.contains("3 of 3 alive"), "{status}");
-    let members = ok(all, &["members"]).await.out;
+    let members = succeeds(all, &["members"]).await.out;
     assert!(members.starts_with("NODE"), "{members}");
     assert_eq!(members.matches("serving").count(), 3, "{members}");
-    let ring = ok(all, &["ring"]).await.out;
+    let ring = succeeds(all, &["ring"]).await.out;
     assert!(
         ring.contains("OWNS %") && ring.contains("256 partitions"),
         "{ring}"
     );
-    let located = ok(all, &["ring", "user:42"]).await.out;
+    let located = succeeds(all, &["ring", "user:42"]).await.out;
     assert!(located.contains("user:42 hashes to"), "{located}");
-    let quorum = ok(all, &["quorum"]).await.out;
+    let quorum = succeeds(all, &["quorum"]).await.out;
     assert!(quorum.contains("256 with all replicas"), "{quorum}");
-    let check = ok(all, &["check"]).await.out;
+    let check = succeeds(all, &["check"]).await.out;
     assert!(
         check.contains("views_agree") && !check.contains("FAILED"),
         "{check}"
@@ -131,26 +121,26 @@ async fn data(cluster: &Cluster, all: &[String]) {
     let read = ok_json(all, &["get", "dir/a key"]).await;
     assert_eq!(read["value"], json!({"n": 1}));
     let context = read["context"].as_str().expect("a context").to_owned();
-    ok(all, &["put", "dir/a key", "text", "--context", &context]).await;
-    let read = ok(all, &["get", "dir/a key", "--consistency", "all"]).await;
+    succeeds(all, &["put", "dir/a key", "text", "--context", &context]).await;
+    let read = succeeds(all, &["get", "dir/a key", "--consistency", "all"]).await;
     assert_eq!(read.out, "text\n");
-    ok(all, &["put", "negative", "-5"]).await;
+    succeeds(all, &["put", "negative", "-5"]).await;
     let api = cluster.api(1);
     eventually("negative", GENEROUS, async || {
-        let found = api.value("negative").await.map_err(|e| e.to_string())?;
+        let found = api.value("negative").await?;
         same("the value", &found, &Some(json!(-5)))
     })
     .await;
-    let gone = ok(all, &["del", "dir/a key"]).await;
+    let gone = succeeds(all, &["del", "dir/a key"]).await;
     assert!(gone.out.contains("dir/a key: synced on"), "{gone:?}");
     fails(all, &["get", "dir/a key"], 1, "not found").await;
 
-    ok(all, &["put", "dir/1", "1"]).await;
-    ok(all, &["put", "dir/2", "2"]).await;
+    succeeds(all, &["put", "dir/1", "1"]).await;
+    succeeds(all, &["put", "dir/2", "2"]).await;
     let first = ok_json(all, &["list", "dir/", "--limit", "1"]).await;
     assert_eq!(first["keys"], json!(["dir/1"]));
     let cursor = first["cursor"].as_str().expect("a cursor");
-    let rest = ok(all, &["list", "dir/", "--cursor", cursor]).await;
+    let rest = succeeds(all, &["list", "dir/", "--cursor", cursor]).await;
     assert_eq!(rest.out, "dir/2\n");
     fails(
         all,
@@ -159,8 +149,8 @@ async fn data(cluster: &Cluster, all: &[String]) {
         "one key",
     )
     .await;
-    ok(all, &["del", "dir/1", "dir/2"]).await;
-    assert_eq!(ok(all, &["list", "dir/"]).await.out, "");
+    succeeds(all, &["del", "dir/1", "dir/2"]).await;
+    assert_eq!(succeeds(all, &["list", "dir/"]).await.out, "");
 }
 
 async fn misuse(all: &[String]) {

@@ -3,14 +3,10 @@
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
-    client::{Api, http},
     cluster::Cluster,
-    node::{Node, free_port},
-};
-
-use super::{
-    endpoints,
-    run::{ringmaster, spawn, wait},
+    command::{endpoints, ringmaster, spawn, wait},
+    node::Node,
+    port::free_port,
 };
 
 /// Three nodes that are not started, and their endpoints.
@@ -23,9 +19,8 @@ fn nodes(root: &TempDir) -> (Vec<Node>, Vec<String>) {
 
 /// Sends one write and one read through every node, without retries.
 async fn all_accept_requests(nodes: &[Node], key: &str) {
-    let http = http();
     for node in nodes {
-        let api = Api::new(http.clone(), node.port);
+        let api = node.api();
         let written = api.put(key, &json!(node.port)).await.expect("response");
         assert_eq!(written.status, 200, "{}: {}", node.id, written.text());
         let read = api.read(key).await.expect("response");

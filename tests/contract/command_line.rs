@@ -12,13 +12,12 @@ use std::{
 use test_support::{
     binaries::{binaries, install},
     cluster::Cluster,
-    node::free_port,
+    disk::SmallDisk,
+    port::free_port,
     pty::Terminal,
     skip::skipped,
     wait::GENEROUS,
 };
-
-use crate::faults::disk::SmallDisk;
 
 /// Runs `ringd` until it exits, for command lines that must fail.
 fn ringd(arguments: &[&str]) -> Output {

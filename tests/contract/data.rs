@@ -127,10 +127,8 @@ async fn a_cursor_works_after_the_loss_of_its_node() {
         let path = format!("/api/v1/data?limit=10&cursor={after}");
         let api = cluster.api(through % 2);
         through += 1;
-        let page: ListResponse = eventually("the next page", GENEROUS, async || {
-            api.get(&path).await.map_err(|e| format!("{e:#}"))
-        })
-        .await;
+        let page: ListResponse =
+            eventually("the next page", GENEROUS, async || api.get(&path).await).await;
         found.extend(page.keys);
         assert!(found.len() <= want.len(), "pages overlap");
         cursor = page.cursor;
@@ -256,7 +254,7 @@ async fn responses_name_replicas() {
         assert_eq!(put.expect("response").status, 200, "{level}");
         // the one replica that answers may have missed the writes so far
         let read: ReadResponse = eventually("a replica has the key", GENEROUS, async || {
-            api.get(&path).await.map_err(|e| format!("{e:#}"))
+            api.get(&path).await
         })
         .await;
         if level != "one" {

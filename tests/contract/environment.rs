@@ -7,7 +7,8 @@ use test_support::{
     binaries::binaries,
     client::{Api, http},
     cluster::Cluster,
-    node::{Node, free_port},
+    node::Node,
+    port::free_port,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -103,11 +104,7 @@ async fn a_tilde_is_the_home_directory() {
     let mut node = Node::new("node-1", home.path());
     node.set_env("HOME", &home.path().display().to_string());
     node.start(&["--config=~/ringd.toml".to_owned()]);
-    eventually("the error message", GENEROUS, async || {
-        let named = node.log().contains(&keyring.display().to_string());
-        same("the path is in the log", &named, &true)
-    })
-    .await;
+    node.prints(&keyring.display().to_string()).await;
 }
 
 #[tokio::test]
@@ -126,7 +123,7 @@ async fn another_loopback_address_is_another_node() {
         if let Some(ended) = second.ended() {
             panic!("{ended}: {}", second.log());
         }
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
+        let members = api.members().await?;
         same("alive_members", &members.alive_members, &2)
     })
     .await;

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    wait::{GENEROUS, eventually, same},
+    wait::{GENEROUS, eventually, holds, same},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -259,8 +259,7 @@ async fn a_client_that_does_not_read_is_disconnected() {
     }
     let api = cluster.api(0);
     let feeds = async |want: &str| {
-        let metrics = api.send(Method::GET, "/metrics", None).await;
-        let metrics = metrics.map_err(|e| e.to_string())?.text();
+        let metrics = api.send(Method::GET, "/metrics", None).await?.text();
         let line = metrics
             .lines()
             .find(|line| line.starts_with("ringd_feeds "));
@@ -320,7 +319,7 @@ async fn a_stopping_node_closes_the_feed() {
     }
     eventually("the port is closed", GENEROUS, async || {
         let connected = TcpStream::connect(("127.0.0.1", cluster.nodes[0].port)).await;
-        connected.map_or(Ok(()), |_| Err("it still listens".into()))
+        holds(connected.is_err(), "it still listens")
     })
     .await;
 }

@@ -1,5 +1,6 @@
 //! The log lines of a node over HTTP.
 
+use anyhow::bail;
 use reqwest::Method;
 use ringmaster_shared::api::log::LogResponse;
 use serde_json::json;
@@ -30,17 +31,12 @@ async fn a_node_in_standby_shows_its_log_with_numbers_from_1() {
         .await;
     assert_eq!(reply.expect("response").status, 202);
     let after = eventually("the log of the next process", GENEROUS, async || {
-        let log = api.get::<LogResponse>("/api/v1/log").await;
-        let log = log.map_err(|e| format!("{e:#}"))?;
+        let log = api.get::<LogResponse>("/api/v1/log").await?;
         let is_next = log
             .lines
             .iter()
             .any(|line| line.text.starts_with("in standby: "));
-        if is_next {
-            Ok(log)
-        } else {
-            Err(format!("{log:?}"))
-        }
+        if is_next { Ok(log) } else { bail!("{log:?}") }
     })
     .await;
     assert!(after.generation > before.generation);

@@ -17,12 +17,12 @@ use test_support::{
     binaries::binaries,
     client::Api,
     cluster::Cluster,
+    command::{endpoints, ringmaster},
+    dashboard::{COLUMNS, ROWS},
     node::Node,
     pty::Terminal,
     wait::{GENEROUS, eventually, same},
 };
-
-use crate::console::{COLUMNS, ROWS, endpoints, run::ringmaster};
 
 /// The flags of the original nodes, for small disks.
 const SMALL: [&str; 3] = [
@@ -91,7 +91,7 @@ async fn missed_writes_arrive(api: &Api) {
     for n in 0..40 {
         let path = format!("/api/v1/data/missed:{n:02}/replicas");
         eventually(&path, GENEROUS, async || {
-            let found: ReplicasResponse = api.get(&path).await.map_err(|e| format!("{e:#}"))?;
+            let found: ReplicasResponse = api.get(&path).await?;
             let holders = found.replicas.iter().filter(|replica| replica.present);
             same("replicas with the value", &holders.count(), &3)
         })

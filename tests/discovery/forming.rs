@@ -4,15 +4,9 @@ use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
     cluster::Cluster,
-    node::Node,
     registry::{self, Registry},
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
-
-fn founders(cluster: &Cluster) -> usize {
-    let logs = cluster.nodes.iter().map(Node::log);
-    logs.filter(|log| log.contains("founded cluster")).count()
-}
 
 /// Starts three nodes at once, then kills the registry and restarts a node.
 async fn form_one_cluster(mut registry: Registry) {
@@ -23,7 +17,7 @@ async fn form_one_cluster(mut registry: Registry) {
         node.start(&flags);
     }
     cluster.agree().await;
-    assert_eq!(founders(&cluster), 1);
+    assert_eq!(cluster.founders(), 1);
     cluster.write(0, "k", &json!(1), GENEROUS).await;
 
     // a restarted node knows its members and needs no registry
@@ -61,9 +55,9 @@ async fn a_node_that_lost_its_data_directory_founds_no_second_cluster() {
     registry.start_empty();
     let record = format!("http://{}/v1/kv/ringd/ring/founding", registry.address());
     eventually("the founding record is back", GENEROUS, async || {
-        let answer = reqwest::get(&record).await.map_err(|e| e.to_string())?;
+        let answer = reqwest::get(&record).await?;
         let status = answer.status();
-        status.is_success().then_some(()).ok_or(status.to_string())
+        holds(status.is_success(), status.to_string())
     })
     .await;
     for node in &mut cluster.nodes {
@@ -74,11 +68,11 @@ async fn a_node_that_lost_its_data_directory_founds_no_second_cluster() {
     cluster.nodes[0].start(&flags);
     let api = cluster.api(0);
     eventually("it waits for a member", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         let waiting_for = status.node.waiting_for.unwrap_or_default();
         let says_how =
             waiting_for.contains("a member of cluster") && waiting_for.contains("consul kv delete");
-        says_how.then_some(()).ok_or(waiting_for)
+        holds(says_how, waiting_for)
     })
     .await;
     for node in [1, 2] {
@@ -101,7 +95,7 @@ fn ask_dns(cluster: &mut Cluster, records: &[&str]) -> Option<(Registry, TempDir
         resolver.display()
     );
     for node in &mut cluster.nodes {
-        node.set_wrapper(
+        node.add_wrapper(
             ["unshare", "-m", "sh", "-c", &script, "sh"]
                 .map(String::from)
                 .into(),
@@ -130,10 +124,10 @@ async fn nodes_listed_by_dns_form_one_cluster() {
     cluster.nodes[0].start(&["--discovery-service=dns://rnig.test".to_owned()]);
     let api = cluster.api(0);
     eventually("it waits for the name", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         let waiting_for = status.node.waiting_for.unwrap_or_default();
         let names_it = waiting_for == "dns://rnig.test:8081 to list a node";
-        names_it.then_some(()).ok_or(waiting_for)
+        holds(names_it, waiting_for)
     })
     .await;
     assert!(cluster.nodes[0].stop().await.success());
@@ -142,7 +136,7 @@ async fn nodes_listed_by_dns_form_one_cluster() {
         node.start(&["--discovery-service=dns://ring.test".to_owned()]);
     }
     cluster.agree().await;
-    assert_eq!(founders(&cluster), 1);
+    assert_eq!(cluster.founders(), 1);
 }
 
 /// Without DNS, no name resolves in the new process.
@@ -171,9 +165,9 @@ async fn a_member_that_restarts_without_dns_reaches_the_others() {
     cluster.agree().await;
     let identity = cluster.data_dir(2).join("identity.json");
     eventually("it has written the addresses", GENEROUS, async || {
-        let text = std::fs::read_to_string(&identity).map_err(|e| e.to_string())?;
+        let text = std::fs::read_to_string(&identity)?;
         let written = text.matches("127.0.0.1:").count();
-        (written >= 2).then_some(()).ok_or(text)
+        holds(written >= 2, text)
     })
     .await;
     server.kill();

@@ -10,36 +10,29 @@ use std::{
     time::Duration,
 };
 
+use anyhow::bail;
 use futures_util::future::join_all;
 use reqwest::Method;
 use ringmaster_shared::{
-    api::{
-        data::{ReadResponse, ReplicasResponse},
-        health::NodeStatus,
-    },
+    api::data::{ReadResponse, ReplicasResponse},
     error::ErrorCode,
+    event::EventCode,
     member::Lifecycle,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::{
-    client::Api,
-    cluster::{Cluster, agreement},
+    client::{Api, Reply},
+    cluster::Cluster,
+    lifecycle::PATIENT,
     node::Node,
-    wait::{GENEROUS, eventually, same},
+    raw::start_incomplete_request,
+    wait::{GENEROUS, eventually, holds, same},
 };
 use tokio::task::JoinSet;
 
-use super::orders::{PATIENT, drains, exits_with, signal, start_incomplete_request};
-
 /// Timeout for pushing all data on a busy machine.
 const LONG: Duration = Duration::from_secs(180);
-
-pub async fn agree_among(cluster: &Cluster, who: &[usize]) {
-    let apis: Vec<Api> = who.iter().map(|i| cluster.api(*i)).collect();
-    let look = async || agreement(&apis).await;
-    eventually("the nodes agree", GENEROUS, look).await;
-}
 
 async fn put(api: &Api, key: &str, value: &str) {
     let reply = api.put(key, &json!(value)).await.expect("response");
@@ -52,22 +45,21 @@ async fn delete(api: &Api, key: &str) {
     assert_eq!(reply.expect("response").status, 200);
 }
 
-async fn read(api: &Api, key: &str) -> Result<ReadResponse, String> {
+async fn read(api: &Api, key: &str) -> anyhow::Result<ReadResponse> {
     let path = format!("/api/v1/data/{key}?consistency=quorum");
-    api.get(&path).await.map_err(|e| format!("{e:#}"))
+    api.get(&path).await
 }
 
 /// Sorted values of all siblings, or the only value.
-async fn versions(api: &Api, key: &str) -> Result<Vec<Value>, String> {
+async fn versions(api: &Api, key: &str) -> anyhow::Result<Vec<Value>> {
     let path = format!("/api/v1/data/{key}?consistency=quorum");
-    let reply = api.send(Method::GET, &path, None).await;
-    let reply = reply.map_err(|e| e.to_string())?;
-    let body: Value = reply.json().map_err(|e| e.to_string())?;
+    let reply = api.send(Method::GET, &path, None).await?;
+    let body: Value = reply.json()?;
     let siblings = match reply.status {
         200 if body["siblings"].is_array() => &body["siblings"],
         200 => return Ok(vec![body["value"].clone()]),
         404 => &body["details"]["siblings"],
-        _ => return Err(reply.text()),
+        _ => bail!(reply.text()),
     };
     let values = siblings.as_array().into_iter().flatten();
     let mut values: Vec<Value> = values.map(|s| s["value"].clone()).collect();
@@ -105,7 +97,7 @@ async fn two_clusters_with_data_merge() {
     let founder = cluster.add(&[]).await;
     let seed = cluster.seed(founder);
     let second = cluster.add(&seed).await;
-    agree_among(&cluster, &[founder, second]).await;
+    cluster.agree_among(&[founder, second]).await;
     let (a, b) = (cluster.api(1), cluster.api(second));
 
     for i in 0..40 {
@@ -133,7 +125,7 @@ async fn two_clusters_with_data_merge() {
     let flags = [cluster.seed(0), vec!["--adopt".to_owned()]].concat();
     cluster.nodes[founder].kill9();
     cluster.nodes[founder].start(&flags);
-    agree_among(&cluster, &[0, 1, 2, founder]).await;
+    cluster.agree_among(&[0, 1, 2, founder]).await;
     // the remaining node of the other cluster has data but no quorum
     let error = b.read("b-0").await.expect("response").error();
     assert_eq!(error.code, ErrorCode::QuorumNotMet);
@@ -154,7 +146,7 @@ async fn two_clusters_with_data_merge() {
                 assert!(found.siblings.is_none_or(|s| s.len() == 1), "{key}");
             }
             let both = versions(&api, &format!("both-{i}")).await;
-            assert_eq!(both, Ok(vec![json!("a"), json!("b")]));
+            assert_eq!(both.expect("response"), [json!("a"), json!("b")]);
         }
         for (key, left) in [("gone-a", "b"), ("gone-b", "a"), ("gone-early", "b")] {
             let found = versions(&api, key).await.expect("response");
@@ -169,9 +161,11 @@ async fn two_clusters_with_data_merge() {
     };
     join_all((0..5).map(&check)).await;
     for index in [founder, second] {
-        let log = cluster.nodes[index].log();
-        assert!(log.contains("CLUSTER_ADOPTED"), "{log}");
-        assert!(log.contains("has left cluster"), "{log}");
+        let steps = cluster.nodes[index].logged(EventCode::ClusterAdopted);
+        assert!(
+            steps.iter().any(|line| line.contains("has left cluster")),
+            "{steps:?}"
+        );
     }
     // the flag has no effect after the merge
     assert!(cluster.nodes[founder].stop().await.success());
@@ -202,7 +196,7 @@ async fn fill(api: &Api, count: usize) {
 async fn a_merge_resumes_after_kills_without_the_flag() {
     let mut cluster = Cluster::start(1).await;
     let lone = cluster.add(&[]).await;
-    agree_among(&cluster, &[lone]).await;
+    cluster.agree_among(&[lone]).await;
     fill(&cluster.api(lone), MANY).await;
     put(&cluster.api(0), "many-0", "theirs").await;
     let api = cluster.api(lone);
@@ -214,7 +208,7 @@ async fn a_merge_resumes_after_kills_without_the_flag() {
     cluster.nodes[lone].start(&flags);
     let found = async || match api.value("many-1").await {
         Ok(Some(_)) => Ok(()),
-        other => Err(format!("{other:?}")),
+        other => bail!("{other:?}"),
     };
     eventually("it serves its own cluster", GENEROUS, found).await;
     cluster.nodes[lone].kill9();
@@ -231,7 +225,7 @@ async fn a_merge_resumes_after_kills_without_the_flag() {
             });
             match pushed {
                 Some(n) if n >= share => Ok(()),
-                _ => Err(waits),
+                _ => bail!(waits),
             }
         };
         eventually("it pushes", GENEROUS, far).await;
@@ -252,7 +246,7 @@ async fn a_merge_resumes_after_kills_without_the_flag() {
         if log.contains("all its data is in cluster") {
             return Ok(());
         }
-        Err(waiting_for(&api).await)
+        bail!(waiting_for(&api).await)
     };
     eventually("its store is wiped", LONG, wiped).await;
     cluster.nodes[lone].kill9();
@@ -274,7 +268,7 @@ async fn a_merge_resumes_after_kills_without_the_flag() {
     join_all([0, lone, 2].map(&check)).await;
 }
 
-async fn request_merge(api: &Api, seeds: &[String]) -> test_support::client::Reply {
+async fn request_merge(api: &Api, seeds: &[String]) -> Reply {
     let body = json!({"seeds": seeds, "reason": "a test"});
     let reply = api.send(Method::POST, "/api/v1/admin/adopt", Some(&body));
     reply.await.expect("response")
@@ -286,7 +280,7 @@ async fn a_merge_request_is_checked_first() {
     let founder = cluster.add(&[]).await;
     let seed = cluster.seed(founder);
     let second = cluster.add(&seed).await;
-    agree_among(&cluster, &[founder, second]).await;
+    cluster.agree_among(&[founder, second]).await;
     let api = cluster.api(second);
     put(&api, "held", "b").await;
     let theirs = [cluster.nodes[0].address()];
@@ -295,7 +289,7 @@ async fn a_merge_request_is_checked_first() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     let mut namesake = Node::new("node-1", elsewhere.path());
     namesake.start(&[]);
-    let double = Api::at(test_support::client::http(), &namesake.address());
+    let double = namesake.api();
     let serves = async || same("keys", &double.value("x").await.ok(), &Some(None));
     eventually("the node with the same ID serves", GENEROUS, serves).await;
     put(&double, "own", "double").await;
@@ -309,11 +303,7 @@ async fn a_merge_request_is_checked_first() {
     // with the flag, the node exits with the same error
     assert!(namesake.stop().await.success());
     namesake.start(&[cluster.seed(0), vec!["--adopt".to_owned()]].concat());
-    let status = eventually("it exits", GENEROUS, async || {
-        namesake.ended().ok_or_else(|| "it runs".to_owned())
-    })
-    .await;
-    assert_eq!(status.code(), Some(1), "{}", namesake.log());
+    namesake.exits_with(1).await;
     assert!(namesake.log().contains("share an id"));
 
     // the node's own cluster, an unreachable seed, and the target cluster
@@ -327,7 +317,7 @@ async fn a_merge_request_is_checked_first() {
     assert_eq!(unreachable.code, ErrorCode::Conflict);
     assert_eq!(api.value("held").await.expect("response"), Some(json!("b")));
     assert_eq!(request_merge(&api, &theirs).await.status, 202);
-    agree_among(&cluster, &[0, second]).await;
+    cluster.agree_among(&[0, second]).await;
     assert_eq!(
         cluster.api(0).value("held").await.expect("response"),
         Some(json!("b"))
@@ -337,33 +327,22 @@ async fn a_merge_request_is_checked_first() {
     assert!(cluster.nodes[second].is_running(), "{log}");
     assert!(cluster.nodes[second].stop().await.success());
     cluster.nodes[second].start(&seed);
-    let node = &cluster.nodes[second];
-    eventually("it warns about the old seed", GENEROUS, async || {
-        let log = node.log();
-        if log.contains("still belongs to the cluster this node has left") {
-            return Ok(());
-        }
-        Err(log)
-    })
-    .await;
-    agree_among(&cluster, &[0, second]).await;
+    cluster.nodes[second].logs(EventCode::SeedRefused).await;
+    cluster.agree_among(&[0, second]).await;
 
     let api = cluster.api(founder);
     assert_eq!(request_merge(&api, &theirs).await.status, 202);
     cluster.agree().await;
     let path = "/api/v1/data/held/replicas";
     let all_same = async || {
-        let found: ReplicasResponse = api.get(path).await.map_err(|e| e.to_string())?;
+        let found: ReplicasResponse = api.get(path).await?;
         let prints: Vec<_> = found.replicas.iter().map(|r| &r.fingerprint).collect();
         let alike = prints.len() == 3 && prints.iter().all(|p| p.is_some() && *p == prints[0]);
-        if alike {
-            Ok(())
-        } else {
-            Err(format!("{found:?}"))
-        }
+        holds(alike, format!("{found:?}"))
     };
     eventually("all replicas are equal", GENEROUS, all_same).await;
-    assert_eq!(versions(&api, "held").await, Ok(vec![json!("b")]));
+    let held = versions(&api, "held").await;
+    assert_eq!(held.expect("response"), [json!("b")]);
 }
 
 /// Seeds that accept connections but never respond, so that a node needs some time to try them.
@@ -387,44 +366,11 @@ impl SilentSeeds {
     }
 }
 
-/// Waits until the node processes `count` requests, including the query itself.
-async fn wait_for_requests(api: &Api, count: usize) {
-    eventually("the number of requests", GENEROUS, async || {
-        let metrics = api.send(Method::GET, "/metrics", None).await;
-        let metrics = metrics.map_err(|e| e.to_string())?.text();
-        if metrics.contains(&format!("ringd_http_requests_in_flight {count}\n")) {
-            Ok(())
-        } else {
-            Err("another number".into())
-        }
-    })
-    .await;
-}
-
-async fn serves_after_restart(api: &Api, before: u64) -> NodeStatus {
-    eventually("it serves after the restart", GENEROUS, async || {
-        let node = api.status().await.map_err(|e| e.to_string())?.node;
-        if node.generation <= before {
-            return Err(format!("generation {}", node.generation));
-        }
-        same("lifecycle", &node.lifecycle, &Lifecycle::Serving)?;
-        Ok(node)
-    })
-    .await
-}
-
-async fn restart(api: &Api) -> NodeStatus {
-    let before = api.status().await.expect("response").node;
-    let reply = api.send(Method::POST, "/api/v1/admin/restart", None).await;
-    assert_eq!(reply.expect("response").status, 202);
-    serves_after_restart(api, before.generation).await
-}
-
 #[tokio::test]
 async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
     let mut cluster = Cluster::start_with(1, &PATIENT).await;
     let lone = cluster.add(&[]).await;
-    agree_among(&cluster, &[lone]).await;
+    cluster.agree_among(&[lone]).await;
     let api = cluster.api(lone);
     put(&api, "held", "here").await;
     let cluster_id = async || api.members().await.expect("response").cluster_id;
@@ -437,8 +383,8 @@ async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
         let (api, seeds) = (api.clone(), seeds.clone());
         async move { request_merge(&api, &seeds).await }
     });
-    wait_for_requests(&api, 2).await;
-    restart(&api).await;
+    api.has_requests(2).await;
+    api.restart().await;
     let refused = request.await.expect("it ends").error();
     assert_eq!(refused.code, ErrorCode::Conflict);
     assert!(
@@ -453,23 +399,23 @@ async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
         let (api, seeds) = (api.clone(), seeds.clone());
         async move { request_merge(&api, &seeds).await }
     });
-    wait_for_requests(&api, 2).await;
+    api.has_requests(2).await;
     request.abort();
-    wait_for_requests(&api, 1).await;
-    restart(&api).await;
+    api.has_requests(1).await;
+    api.restart().await;
     assert_eq!(cluster_id().await, own);
 
     // a new process does not resume it either
     assert!(cluster.nodes[lone].stop().await.success());
     cluster.nodes[lone].start(&[]);
-    agree_among(&cluster, &[lone]).await;
+    cluster.agree_among(&[lone]).await;
     assert_eq!(cluster_id().await, own);
     assert_eq!(
         api.value("held").await.expect("response"),
         Some(json!("here"))
     );
-    let log = cluster.nodes[lone].log();
-    assert!(!log.contains("leaves cluster"), "{log}");
+    let merged = cluster.nodes[lone].logged(EventCode::ClusterAdopted);
+    assert!(merged.is_empty(), "{merged:?}");
 }
 
 /// The node accepts the request but is stopped before the merge begins. A later start must not
@@ -478,28 +424,21 @@ async fn a_merge_request_that_was_not_accepted_is_not_resumed() {
 async fn a_stop_cancels_an_accepted_merge_request() {
     let mut cluster = Cluster::start_with(1, &PATIENT).await;
     let lone = cluster.add(&[]).await;
-    agree_among(&cluster, &[lone]).await;
+    cluster.agree_among(&[lone]).await;
     let api = cluster.api(lone);
     let own = api.members().await.expect("response").cluster_id;
     let theirs = [cluster.nodes[0].address()];
-    let open_request = start_incomplete_request(&cluster.nodes[lone], &api).await;
+    let open_request = start_incomplete_request(&cluster.nodes[lone]).await;
     assert_eq!(request_merge(&api, &theirs).await.status, 202);
-    drains(&api).await;
-    signal(&api, Signal::TERM).await;
-    let node = &cluster.nodes[lone];
-    eventually("it cancels the request", GENEROUS, async || {
-        let log = node.log();
-        if log.contains("the requested merge was cancelled") {
-            return Ok(());
-        }
-        Err(log)
-    })
-    .await;
+    api.becomes(Lifecycle::Draining).await;
+    api.signal(Signal::TERM).await;
+    cluster.nodes[lone]
+        .prints("the requested merge was cancelled")
+        .await;
     drop(open_request);
-    exits_with(&mut cluster.nodes[lone], 0).await;
-    cluster.nodes[lone].kill9();
+    cluster.nodes[lone].exits_with(0).await;
     cluster.nodes[lone].start(&[]);
-    agree_among(&cluster, &[lone]).await;
+    cluster.agree_among(&[lone]).await;
     let members = api.members().await.expect("response");
     assert_eq!(members.cluster_id, own);
     let log = cluster.nodes[lone].log();

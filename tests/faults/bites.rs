@@ -8,7 +8,6 @@ use std::{
 
 use test_support::{
     checks::{Check, Report, ended::FinalState},
-    client::Api,
     cluster::Cluster,
     history::Recorder,
     observer::{Change, Observer, wait_for_convergence},
@@ -41,12 +40,6 @@ fn assert_detected(word: &str, report: &Report, checks: &[Check]) {
     }
 }
 
-/// `(name, api)` of each node.
-fn nodes(cluster: &Cluster) -> Vec<(String, Api)> {
-    let nodes = cluster.nodes.iter().enumerate();
-    nodes.map(|(i, n)| (n.id.clone(), cluster.api(i))).collect()
-}
-
 const WRITERS: usize = 24;
 /// Acknowledged writes before the other nodes are paused.
 const WRITES: u32 = 150;
@@ -59,7 +52,7 @@ async fn lose_one_replica(cluster: &mut Cluster, attempt: usize) -> (Arc<Recorde
     let recorder = Arc::new(Recorder::new());
     let acknowledged = Arc::new(Semaphore::new(0));
     let mut writers = JoinSet::new();
-    let (name, api) = nodes(cluster).swap_remove(0);
+    let (name, api) = cluster.named_apis().swap_remove(0);
     for client in 0..WRITERS {
         let (recorder, acknowledged) = (recorder.clone(), acknowledged.clone());
         let (name, api) = (name.clone(), api.clone());
@@ -109,7 +102,7 @@ async fn lose_one_replica(cluster: &mut Cluster, attempt: usize) -> (Arc<Recorde
     }
     cluster.agree().await;
     let keys = recorder.keys();
-    let (name, api) = nodes(cluster).swap_remove(1);
+    let (name, api) = cluster.named_apis().swap_remove(1);
     for key in &keys {
         let client = key.split('-').nth(2).and_then(|c| c.parse().ok());
         let observer = Observer {
@@ -119,7 +112,7 @@ async fn lose_one_replica(cluster: &mut Cluster, attempt: usize) -> (Arc<Recorde
         let read = observer.read(&name, &api, key).await;
         assert!(read.is_some(), "{key} can be read");
     }
-    let end = wait_for_convergence(&nodes(cluster), &keys, GENEROUS).await;
+    let end = wait_for_convergence(&cluster.named_apis(), &keys, GENEROUS).await;
     (recorder, end)
 }
 
@@ -149,8 +142,8 @@ async fn write_before_and_after_data_loss(cluster: &mut Cluster) -> (Recorder, F
         recorder: &recorder,
         client: 0,
     };
-    let (name, api) = nodes(cluster).swap_remove(2);
-    let (other, reader) = nodes(cluster).swap_remove(0);
+    let (name, api) = cluster.named_apis().swap_remove(2);
+    let (other, reader) = cluster.named_apis().swap_remove(0);
     let keys: Vec<String> = (0..KEYS).map(|n| format!("forget-{n}")).collect();
     for round in 0..2 {
         if round == 1 {
@@ -166,7 +159,7 @@ async fn write_before_and_after_data_loss(cluster: &mut Cluster) -> (Recorder, F
             observer.read(&other, &reader, key).await;
         }
     }
-    let end = wait_for_convergence(&nodes(cluster), &keys, GENEROUS).await;
+    let end = wait_for_convergence(&cluster.named_apis(), &keys, GENEROUS).await;
     (recorder, end)
 }
 
@@ -188,14 +181,14 @@ async fn miss_writes(cluster: &mut Cluster, limit: Duration) -> (Recorder, Final
         client: 0,
     };
     cluster.nodes[2].kill9();
-    let (name, api) = nodes(cluster).swap_remove(0);
+    let (name, api) = cluster.named_apis().swap_remove(0);
     let keys: Vec<String> = (0..KEYS).map(|n| format!("missed-{n}")).collect();
     for key in &keys {
         observer.write(&name, &api, key, Change::Put, None).await;
     }
     cluster.nodes[2].start(&[]);
     cluster.agree().await;
-    let end = wait_for_convergence(&nodes(cluster), &keys, limit).await;
+    let end = wait_for_convergence(&cluster.named_apis(), &keys, limit).await;
     (recorder, end)
 }
 
@@ -223,7 +216,7 @@ async fn use_old_contexts(cluster: &Cluster) -> (Recorder, FinalState) {
         recorder: &recorder,
         client: 0,
     };
-    let all = nodes(cluster);
+    let all = cluster.named_apis();
     let keys: Vec<String> = (0..KEYS).map(|n| format!("stale-{n}")).collect();
     for (n, key) in keys.iter().enumerate() {
         let (name, api) = &all[n % 3];
@@ -257,7 +250,7 @@ async fn write_in_sequence(cluster: &Cluster) -> (Recorder, FinalState) {
         recorder: &recorder,
         client: 0,
     };
-    let all = nodes(cluster);
+    let all = cluster.named_apis();
     let keys: Vec<String> = (0..KEYS).map(|n| format!("after-{n}")).collect();
     let [(a, one), (b, two), (c, three)] = &all[..] else {
         panic!("three nodes");

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 use ringmaster_shared::{
@@ -13,13 +14,11 @@ use ringmaster_shared::{
 };
 use serde_json::{Value, json};
 use test_support::{
+    campaign::{Clients, run_during},
     client::{Api, Reply},
     cluster::Cluster,
-    history::Recorder,
     wait::{GENEROUS, eventually, same},
 };
-
-use super::campaign::{Clients, run_during};
 
 /// Keys written before a change and read after it.
 const KEYS: usize = 60;
@@ -34,37 +33,12 @@ fn clients(seed: u64) -> Clients {
     }
 }
 
-fn apis(cluster: &Cluster) -> Vec<(String, Api)> {
-    (0..cluster.nodes.len())
-        .map(|i| (cluster.nodes[i].id.clone(), cluster.api(i)))
-        .collect()
-}
-
-/// Checks linearizability, and that there were enough operations.
-fn assert_linearizable(history: &Recorder) {
-    if let Err(violation) = history.verify() {
-        panic!("{}", violation.explanation);
-    }
-    let counts = history.counts();
-    eprintln!("{counts:?}");
-    assert!(counts.reads > 50 && counts.writes > 50, "{counts:?}");
-}
-
-async fn fill(cluster: &Cluster) {
-    for i in 0..KEYS {
-        let key = format!("kept-{i}");
-        cluster.write(i % 3, &key, &json!(i), GENEROUS).await;
-    }
-}
-
 async fn all_kept(cluster: &mut Cluster) {
     let running = cluster.running();
     let mut random = StdRng::seed_from_u64(7);
-    for i in 0..KEYS {
+    for (key, value) in cluster.seeded_keys() {
         let through = *running.choose(&mut random).expect("a running node");
-        cluster
-            .reads(through, &format!("kept-{i}"), &json!(i))
-            .await;
+        cluster.reads(through, &key, &value).await;
     }
 }
 
@@ -91,7 +65,7 @@ async fn make_change(at: &Api, through: &Api, change: &Value) -> PlanResponse {
         let plan = plan(at, change).await;
         same("obstacles", &plan.obstacles, &vec![])?;
         let reply = apply(through, &plan).await;
-        same("status", &reply.status, &202).map_err(|e| format!("{e}: {}", reply.text()))?;
+        same("status", &reply.status, &202).with_context(|| reply.text())?;
         let applied: ApplyResponse = reply.json().expect("a valid response");
         assert_eq!(applied.epoch, plan.base_epoch + 1);
         Ok(plan)
@@ -106,8 +80,8 @@ async fn only_running_nodes_remain(cluster: &mut Cluster) {
     for i in &running {
         let api = cluster.api(*i);
         eventually("no other member is listed", GENEROUS, async || {
-            let members = api.members().await.map_err(|e| e.to_string())?;
-            let ring = api.ring().await.map_err(|e| e.to_string())?;
+            let members = api.members().await?;
+            let ring = api.ring().await?;
             same("total_members", &members.total_members, &running.len())?;
             same("nodes of the ring", &ring.nodes.len(), &running.len())
         })
@@ -115,23 +89,11 @@ async fn only_running_nodes_remain(cluster: &mut Cluster) {
     }
 }
 
-/// Waits until the process exits and returns its exit code.
-async fn exit_code(cluster: &mut Cluster, index: usize) -> Option<i32> {
-    let node = &mut cluster.nodes[index];
-    let what = format!("{} exits", node.id);
-    eventually(&what, GENEROUS, async || {
-        let ended = node.ended();
-        ended.map(|s| s.code()).ok_or_else(|| "it runs".to_owned())
-    })
-    .await
-}
-
 /// A removed node must not start with its old data directory.
 async fn cannot_start_again(cluster: &mut Cluster, index: usize) {
-    cluster.nodes[index].kill9();
     let seed = cluster.seed(0);
     cluster.nodes[index].start(&seed);
-    assert_eq!(exit_code(cluster, index).await, Some(1));
+    cluster.nodes[index].exits_with(1).await;
     let log = cluster.nodes[index].log();
     let last = log.lines().last().unwrap_or_default();
     assert!(
@@ -147,8 +109,8 @@ async fn ring(cluster: &Cluster, index: usize) -> RingResponse {
 #[tokio::test]
 async fn nodes_leave_under_load() {
     let mut cluster = Cluster::start(4).await;
-    fill(&cluster).await;
-    let nodes = apis(&cluster);
+    cluster.seed_keys(KEYS).await;
+    let nodes = cluster.named_apis();
     let leaving = async {
         let made = make_change(
             &cluster.api(0),
@@ -160,7 +122,7 @@ async fn nodes_leave_under_load() {
             made.partitions_moved > 0 && made.risks.is_empty(),
             "{made:?}"
         );
-        assert_eq!(exit_code(&mut cluster, 3).await, Some(0));
+        cluster.nodes[3].exits_with(0).await;
         let log = cluster.nodes[3].log();
         assert!(log.contains("node-4 has left cluster"), "{log}");
         only_running_nodes_remain(&mut cluster).await;
@@ -172,11 +134,11 @@ async fn nodes_leave_under_load() {
             made.risks.iter().any(|r| r.contains("one failure stops")),
             "{made:?}"
         );
-        assert_eq!(exit_code(&mut cluster, 2).await, Some(0));
+        cluster.nodes[2].exits_with(0).await;
         only_running_nodes_remain(&mut cluster).await;
     };
     let (history, ()) = run_during(leaving, nodes, "leave", clients(1)).await;
-    assert_linearizable(&history);
+    history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
     cannot_start_again(&mut cluster, 3).await;
     // from two nodes to one, and back with an empty data directory
@@ -186,7 +148,7 @@ async fn nodes_leave_under_load() {
         &json!({"type": "leave", "node": "node-2"}),
     )
     .await;
-    assert_eq!(exit_code(&mut cluster, 1).await, Some(0));
+    cluster.nodes[1].exits_with(0).await;
     only_running_nodes_remain(&mut cluster).await;
     all_kept(&mut cluster).await;
     let last = plan(&cluster.api(0), &json!({"type": "leave", "node": "node-1"})).await;
@@ -195,18 +157,16 @@ async fn nodes_leave_under_load() {
         "{last:?}"
     );
     std::fs::remove_dir_all(cluster.nodes[1].data_dir()).expect("removed");
-    cluster.nodes[1].kill9();
     let seed = cluster.seed(0);
-    cluster.nodes[1].start(&seed);
-    assert!(cluster.responds(1).await);
+    cluster.run(1, &seed).await;
     only_running_nodes_remain(&mut cluster).await;
 }
 
 #[tokio::test]
 async fn a_dead_node_is_removed_under_load() {
     let mut cluster = Cluster::start(4).await;
-    fill(&cluster).await;
-    let nodes = apis(&cluster);
+    cluster.seed_keys(KEYS).await;
+    let nodes = cluster.named_apis();
     let remove = json!({"type": "remove", "node": "node-2"});
     let removing = async {
         let alive = plan(&cluster.api(0), &remove).await;
@@ -226,34 +186,29 @@ async fn a_dead_node_is_removed_under_load() {
         // it returns, learns that it was removed, and exits with an error
         let seed = cluster.seed(0);
         cluster.nodes[1].start(&seed);
-        assert_eq!(exit_code(&mut cluster, 1).await, Some(1));
+        cluster.nodes[1].exits_with(1).await;
         let log = cluster.nodes[1].log();
         assert!(log.contains("node-2 was removed from cluster"), "{log}");
         cannot_start_again(&mut cluster, 1).await;
         only_running_nodes_remain(&mut cluster).await;
     };
     let (history, ()) = run_during(removing, nodes, "remove", clients(2)).await;
-    assert_linearizable(&history);
+    history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }
 
 #[tokio::test]
 async fn a_dead_node_is_replaced_by_a_candidate_under_load() {
     let mut cluster = Cluster::start(4).await;
-    fill(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     let mut flags = cluster.seed(0);
     flags.push("--join=manual".into());
     let candidate = cluster.add(&flags).await;
-    let nodes = apis(&cluster);
+    let nodes = cluster.named_apis();
     let replace = json!({"type": "replace", "dead": "node-3", "with": "node-5"});
     let replacing = async {
         let before = ring(&cluster, 0).await;
-        let api = cluster.api(candidate);
-        eventually("it is a candidate", GENEROUS, async || {
-            let status = api.status().await.map_err(|e| e.to_string())?;
-            same("lifecycle", &status.node.lifecycle, &Lifecycle::Candidate)
-        })
-        .await;
+        cluster.api(candidate).becomes(Lifecycle::Candidate).await;
         cluster.nodes[2].kill9();
         let made = make_change(&cluster.api(3), &cluster.api(0), &replace).await;
         assert_eq!(
@@ -281,15 +236,15 @@ async fn a_dead_node_is_replaced_by_a_candidate_under_load() {
         );
     };
     let (history, ()) = run_during(replacing, nodes, "replace", clients(3)).await;
-    assert_linearizable(&history);
+    history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }
 
 #[tokio::test]
 async fn new_zones_are_used_after_a_rebalance() {
     let mut cluster = Cluster::start(4).await;
-    fill(&cluster).await;
-    let nodes = apis(&cluster);
+    cluster.seed_keys(KEYS).await;
+    let nodes = cluster.named_apis();
     let rebalance = json!({"type": "rebalance"});
     let zoning = async {
         let balanced = plan(&cluster.api(0), &rebalance).await;
@@ -307,7 +262,7 @@ async fn new_zones_are_used_after_a_rebalance() {
         }
         let api = cluster.api(0);
         eventually("the ring knows the zones", GENEROUS, async || {
-            let ring = api.ring().await.map_err(|e| e.to_string())?;
+            let ring = api.ring().await?;
             let zones: Vec<&str> = ring.nodes.iter().map(|n| n.zone.as_str()).collect();
             same("zones", &zones, &vec!["x", "x", "y", "z"])
         })
@@ -326,7 +281,7 @@ async fn new_zones_are_used_after_a_rebalance() {
         }
     };
     let (history, ()) = run_during(zoning, nodes, "zones", clients(4)).await;
-    assert_linearizable(&history);
+    history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }
 
@@ -360,7 +315,7 @@ async fn start_stuck_join(cluster: &mut Cluster, candidate: usize, through: usiz
 async fn wait_until_alive(cluster: &Cluster, candidate: usize) {
     let (api, id) = (cluster.api(0), cluster.nodes[candidate].id.clone());
     eventually("the candidate is considered alive", GENEROUS, async || {
-        let members = api.members().await.map_err(|e| e.to_string())?;
+        let members = api.members().await?;
         let seen = members
             .cluster_members
             .values()
@@ -378,11 +333,11 @@ async fn wait_until_alive(cluster: &Cluster, candidate: usize) {
 #[tokio::test]
 async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
     let mut cluster = Cluster::start(3).await;
-    fill(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     let mut flags = cluster.seed(0);
     flags.push("--join=manual".into());
     let candidate = cluster.add(&flags).await;
-    let nodes = apis(&cluster);
+    let nodes = cluster.named_apis();
     let stuck = async {
         let before = ring(&cluster, 0).await;
         start_stuck_join(&mut cluster, candidate, 1).await;
@@ -409,7 +364,7 @@ async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
             "the next driver completes the change",
             GENEROUS,
             async || {
-                let ring = api.ring().await.map_err(|e| e.to_string())?;
+                let ring = api.ring().await?;
                 same("a change", &ring.transition.is_some(), &false)?;
                 same("members", &ring.nodes.len(), &4)
             },
@@ -420,6 +375,6 @@ async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
         only_running_nodes_remain(&mut cluster).await;
     };
     let (history, ()) = run_during(stuck, nodes, "stuck", clients(5)).await;
-    assert_linearizable(&history);
+    history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }

@@ -1,205 +1,22 @@
 //! Compare-and-set: many clients increment a counter through all nodes with conditional writes. No
 //! acknowledged increment may be lost, and at most one write per version may be acknowledged.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
-
+use anyhow::bail;
 use futures_util::future::join_all;
-use rand::{Rng, SeedableRng, rngs::StdRng};
 use reqwest::Method;
-use ringmaster_shared::{api::data::ReadResponse, json_text::JsonText};
-use serde_json::{Value, json};
+use ringmaster_shared::api::data::ReadResponse;
+use serde_json::json;
 use test_support::{
-    client::Api,
     cluster::Cluster,
-    wait::{GENEROUS, eventually, same},
+    contention::{check, increments},
+    wait::{GENEROUS, eventually},
 };
-use tokio::{task::JoinSet, time::sleep};
-
-const CLIENTS: usize = 6;
-/// Acknowledged increments per client.
-const ROUNDS: usize = 12;
-/// Maximum attempts of a client for all its increments.
-const ATTEMPTS_MAX: usize = 3000;
-
-/// Results of the clients. The value of the counter is the set of its increments, which shows each
-/// lost one.
-#[derive(Debug, Default)]
-pub struct Ledger {
-    /// Successful increments by the version that they replaced.
-    won: BTreeMap<String, Vec<String>>,
-    acknowledged: Vec<String>,
-    /// Unknown outcomes.
-    unknown: usize,
-    rejected: usize,
-    /// Stored beside another write, as the first two releases do.
-    pub conflicts: usize,
-}
-
-/// All increments in any sibling.
-pub fn union(read: &ReadResponse) -> Vec<String> {
-    let versions = read.siblings.as_ref().map_or_else(
-        || vec![read.value.to_value()],
-        |all| {
-            let values = all.iter().filter_map(|s| s.value.as_ref());
-            values.map(JsonText::to_value).collect()
-        },
-    );
-    let mut marks: Vec<String> = versions
-        .iter()
-        .filter_map(Value::as_array)
-        .flatten()
-        .filter_map(|mark| mark.as_str().map(str::to_owned))
-        .collect();
-    marks.sort();
-    marks.dedup();
-    marks
-}
-
-async fn client(n: usize, api: Api, path: String, ledger: Arc<Mutex<Ledger>>) {
-    let mut random = StdRng::seed_from_u64(n as u64);
-    let note = |change: &mut dyn FnMut(&mut Ledger)| {
-        change(&mut ledger.lock().unwrap_or_else(PoisonError::into_inner));
-    };
-    let mut done = 0;
-    for attempt in 0..ATTEMPTS_MAX {
-        if done == ROUNDS {
-            return;
-        }
-        let Ok(read) = api.get::<ReadResponse>(&path).await else {
-            sleep(Duration::from_millis(20)).await;
-            continue;
-        };
-        let mark = format!("{n}-{attempt}");
-        let mut marks = union(&read);
-        marks.push(mark.clone());
-        let tag = format!("\"{}\"", read.context);
-        let (headers, body) = ([("if-match", tag.as_str())], json!({ "value": marks }));
-        let sent = api.send_with(Method::PUT, &path, &headers, Some(&body));
-        let status = sent.await.map_or(0, |reply| reply.status);
-        match status {
-            200 => {
-                done += 1;
-                note(&mut |l| {
-                    l.acknowledged.push(mark.clone());
-                    l.won
-                        .entry(read.context.clone())
-                        .or_default()
-                        .push(mark.clone());
-                });
-            }
-            409 => note(&mut |l| l.conflicts += 1),
-            412 | 429 | 503 => note(&mut |l| l.rejected += 1),
-            0 | 504 => note(&mut |l| l.unknown += 1),
-            other => panic!("a conditional write got {other}"),
-        }
-        if status != 200 {
-            // random delay, so that conflicting clients do not retry together
-            sleep(Duration::from_millis(random.random_range(5..120))).await;
-        }
-    }
-    panic!("client {n} had {done} of {ROUNDS} increments after {ATTEMPTS_MAX} attempts");
-}
-
-/// `key` must be unused.
-pub async fn increments(apis: &[Api], key: &str) -> (Ledger, Vec<String>) {
-    let path = format!("/api/v1/data/{key}");
-    eventually("the first value", GENEROUS, async || {
-        let written = apis[0].put(key, &json!([])).await;
-        let status = written.map_err(|e| e.to_string())?.status;
-        (status == 200).then_some(()).ok_or(format!("{status}"))
-    })
-    .await;
-    let ledger = Arc::new(Mutex::new(Ledger::default()));
-    let mut clients = JoinSet::new();
-    for n in 0..CLIENTS {
-        let api = apis[n % apis.len()].clone();
-        let (path, ledger) = (path.clone(), ledger.clone());
-        clients.spawn(client(n, api, path, ledger));
-    }
-    while let Some(ended) = clients.join_next().await {
-        ended.expect("the client does not panic");
-    }
-    let end: ReadResponse = eventually("a last read", GENEROUS, async || {
-        apis[0].get(&path).await.map_err(|e| format!("{e:#}"))
-    })
-    .await;
-    let ledger = Arc::into_inner(ledger).expect("the clients stopped");
-    let ledger = ledger.into_inner().unwrap_or_else(PoisonError::into_inner);
-    (ledger, union(&end))
-}
-
-/// Of all writes on one version, one may have succeeded, and none of these is lost.
-pub fn check_acknowledged(ledger: &Ledger, end: &[String]) {
-    for (version, won) in &ledger.won {
-        assert_eq!(won.len(), 1, "all of {won:?} replaced {version}");
-    }
-    let lost = |mark: &&String| !end.contains(mark);
-    let lost: Vec<&String> = ledger.acknowledged.iter().filter(lost).collect();
-    assert!(lost.is_empty(), "acknowledged but lost: {lost:?}");
-}
-
-pub fn apis(cluster: &Cluster) -> Vec<Api> {
-    (0..3).map(|i| cluster.api(i)).collect()
-}
-
-pub fn check(ledger: &Ledger, end: &[String]) {
-    eprintln!(
-        "{} acknowledged, {} rejected, {} unknown",
-        ledger.acknowledged.len(),
-        ledger.rejected,
-        ledger.unknown
-    );
-    assert_eq!(ledger.conflicts, 0);
-    check_acknowledged(ledger, end);
-    assert_eq!(ledger.acknowledged.len(), CLIENTS * ROUNDS);
-    // other increments come from writes with unknown outcome
-    assert!(
-        end.len() <= ledger.acknowledged.len() + ledger.unknown,
-        "{end:?}"
-    );
-    assert!(
-        ledger.rejected + ledger.unknown > 0,
-        "there was no conflict"
-    );
-}
 
 #[tokio::test]
 async fn no_increment_is_lost() {
     let cluster = Cluster::start(3).await;
-    let (ledger, end) = increments(&apis(&cluster), "counter").await;
+    let (ledger, end) = increments(&cluster.apis(), "counter").await;
     check(&ledger, &end);
-}
-
-/// All clients create the same key at once, through all nodes; whoever succeeds deletes it. Returns how often one did.
-pub async fn locks(apis: &[Api], key: &str) -> usize {
-    let path = format!("/api/v1/data/{key}");
-    let mut held = 0;
-    for _ in 0..ROUNDS {
-        let mut clients = JoinSet::new();
-        for n in 0..CLIENTS {
-            let (api, path) = (apis[n % apis.len()].clone(), path.clone());
-            clients.spawn(async move {
-                let (headers, body) = ([("if-none-match", "*")], json!({ "value": n }));
-                let sent = api.send_with(Method::PUT, &path, &headers, Some(&body));
-                sent.await.ok().filter(|reply| reply.status == 200)
-            });
-        }
-        let won: Vec<_> = clients.join_all().await.into_iter().flatten().collect();
-        assert!(won.len() <= 1, "{} clients hold {key}", won.len());
-        held += won.len();
-        // also the siblings that earlier versions left
-        eventually("the lock is released", GENEROUS, async || {
-            let deleted = apis[0].send(Method::DELETE, &path, None).await;
-            let status = deleted.map_err(|e| e.to_string())?.status;
-            same("status", &status, &200)
-        })
-        .await;
-    }
-    held
 }
 
 /// `RINGD_BREAK` has replicas accept conditional writes whatever they have promised. Only in debug builds.
@@ -210,7 +27,7 @@ async fn broken_promises_are_detected() {
     let cluster = Cluster::start_with(3, &broken).await;
     for attempt in 1..=10 {
         let key = format!("counter-{attempt}");
-        let (ledger, _) = increments(&apis(&cluster), &key).await;
+        let (ledger, _) = increments(&cluster.apis(), &key).await;
         if let Some((_, won)) = ledger.won.iter().find(|(_, won)| won.len() > 1) {
             eprintln!("detected at attempt {attempt}: {won:?} replaced one version");
             return;
@@ -238,7 +55,7 @@ async fn exactly_one_of_many_writes_through_one_node_succeeds() {
                     let path = "/api/v1/data/one";
                     let sent = api.send_with(Method::PUT, path, &headers, Some(&body));
                     match sent.await.expect("response").status {
-                        429 => Err("rejected early".to_owned()),
+                        429 => bail!("rejected early"),
                         status => Ok((n, status)),
                     }
                 })

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::bail;
 use rand::Rng;
 use reqwest::Method;
 use ringmaster_shared::api::data::ReadResponse;
@@ -16,7 +17,7 @@ use serde_json::{Value, json};
 use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 use tokio::{task::JoinSet, time::sleep};
 
@@ -109,29 +110,31 @@ impl Client {
         created.map_or(0, |reply| reply.status)
     }
 
-    async fn release(&self, me: &Value) -> Result<(), String> {
+    async fn release(&self, me: &Value) -> anyhow::Result<()> {
         let (holder, context) = self.lock().await?;
         if holder != *me {
             return Ok(());
         }
         let tag = format!("\"{context}\"");
         let tag = [("if-match", tag.as_str())];
-        let sent = self.api.send_with(Method::DELETE, LOCK, &tag, None).await;
-        let status = sent.map_err(|e| e.to_string())?.status;
-        (status == 200).then_some(()).ok_or(format!("{status}"))
+        let status = self
+            .api
+            .send_with(Method::DELETE, LOCK, &tag, None)
+            .await?
+            .status;
+        holds(status == 200, format!("{status}"))
     }
 
     /// The value and the context of the lock.
-    async fn lock(&self) -> Result<(Value, String), String> {
-        let read = self.api.send(Method::GET, LOCK, None).await;
-        let read = read.map_err(|e| e.to_string())?;
+    async fn lock(&self) -> anyhow::Result<(Value, String)> {
+        let read = self.api.send(Method::GET, LOCK, None).await?;
         match read.status {
             200 => {
-                let read: ReadResponse = read.json().map_err(|e| e.to_string())?;
+                let read: ReadResponse = read.json()?;
                 Ok((read.value.to_value(), read.context))
             }
             404 => Ok((Value::Null, String::new())),
-            other => Err(format!("{other}")),
+            other => bail!("{other}"),
         }
     }
 
@@ -175,9 +178,7 @@ async fn a_counter_and_a_lock_are_exact_while_nodes_are_killed_and_paused() {
         let wanted = goal * step / steps;
         eventually("increments", GENEROUS * 10, async || {
             let counted = tally.counted.load(SeqCst);
-            (counted >= wanted)
-                .then_some(())
-                .ok_or(format!("{counted} of {wanted}"))
+            holds(counted >= wanted, format!("{counted} of {wanted}"))
         })
         .await;
         let victim = rand::rng().random_range(0..3);

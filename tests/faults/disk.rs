@@ -2,79 +2,20 @@
 //! disk, and writes resume when space is free. Each node has its own small file system; skipped if
 //! mounting is not permitted.
 
-use std::{
-    collections::BTreeMap,
-    fs::{self, File},
-    io::Write,
-    path::PathBuf,
-    process::Command,
-};
+use std::collections::BTreeMap;
 
-use ringmaster_shared::error::ErrorCode;
-use rustix::fs::statvfs;
+use ringmaster_shared::{error::ErrorCode, event::EventCode};
 use serde_json::{Value, json};
 use test_support::{
     client::Api,
     cluster::Cluster,
-    skip::skipped,
-    wait::{GENEROUS, eventually, same},
+    disk::{MIB, SmallDisk},
+    wait::{GENEROUS, eventually, holds, same},
 };
-
-const MIB: u64 = 1 << 20;
-
-/// A mounted tmpfs, unmounted when dropped.
-pub struct SmallDisk {
-    pub path: PathBuf,
-}
-
-impl SmallDisk {
-    pub fn mount(path: PathBuf, mib: u64) -> Option<Self> {
-        fs::create_dir_all(&path).expect("created");
-        let size = format!("size={mib}m");
-        let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
-        let done = mount.arg(&path).output();
-        if done.is_ok_and(|o| o.status.success()) {
-            return Some(Self { path });
-        }
-        skipped("mounting a file system is not permitted here");
-        None
-    }
-
-    fn filler(&self) -> PathBuf {
-        self.path.join("foreign-file")
-    }
-
-    /// Fills the disk with a foreign file, except for `leave` bytes.
-    fn fill(&self, leave: u64) {
-        let mut options = File::options();
-        let file = options.create(true).append(true).open(self.filler());
-        let mut file = file.expect("created");
-        loop {
-            let stat = statvfs(&self.path).expect("a file system");
-            let free = stat.f_bavail * stat.f_frsize;
-            let more = free.saturating_sub(leave).min(MIB);
-            if more == 0 || file.write_all(&vec![1; more as usize]).is_err() {
-                return;
-            }
-        }
-    }
-
-    fn clear(&self) {
-        fs::remove_file(self.filler()).expect("there");
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // lazily: the nodes may still run
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
-    }
-}
 
 async fn sees_read_only(api: &Api, want: bool) {
     eventually("read_only", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         same("read_only", &status.storage.read_only, &want)?;
         same(
             "there is a reason",
@@ -113,7 +54,7 @@ async fn full_disks_stop_only_writes() {
         cluster.add(&seeds).await;
     }
     cluster.agree().await;
-    let apis: Vec<Api> = (0..3).map(|i| cluster.api(i)).collect();
+    let apis = cluster.apis();
     let mut written = BTreeMap::new();
     for n in 0..60 {
         let (key, value) = (format!("k{n}"), json!("x".repeat(100 * n)));
@@ -135,17 +76,15 @@ async fn full_disks_stop_only_writes() {
     // with another node down, a read cannot copy what the full disk missed
     cluster.nodes[1].kill9();
     eventually("the read is refused", GENEROUS, async || {
-        let reply = apis[0].read("one-full-0").await;
-        let error = reply.map_err(|error| error.to_string())?.error();
+        let error = apis[0].read("one-full-0").await?.error();
         same("code", &error.code, &ErrorCode::ReadOnly)?;
         let names_way_out = error.error.contains("consistency=one");
-        names_way_out.then_some(()).ok_or(error.error)
+        holds(names_way_out, error.error)
     })
     .await;
     let reply = apis[0].read("one-full-0?consistency=one").await;
     assert_eq!(reply.expect("response").status, 200);
-    cluster.nodes[1].start(&[]);
-    assert!(cluster.responds(1).await, "{}", cluster.nodes[1].log());
+    cluster.run(1, &[]).await;
     cluster.agree().await;
 
     // all disks full: writes fail at once with a message, reads work
@@ -182,8 +121,7 @@ async fn full_disks_stop_only_writes() {
     disks[2].fill(0);
     cluster.nodes[2].kill9();
     disks[2].fill(0);
-    cluster.nodes[2].start(&[]);
-    assert!(cluster.responds(2).await, "{}", cluster.nodes[2].log());
+    cluster.run(2, &[]).await;
     cluster.agree().await;
     sees_read_only(&apis[2], true).await;
     all_read(&apis[2], &written).await;
@@ -197,12 +135,9 @@ async fn full_disks_stop_only_writes() {
         cluster.write(i, &key, &value, GENEROUS).await;
         written.insert(key, value);
     }
-    for (i, node) in cluster.nodes.iter_mut().enumerate() {
-        for code in ["DISK_NEARLY_FULL", "DISK_WRITABLE"] {
-            let what = format!("node {i} reports {code}");
-            let reported = async || node.log().contains(code).then_some(()).ok_or(node.log());
-            eventually(&what, GENEROUS, reported).await;
-        }
+    for node in &mut cluster.nodes {
+        node.logs(EventCode::DiskNearlyFull).await;
+        node.logs(EventCode::DiskWritable).await;
         node.kill9();
     }
     for node in &mut cluster.nodes {

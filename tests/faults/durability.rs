@@ -58,7 +58,7 @@ async fn killing_all_nodes_at_once_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(3).await;
     let mut all: HashMap<String, Known> = HashMap::new();
     for round in 0..ROUNDS {
-        let apis: Vec<Api> = (0..3).map(|i| cluster.api(i)).collect();
+        let apis = cluster.apis();
         let acknowledged = Arc::new(Semaphore::new(0));
         let stop = Arc::new(Notify::new());
         let mut writers = JoinSet::new();

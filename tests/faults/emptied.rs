@@ -4,14 +4,14 @@
 //! until the operator accepts the loss; then the data of the third replica is served again. If the
 //! only member of a ring loses its data, no other node knows whether that ring was the latest.
 
+use anyhow::Context;
 use ringmaster_shared::{event::EventCode, member::Lifecycle};
-use serde_json::{Value, json};
+use serde_json::json;
 use test_support::{
-    cluster::{Cluster, votes},
+    cluster::Cluster,
+    command::ringmaster,
     wait::{GENEROUS, eventually, same},
 };
-
-use crate::console::run::ringmaster;
 
 const KEYS: usize = 40;
 
@@ -20,12 +20,11 @@ fn key(n: usize) -> String {
 }
 
 /// Checks that the node waits for a decision with this problem code, and returns the message.
-async fn needs_decision(cluster: &Cluster, node: usize, code: &str) -> Result<String, String> {
-    let status = cluster.api(node).status().await;
-    let status = status.map_err(|e| format!("{e:#}"))?;
+async fn needs_decision(cluster: &Cluster, node: usize, code: &str) -> anyhow::Result<String> {
+    let status = cluster.api(node).status().await?;
     let problems = status.cluster.problems;
     let found = problems.iter().find(|p| p.code == code);
-    let found = found.ok_or_else(|| format!("{:?} {problems:?}", status.node.lifecycle))?;
+    let found = found.with_context(|| format!("{:?} {problems:?}", status.node.lifecycle))?;
     same("lifecycle", &status.node.lifecycle, &Lifecycle::Recovering)?;
     Ok(found.message.clone())
 }
@@ -77,17 +76,10 @@ async fn two_wiped_replicas_wait_until_the_loss_is_accepted() {
         let key = format!("after-{node}");
         cluster.write(node, &key, &json!(node), GENEROUS).await;
     }
-    let page: Value = cluster
-        .api(1)
-        .get("/api/v1/events?limit=1000")
-        .await
-        .expect("events");
-    let events = page["events"].as_array().expect("a list");
-    let reported = |code: EventCode| {
-        let code = serde_json::to_value(code).expect("a name");
-        events.iter().any(|e| e["code"] == code)
-    };
-    assert!(reported(EventCode::RefillBlocked) && reported(EventCode::OrderReceived));
+    for code in [EventCode::RefillBlocked, EventCode::OrderReceived] {
+        let events = cluster.api(1).events(&[code]).await;
+        assert!(!events.expect("events").is_empty(), "no {code:?}");
+    }
 
     // both had lost their acceptor state, but ring changes work again
     cluster.add(&seed).await;
@@ -124,8 +116,5 @@ async fn the_only_member_continues_without_its_data_after_a_decision() {
     assert_eq!(ended.code, Some(0), "{ended:?}");
     cluster.write(0, "k", &json!(2), GENEROUS).await;
     cluster.reads(0, "k", &json!(2)).await;
-    eventually("no decision is needed", GENEROUS, async || {
-        votes(&cluster.api(0)).await
-    })
-    .await;
+    cluster.api(0).votes(GENEROUS).await;
 }

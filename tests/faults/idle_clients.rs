@@ -55,8 +55,7 @@ async fn replicas_reach_each_other_when_clients_use_all_connections() {
     assert!(cluster.nodes[2].stop().await.success());
     assert!(cluster.nodes[1].stop().await.success());
     let seeds = cluster.seed(0);
-    cluster.nodes[1].start(&seeds);
-    assert!(cluster.responds(1).await);
+    cluster.run(1, &seeds).await;
     cluster
         .write(1, "first", &json!(0), Duration::from_secs(30))
         .await;

@@ -1,9 +1,10 @@
 //! P2: each key is linearizable through all nodes, under faults. The check detects if one of the
 //! two rounds of the protocol is missing.
 
-use test_support::cluster::{Cluster, FAST_DETECTION};
-
-use super::campaign::{Faults, Injected, Plan, run};
+use test_support::{
+    campaign::{Faults, Injected, Plan, run},
+    cluster::{Cluster, FAST_DETECTION},
+};
 
 /// Maximum campaigns until the violation must be detected.
 const ATTEMPTS: u64 = 10;
@@ -24,12 +25,8 @@ async fn linearizable_while_nodes_are_killed_and_paused() {
         seed: 1,
     };
     let (history, injected) = run(&mut cluster, "fault", plan).await;
-    let counts = history.counts();
-    eprintln!("{counts:?}, {injected:?}");
-    if let Err(violation) = history.verify() {
-        panic!("{}", violation.explanation);
-    }
-    assert!(counts.reads > 200 && counts.writes > 100, "{counts:?}");
+    eprintln!("{injected:?}");
+    history.assert_linearizable(200, 100);
     assert!(injected.kills > 0 && injected.pauses > 0, "{injected:?}");
     cluster.agree().await;
 }
@@ -49,11 +46,7 @@ async fn linearizable_while_nodes_join() {
         seed: 2,
     };
     let (history, injected) = run(&mut cluster, "grow", plan).await;
-    if let Err(violation) = history.verify() {
-        panic!("{}", violation.explanation);
-    }
-    let counts = history.counts();
-    assert!(counts.reads > 200 && counts.writes > 100, "{counts:?}");
+    history.assert_linearizable(200, 100);
     assert!(injected.joins > 1, "{injected:?}");
     cluster.agree().await;
 }

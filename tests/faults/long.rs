@@ -12,14 +12,11 @@ use rand::{SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use test_support::{
     checks::{Check, ended::FinalState, record::Seen},
-    field::FaultCluster,
-    history::Recorder,
-    observer::wait_for_convergence,
-};
-
-use super::{
+    cluster::Cluster,
     crowd::Clients,
+    history::Recorder,
     nemesis::{ALL, Fault, KILLS, Nemesis},
+    observer::wait_for_convergence,
 };
 
 const CAMPAIGN_SECONDS: u64 = 40;
@@ -71,7 +68,7 @@ fn seed(name: &str) -> u64 {
 struct Campaign {
     name: &'static str,
     seed: u64,
-    cluster: FaultCluster,
+    cluster: Cluster,
     nemesis: Nemesis,
     rounds: usize,
     /// Final values of earlier rounds, which must not change.
@@ -85,7 +82,7 @@ impl Campaign {
         Self {
             name,
             seed,
-            cluster: FaultCluster::start(3).await,
+            cluster: Cluster::for_faults(3).await,
             nemesis: Nemesis::new(StdRng::seed_from_u64(seed), faults),
             rounds: 0,
             kept: BTreeMap::new(),
@@ -98,7 +95,7 @@ impl Campaign {
         let recorder = Arc::new(Recorder::new());
         let prefix = format!("{}-{}", self.name, self.rounds);
         let seed = self.seed.wrapping_add(self.rounds as u64);
-        let clients = Clients::start(&recorder, self.cluster.apis(), &prefix, seed);
+        let clients = Clients::start(&recorder, self.cluster.named_apis(), &prefix, seed);
         while !enough(&self.nemesis) {
             self.nemesis
                 .inject_next(&mut self.cluster, &clients, &recorder)
@@ -106,8 +103,8 @@ impl Campaign {
             clients.next_phase();
         }
         clients.stop().await;
-        self.cluster.agree().await;
-        let nodes = self.cluster.apis();
+        self.cluster.all_agree().await;
+        let nodes = self.cluster.named_apis();
         for (_, api) in &nodes {
             // only speeds up the test: anti-entropy would run later
             let _ = api.send(Method::POST, "/api/v1/repair", None).await;
@@ -126,7 +123,8 @@ impl Campaign {
     /// Checks the values of earlier rounds, and stores those of this one.
     async fn check_earlier_rounds(&mut self, end: &FinalState) {
         let keys: Vec<String> = self.kept.keys().cloned().collect();
-        let now = wait_for_convergence(&self.cluster.apis(), &keys, CONVERGENCE_TIMEOUT).await;
+        let now =
+            wait_for_convergence(&self.cluster.named_apis(), &keys, CONVERGENCE_TIMEOUT).await;
         for (key, was) in &self.kept {
             // the version vector may be gone after tombstone GC
             let contents = |seen: &Seen| (seen.found, seen.values.clone());

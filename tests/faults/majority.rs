@@ -4,8 +4,6 @@
 use serde_json::json;
 use test_support::{cluster::Cluster, wait::GENEROUS};
 
-use super::adopt::agree_among;
-
 const KEYS: usize = 60;
 
 #[tokio::test]
@@ -28,10 +26,10 @@ async fn survivors_of_a_lost_majority_bring_their_data_into_a_new_cluster() {
     let seed = cluster.seed(first);
     let second = cluster.add(&seed).await;
     let third = cluster.add(&seed).await;
-    agree_among(&cluster, &[first, second, third]).await;
+    cluster.agree_among(&[first, second, third]).await;
     let merge = [seed, vec!["--adopt".to_owned()]].concat();
     cluster.nodes[2].start(&merge);
-    agree_among(&cluster, &[2, first, second, third]).await;
+    cluster.agree_among(&[2, first, second, third]).await;
     for at in [2, first] {
         for n in 0..KEYS {
             cluster.reads(at, &format!("kept-{n}"), &json!(n)).await;

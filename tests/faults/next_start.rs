@@ -14,11 +14,10 @@ use tempfile::TempDir;
 use test_support::{
     binaries::{binaries, install},
     cluster::Cluster,
+    command::{endpoints, ringmaster},
     released::{FIRST, SECOND},
     wait::GENEROUS,
 };
-
-use crate::console::{endpoints, restart::statuses, run::ringmaster};
 
 const GOOD: &str = "[limits]\nrequests = 256\n";
 const MISSPELT: &str = "[limits]\nrequest = 256\n";
@@ -86,7 +85,7 @@ impl Installed {
     /// No node has restarted.
     async fn goes_on(&mut self, before: &[StatusResponse]) {
         self.cluster.agree().await;
-        for (old, now) in before.iter().zip(statuses(&self.cluster).await) {
+        for (old, now) in before.iter().zip(self.cluster.statuses().await) {
             let id = &old.node.id;
             assert_eq!(now.node.generation, old.node.generation, "{id} restarted");
         }
@@ -96,7 +95,7 @@ impl Installed {
 #[tokio::test]
 async fn a_misspelt_setting_does_not_end_the_cluster_at_a_restart() {
     let mut nodes = Installed::start().await;
-    let before = statuses(&nodes.cluster).await;
+    let before = nodes.cluster.statuses().await;
     // the last one of a rolling restart
     fs::write(&nodes.files[2], MISSPELT).expect("written");
     let rolling = ["restart", "--rolling", "--yes"];
@@ -115,7 +114,7 @@ async fn a_misspelt_setting_does_not_end_the_cluster_at_a_restart() {
     let ended = ringmaster(&all, &["restart", "--clean", "--yes"]).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
     nodes.cluster.agree().await;
-    for (old, now) in before.iter().zip(statuses(&nodes.cluster).await) {
+    for (old, now) in before.iter().zip(nodes.cluster.statuses().await) {
         assert!(now.node.generation > old.node.generation);
     }
     nodes.cluster.write(0, "after", &json!(1), GENEROUS).await;
@@ -132,7 +131,7 @@ fn replace(program: &Path, content: &[u8], mode: u32) {
 #[tokio::test]
 async fn a_damaged_program_does_not_end_the_cluster_at_a_restart() {
     let mut nodes = Installed::start().await;
-    let before = statuses(&nodes.cluster).await;
+    let before = nodes.cluster.statuses().await;
     let whole = fs::read(&nodes.program).expect("readable");
     let page = b"<html>502 Bad Gateway</html>";
     for (content, mode, words) in [
@@ -153,7 +152,7 @@ async fn a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_re
         return;
     };
     let mut nodes = Installed::start().await;
-    let before = statuses(&nodes.cluster).await;
+    let before = nodes.cluster.statuses().await;
     for release in [first, second] {
         install(&release.ringd, &nodes.program);
         nodes

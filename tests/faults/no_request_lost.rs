@@ -10,7 +10,8 @@ use serde_json::json;
 use test_support::{
     client::Api,
     cluster::Cluster,
-    load::{Load, restart},
+    lifecycle::PATIENT,
+    load::{Load, STEADY, restart},
     raw,
     wait::{GENEROUS, eventually, same},
 };
@@ -18,8 +19,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
-
-use super::orders::{PATIENT, drains, signal};
 
 /// Restarts per node.
 const ROUNDS: usize = 2;
@@ -62,7 +61,7 @@ async fn a_drained_node_forwards_requests_to_a_serving_one() {
     let seen_draining = async |by: usize, node: usize| {
         let (api, id) = (cluster.api(by), &cluster.nodes[node].id);
         eventually("the drain is known", GENEROUS, async || {
-            let members = api.members().await.map_err(|e| e.to_string())?;
+            let members = api.members().await?;
             let mut all = members.cluster_members.iter();
             let member = all.find(|(name, _)| name.as_str() == id).map(|(_, m)| m);
             let lifecycle = member.map(|m| m.lifecycle);
@@ -144,13 +143,13 @@ async fn a_node_that_begins_to_drain_finishes_the_requests_that_it_accepted() {
         let putting = accepted(port, "PUT /api/v1/data/single", &put).await;
         let batching = accepted(port, "POST /api/v1/batch/put", &batch).await;
         if order == "signal" {
-            signal(&api, Signal::INT).await;
+            api.signal(Signal::INT).await;
         } else {
             let path = format!("/api/v1/admin/{order}");
             let reply = api.send(Method::POST, &path, None).await;
             assert!(reply.expect("response").status < 300, "{order}");
         }
-        drains(&api).await;
+        api.becomes(Lifecycle::Draining).await;
         finish(putting, &put).await;
         assert_eq!(finish(batching, &batch).await["succeeded"], 1, "{order}");
         for key in ["single", "batch"] {
@@ -186,8 +185,8 @@ async fn a_restarted_node_is_ready_only_once_it_found_a_quorum() {
 #[tokio::test]
 async fn a_rolling_restart_loses_no_request() {
     let cluster = Cluster::start(3).await;
-    let apis: Vec<Api> = (0..3).map(|i| cluster.api(i)).collect();
-    let load = Load::start(&apis);
+    let apis = cluster.apis();
+    let load = Load::start(&apis, STEADY);
     for _ in 0..ROUNDS {
         for api in &apis {
             restart(api, &[&load]).await;

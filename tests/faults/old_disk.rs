@@ -5,26 +5,15 @@ use std::{fs, path::Path};
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{
-    cluster::{Cluster, agreement},
+    cluster::Cluster,
     node::copy_dir,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 
 async fn delete(cluster: &Cluster, key: &str) {
     let path = format!("/api/v1/data/{key}");
     let deleted = cluster.api(1).send(Method::DELETE, &path, None).await;
     assert_eq!(deleted.expect("a response").status, 200);
-}
-
-/// Waits until the node exits by itself; returns the code.
-async fn exit_code(cluster: &mut Cluster, i: usize) -> Option<i32> {
-    let node = &mut cluster.nodes[i];
-    let ended = eventually("it stops", GENEROUS, async || {
-        node.ended().ok_or_else(|| node.log())
-    });
-    let code = ended.await.code();
-    cluster.nodes[i].kill9();
-    code
 }
 
 async fn generations(cluster: &Cluster) -> Vec<u64> {
@@ -109,12 +98,9 @@ async fn a_node_that_was_set_back_copies_its_data_anew() {
     cluster.nodes[0].delete_data("");
     fs::rename(&snapshot, &data).expect("put back");
     cluster.nodes[0].start(&[]);
-    eventually("it notices", GENEROUS, async || {
-        let log = cluster.nodes[0].log();
-        let noticed = log.contains("it misses writes that node-1 acknowledged");
-        noticed.then_some(()).ok_or(log)
-    })
-    .await;
+    cluster.nodes[0]
+        .prints("it misses writes that node-1 acknowledged")
+        .await;
     cluster.nodes[2].start(&[]);
     cluster.agree().await;
     all_know_the_changes(&cluster).await;
@@ -154,8 +140,7 @@ async fn old_machine_stops(cluster: &mut Cluster, port: u16, old: &Path) {
     copy_dir(old, &machine.data_dir());
     for _ in 0..2 {
         cluster.nodes[3].start(&[]);
-        let code = exit_code(cluster, 3).await;
-        assert_eq!(code, Some(2), "{}", cluster.nodes[3].log());
+        cluster.nodes[3].exits_with(2).await;
     }
 }
 
@@ -209,7 +194,7 @@ async fn the_directory_that_a_moved_node_left_does_not_take_its_place() {
     cluster.nodes[0].start(&seed);
     eventually("the ring has its new address", GENEROUS, async || {
         let now = epoch().await;
-        (now > before).then_some(()).ok_or(format!("epoch {now}"))
+        holds(now > before, format!("epoch {now}"))
     })
     .await;
     cluster.write(0, "k", &json!("after"), GENEROUS).await;
@@ -232,20 +217,16 @@ async fn copies_of_all_nodes_leave_the_originals_alone() {
     let mut cluster = Cluster::start(3).await;
     cluster.write(0, "k", &json!("v"), GENEROUS).await;
     let before = generations(&cluster).await;
-    cluster.prepare(3);
     for i in 0..3 {
-        let original = cluster.data_dir(i);
-        let backup = &mut cluster.nodes[3 + i];
-        backup.id = format!("node-{}", i + 1);
-        copy_dir(&original, &backup.data_dir());
+        cluster.copy_of(i);
     }
     for backup in &mut cluster.nodes[3..] {
         backup.start(&[]);
     }
     for i in 3..6 {
-        let code = exit_code(&mut cluster, i).await;
+        cluster.nodes[i].exits_with(2).await;
         let log = cluster.nodes[i].log();
-        assert_eq!(code, Some(2), "{log}");
+
         assert!(log.contains("is a copy or outdated"), "{log}");
     }
     assert_eq!(generations(&cluster).await, before, "no original restarted");
@@ -256,11 +237,8 @@ async fn copies_of_all_nodes_leave_the_originals_alone() {
     for copy in &mut cluster.nodes[3..] {
         copy.start(&flags);
     }
-    let of = |nodes: [usize; 3]| nodes.map(|i| cluster.api(i));
-    for apis in [of([3, 4, 5]), of([0, 1, 2])] {
-        let agree = async || agreement(&apis).await;
-        eventually("three nodes agree", GENEROUS, agree).await;
-    }
+    cluster.agree_among(&[3, 4, 5]).await;
+    cluster.agree_among(&[0, 1, 2]).await;
     cluster.write(3, "k", &json!("tried"), GENEROUS).await;
     cluster.reads(4, "k", &json!("tried")).await;
     for i in 0..3 {

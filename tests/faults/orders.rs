@@ -6,8 +6,6 @@ use std::{
     collections::HashSet,
     fs,
     os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -15,88 +13,29 @@ use std::{
     time::Duration,
 };
 
+use anyhow::bail;
 use base64::Engine;
 use futures_util::future::join_all;
 use reqwest::Method;
-use ringmaster_shared::{
-    api::{
-        health::{NodeStatus, StatusResponse},
-        keys::KeysResponse,
-    },
-    member::Lifecycle,
-};
-use rustix::process::{Pid, Signal, kill_process};
+use ringmaster_shared::{api::keys::KeysResponse, event::EventCode, member::Lifecycle};
+use rustix::process::{Signal, kill_process};
 use serde_json::json;
 use test_support::{
     binaries::{binaries, install},
-    client::{Api, http},
     cluster::Cluster,
-    node::{Node, free_port},
+    lifecycle::PATIENT,
+    node::Node,
     pty::Controlling,
+    raw::start_incomplete_request,
     skip::skipped,
     trace,
-    wait::{GENEROUS, eventually, same},
+    wait::{GENEROUS, eventually, holds, same},
 };
-use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet};
-
-/// Settings with which a node that stops waits for an incomplete request as long as a test needs.
-pub const PATIENT: [(&str, &str); 2] = [
-    ("RINGD_LIMITS_DRAIN_TIMEOUT", "600s"),
-    ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
-];
-
-async fn pid(api: &Api) -> Pid {
-    let status = api.status().await.expect("response");
-    let pid = i32::try_from(status.node.pid).expect("a pid");
-    Pid::from_raw(pid).expect("a pid")
-}
-
-pub async fn signal(api: &Api, signal: Signal) {
-    kill_process(pid(api).await, signal).expect("the signal is sent");
-}
+use tokio::task::JoinSet;
 
 /// Signals in quick succession count as one. This separates them.
 async fn separate_signals() {
     tokio::time::sleep(Duration::from_millis(300)).await;
-}
-
-pub async fn drains(api: &Api) {
-    eventually("it drains", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| e.to_string())?;
-        same("lifecycle", &status.node.lifecycle, &Lifecycle::Draining)
-    })
-    .await;
-}
-
-/// Starts an incomplete request, which delays a graceful stop until the connection is dropped.
-pub async fn start_incomplete_request(node: &Node, api: &Api) -> TcpStream {
-    let mut stream = TcpStream::connect(("127.0.0.1", node.port))
-        .await
-        .expect("it listens");
-    let half = b"PUT /api/v1/data/half HTTP/1.1\r\nhost: h\r\n\
-        content-type: application/json\r\ncontent-length: 12\r\n\r\n{\"val";
-    stream.write_all(half).await.expect("sent");
-    eventually("the incomplete request is running", GENEROUS, async || {
-        let metrics = api.send(Method::GET, "/metrics", None).await;
-        let metrics = metrics.map_err(|e| e.to_string())?.text();
-        // the incomplete request and the query itself
-        if metrics.contains("ringd_http_requests_in_flight 2") {
-            Ok(())
-        } else {
-            Err("not counted yet".into())
-        }
-    })
-    .await;
-    stream
-}
-
-pub async fn exits_with(node: &mut Node, code: i32) {
-    let what = format!("{} exits", node.id);
-    let status = eventually(&what, GENEROUS, async || {
-        node.ended().ok_or_else(|| "it runs".to_owned())
-    })
-    .await;
-    assert_eq!(status.code(), Some(code), "{}", node.log());
 }
 
 #[tokio::test]
@@ -109,14 +48,13 @@ async fn a_second_signal_stops_a_node_at_once_without_data_loss() {
         (Signal::INT, Signal::TERM, 143),
     ] {
         let api = cluster.api(1);
-        let _open_request = start_incomplete_request(&cluster.nodes[1], &api).await;
-        let pid = pid(&api).await;
+        let _open_request = start_incomplete_request(&cluster.nodes[1]).await;
+        let pid = api.pid().await;
         kill_process(pid, first).expect("the signal is sent");
-        drains(&api).await;
+        api.becomes(Lifecycle::Draining).await;
         separate_signals().await;
         kill_process(pid, second).expect("the signal is sent");
-        exits_with(&mut cluster.nodes[1], code).await;
-        cluster.nodes[1].kill9();
+        cluster.nodes[1].exits_with(code).await;
         cluster.nodes[1].start(&[]);
         cluster.agree().await;
         cluster.reads(1, "before", &json!(1)).await;
@@ -140,35 +78,26 @@ async fn a_signal_during_a_restart_stops_the_node() {
     ];
     for (index, (action, sent, reason)) in cases.into_iter().enumerate() {
         let api = cluster.api(0);
-        let open_request = start_incomplete_request(&cluster.nodes[0], &api).await;
+        let open_request = start_incomplete_request(&cluster.nodes[0]).await;
         let path = format!("/api/v1/admin/{action}");
         let reply = api.send(Method::POST, &path, None).await;
         assert_eq!(reply.expect("response").status, 202);
-        drains(&api).await;
-        signal(&api, sent).await;
-        let node = &cluster.nodes[0];
+        api.becomes(Lifecycle::Draining).await;
+        api.signal(sent).await;
         let line = format!("node-1 does not start again: {reason}");
-        eventually("the log has the reason", GENEROUS, async || {
-            let log = node.log();
-            if log.contains(&line) {
-                Ok(())
-            } else {
-                Err(log)
-            }
-        })
-        .await;
+        cluster.nodes[0].prints(&line).await;
         if sent == Signal::HUP {
             // the shell and the kernel both send SIGHUP
             separate_signals().await;
-            signal(&api, sent).await;
+            api.signal(sent).await;
         }
         drop(open_request);
-        exits_with(&mut cluster.nodes[0], 0).await;
+        cluster.nodes[0].exits_with(0).await;
         let log = cluster.nodes[0].log();
-        assert_eq!(log.matches("node-1 runs at").count(), index + 1, "{log}");
+        let starts = cluster.nodes[0].logged(EventCode::NodeStarted);
+        assert_eq!(starts.len(), index + 1, "{log}");
         assert!(!log.contains("waiting for an order to start"), "{log}");
-        // reaps the process, which has exited
-        cluster.nodes[0].kill9();
+
         cluster.nodes[0].start(&[]);
         cluster.agree().await;
         cluster.reads(0, "kept", &json!(1)).await;
@@ -188,10 +117,10 @@ async fn sighup_is_ignored_without_a_terminal() {
         cluster.add_wrapped(&[], wrapper, &[]).await;
         cluster.agree().await;
         let api = cluster.api(0);
-        signal(&api, Signal::HUP).await;
-        signal(&api, Signal::TERM).await;
+        api.signal(Signal::HUP).await;
+        api.signal(Signal::TERM).await;
         // if SIGHUP counted, SIGTERM would be the second signal and change the exit code
-        exits_with(&mut cluster.nodes[0], 0).await;
+        cluster.nodes[0].exits_with(0).await;
         let log = cluster.nodes[0].log();
         assert!(
             log.contains("SIGTERM") && !log.contains("terminal was closed"),
@@ -200,81 +129,25 @@ async fn sighup_is_ignored_without_a_terminal() {
     }
 }
 
-/// A `ringd` process with its own copy of the binary.
-struct CopiedNode {
-    child: Child,
-    binary: PathBuf,
-    api: Api,
-}
-
-impl CopiedNode {
-    fn start(root: &Path) -> Self {
-        let binary = root.join("ringd");
-        install(&binaries().ringd, &binary);
-        let port = free_port();
-        let output = fs::File::create(root.join("output.log")).expect("a file for the output");
-        let child = Command::new(&binary)
-            .args(["--node-id=node-1", &format!("--port={port}")])
-            .arg(format!("--data-dir={}", root.join("data").display()))
-            .stdin(Stdio::null())
-            .stderr(output.try_clone().expect("a second handle"))
-            .stdout(output)
-            .spawn()
-            .expect("ringd starts");
-        let api = Api::new(http(), port);
-        Self { child, binary, api }
-    }
-
-    async fn serves(&self, later_than: u64) -> NodeStatus {
-        eventually("it serves after the restart", GENEROUS, async || {
-            let status: StatusResponse = self.api.status().await.map_err(|e| e.to_string())?;
-            if status.node.generation <= later_than {
-                return Err(format!("generation {}", status.node.generation));
-            }
-            same("lifecycle", &status.node.lifecycle, &Lifecycle::Serving)?;
-            Ok(status.node)
-        })
-        .await
-    }
-
-    async fn restart(&self, before: &NodeStatus) -> NodeStatus {
-        let path = "/api/v1/admin/restart";
-        let reply = self.api.send(Method::POST, path, None).await;
-        assert_eq!(reply.expect("response").status, 202);
-        self.serves(before.generation).await
-    }
-
-    /// The binary of the process according to the kernel.
-    fn image(&self) -> Option<PathBuf> {
-        fs::read_link(format!("/proc/{}/exe", self.child.id())).ok()
-    }
-}
-
-impl Drop for CopiedNode {
-    fn drop(&mut self) {
-        // it may have ended
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 #[tokio::test]
 async fn a_restart_uses_the_new_binary() {
-    let root = tempfile::tempdir().expect("a temporary directory");
-    let node = CopiedNode::start(root.path());
-    let first = node.serves(0).await;
-    let put = node.api.put("kept", &json!("across restarts")).await;
+    let mut cluster = Cluster::empty().await;
+    let program = cluster.install(&binaries().ringd);
+    cluster.add(&[]).await;
+    let (node, api) = (&cluster.nodes[0], cluster.api(0));
+    node.serves().await;
+    let put = api.put("kept", &json!("across restarts")).await;
     assert_eq!(put.expect("response").status, 200);
 
-    install(&binaries().ringd, &node.binary);
-    let second = node.restart(&first).await;
+    install(&binaries().ringd, &program);
+    let first = api.begin_restart().await;
+    let second = node.restarted(&first).await;
     assert_eq!(second.pid, first.pid);
-    if let Some(image) = node.image() {
-        let want = node.binary.canonicalize().expect("it is there");
+    if let Ok(image) = fs::read_link(format!("/proc/{}/exe", second.pid)) {
+        let want = program.canonicalize().expect("it is there");
         assert_eq!(image, want, "the process still uses the old file");
     }
-
-    let value = node.api.value("kept").await.expect("response");
+    let value = api.value("kept").await.expect("response");
     assert_eq!(value, Some(json!("across restarts")));
 }
 
@@ -285,19 +158,13 @@ async fn a_node_with_the_id_of_another_does_not_take_its_place() {
     let elsewhere = tempfile::tempdir().expect("a temporary directory");
     let mut mistyped = Node::new("node-2", elsewhere.path());
     mistyped.start(&cluster.seed(0));
-    let says = async |node: &Node, code: &str| {
-        eventually(&format!("it logs {code}"), GENEROUS, async || {
-            let log = node.log();
-            log.contains(code).then_some(()).ok_or(log)
-        })
-        .await;
-    };
-    says(&mistyped, "[ID_IN_USE]").await;
+
+    mistyped.prints("[ID_IN_USE]").await;
     assert!(cluster.nodes[1].stop().await.success());
-    says(&mistyped, "[MAY_RETURN]").await;
+    mistyped.prints("[MAY_RETURN]").await;
     cluster.nodes[1].start(&[]);
     cluster.agree().await;
-    exits_with(&mut mistyped, 2).await;
+    mistyped.exits_with(2).await;
     cluster.agree().await;
 }
 
@@ -309,15 +176,7 @@ async fn a_new_node_can_take_the_id_of_a_dead_node_only() {
     let elsewhere = tempfile::tempdir().expect("a temporary directory");
     let mut successor = Node::new("node-2", elsewhere.path());
     successor.start(&cluster.seed(0));
-    eventually("it waits and logs the reason", GENEROUS, async || {
-        let log = successor.log();
-        if log.contains("node-2 is considered alive at") {
-            Ok(())
-        } else {
-            Err(log)
-        }
-    })
-    .await;
+    successor.prints("[ID_IN_USE]").await;
     assert!(cluster.nodes[1].is_running());
     cluster.agree().await;
     cluster.nodes[1].kill9();
@@ -366,19 +225,15 @@ async fn a_key_change_completes_after_its_client_disconnects() {
     });
     let node = &cluster.nodes[0];
     eventually("the node writes its keyring", GENEROUS, async || {
-        if written.exists() || node.log().contains("was installed") {
-            Ok(())
-        } else {
-            Err(node.log())
-        }
+        holds(
+            written.exists() || !node.logged(EventCode::KeyringChanged).is_empty(),
+            node.log(),
+        )
     })
     .await;
     client.abort();
     eventually("both nodes have the new key", GENEROUS, async || {
-        let shown: KeysResponse = api
-            .get("/api/v1/gossip/keys")
-            .await
-            .map_err(|e| e.to_string())?;
+        let shown: KeysResponse = api.get("/api/v1/gossip/keys").await?;
         let rings = shown.nodes.iter().filter_map(|n| n.keyring.as_ref());
         let counts: Vec<usize> = rings.map(|ring| ring.keys.len()).collect();
         same("keys", &counts, &vec![2, 2])
@@ -439,7 +294,7 @@ impl Writers {
         let want = self.count() + more;
         eventually("more writes", GENEROUS, async || match self.count() {
             n if n >= want => Ok(()),
-            n => Err(format!("{n} of {want}")),
+            n => bail!("{n} of {want}"),
         })
         .await;
     }
@@ -465,19 +320,17 @@ async fn kills_during_joins_and_concurrent_joins_lose_no_write() {
         let api = cluster.api(fourth);
         // it may be past this point already; then the kill comes a little later
         eventually("the join reaches this point", GENEROUS, async || {
-            let node = api.status().await.map_err(|e| e.to_string())?.node;
+            let node = api.status().await?.node;
             let waiting = node.waiting_for.unwrap_or_default();
-            if waiting.contains(waits_for) || node.lifecycle == Lifecycle::Serving {
-                Ok(())
-            } else {
-                Err(waiting)
-            }
+            holds(
+                waiting.contains(waits_for) || node.lifecycle == Lifecycle::Serving,
+                waiting,
+            )
         })
         .await;
         cluster.nodes[fourth].kill9();
         writers.at_least(30).await;
-        cluster.nodes[fourth].start(&seed);
-        assert!(cluster.responds(fourth).await);
+        cluster.run(fourth, &seed).await;
     }
     cluster.add(&seed).await;
     let through_the_joiner = cluster.seed(fourth);

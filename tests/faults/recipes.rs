@@ -7,7 +7,7 @@ use ringmaster_shared::api::data::ReadResponse;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 use tokio::{process::Command, task::JoinSet, time::timeout};
 
@@ -45,10 +45,7 @@ async fn client(port: u16, number: usize, script: String) -> String {
 async fn number_at(cluster: &Cluster, key: &str) -> u64 {
     let api = cluster.api(0);
     let path = format!("/api/v1/data/{key}");
-    let read: ReadResponse = eventually("a read", GENEROUS, async || {
-        api.get(&path).await.map_err(|e| format!("{e:#}"))
-    })
-    .await;
+    let read: ReadResponse = eventually("a read", GENEROUS, async || api.get(&path).await).await;
     assert_eq!(read.siblings, None, "{key}");
     read.value.to_value().as_u64().expect("a number")
 }
@@ -56,9 +53,7 @@ async fn number_at(cluster: &Cluster, key: &str) -> u64 {
 async fn counted_to(cluster: &Cluster, least: u64) {
     eventually("increments", GENEROUS, async || {
         let now = number_at(cluster, "counter").await;
-        (now >= least)
-            .then_some(())
-            .ok_or(format!("{now} increments"))
+        holds(now >= least, format!("{now} increments"))
     })
     .await;
 }

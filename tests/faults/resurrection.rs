@@ -1,8 +1,12 @@
 //! Deleted keys stay deleted after tombstone GC, also if a replica with the old value was down for
 //! longer than every timeout.
 
+use anyhow::bail;
 use reqwest::Method;
-use ringmaster_shared::api::{data::ReplicasResponse, health::StorageStatus};
+use ringmaster_shared::{
+    api::{data::ReplicasResponse, health::StorageStatus},
+    event::EventCode,
+};
 use serde_json::json;
 use test_support::{
     client::Api,
@@ -45,8 +49,8 @@ async fn request(api: &Api, method: Method, i: usize) -> u16 {
     reply.expect("response").status
 }
 
-async fn storage(api: &Api) -> Result<StorageStatus, String> {
-    let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+async fn storage(api: &Api) -> anyhow::Result<StorageStatus> {
+    let status = api.status().await?;
     Ok(status.storage)
 }
 
@@ -62,10 +66,9 @@ async fn populate(cluster: &Cluster) {
     eventually("all replicas have all keys", GENEROUS, async || {
         for i in 0..KEYS {
             let path = format!("/api/v1/data/{}/replicas", key(i));
-            let answer: ReplicasResponse =
-                cluster.api(0).get(&path).await.map_err(|e| e.to_string())?;
+            let answer: ReplicasResponse = cluster.api(0).get(&path).await?;
             if !answer.replicas.iter().all(|r| r.present) {
-                return Err(format!("{} is missing somewhere: {answer:?}", key(i)));
+                bail!("{} is missing somewhere: {answer:?}", key(i));
             }
         }
         Ok(())
@@ -82,7 +85,7 @@ async fn delete(cluster: &Cluster) {
             GENEROUS,
             async || match request(&api, Method::DELETE, i).await {
                 200 | 404 => Ok(()),
-                status => Err(format!("status {status}")),
+                status => bail!("status {status}"),
             },
         )
         .await;
@@ -114,7 +117,7 @@ async fn delete_during_absence(cluster: &mut Cluster, absence: Absence, kept: bo
             if storage.hints_owed.values().all(|n| *n == 0) && dirty {
                 return Ok(());
             }
-            Err(format!("{storage:?}"))
+            bail!("{storage:?}")
         })
         .await;
     }
@@ -126,7 +129,7 @@ async fn delete_during_absence(cluster: &mut Cluster, absence: Absence, kept: bo
             for at in [0, 1] {
                 let tombstones = storage(&cluster.api(at)).await?.tombstones;
                 if tombstones > deleted_count() / 2 {
-                    return Err(format!("node {} holds {tombstones}", at + 1));
+                    bail!("node {} holds {tombstones}", at + 1);
                 }
             }
             Ok(())
@@ -151,17 +154,20 @@ async fn tombstones_wait(cluster: &Cluster) {
         if !named.is_empty() && named.iter().all(|id| id.as_str() == name) {
             return Ok(());
         }
-        Err(format!("waits for {named:?}"))
+        bail!("waits for {named:?}")
     })
     .await;
     // the event comes after another grace period, so the tombstones are older than two of them
     eventually("the event", GENEROUS, async || {
         for at in [0, 1] {
-            if cluster.nodes[at].log().contains("TOMBSTONES_BLOCKED") {
+            if !cluster.nodes[at]
+                .logged(EventCode::TombstonesBlocked)
+                .is_empty()
+            {
                 return Ok(());
             }
         }
-        Err("no event".to_owned())
+        bail!("no event")
     })
     .await;
     for at in [0, 1] {
@@ -181,7 +187,7 @@ async fn tombstones_are_gone(cluster: &Cluster, at: &[usize]) {
             for at in at {
                 let storage = storage(&cluster.api(*at)).await?;
                 if storage.tombstones != 0 || !storage.tombstones_wait_for.is_empty() {
-                    return Err(format!("node {}: {storage:?}", at + 1));
+                    bail!("node {}: {storage:?}", at + 1);
                 }
             }
             Ok(())
@@ -223,7 +229,7 @@ async fn deleted_keys_stay_deleted(absence: Absence) {
         for at in [0, 1] {
             let storage = storage(&cluster.api(at)).await?;
             if !storage.dirty_partitions.is_empty() {
-                return Err(format!("{storage:?}"));
+                bail!("{storage:?}");
             }
         }
         Ok(())
@@ -262,7 +268,7 @@ async fn tombstone_gc_by_age_alone_is_detected() {
     eventually("a deleted key returns", GENEROUS, async || {
         let found = resurrected(&cluster).await;
         if found.is_empty() {
-            return Err("none does".to_owned());
+            bail!("none does");
         }
         Ok(())
     })

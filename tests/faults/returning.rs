@@ -2,12 +2,13 @@
 
 use std::fs;
 
-use ringmaster_shared::{api::data::ReplicasResponse, member::Lifecycle};
+use anyhow::{Context, bail};
+use ringmaster_shared::{api::data::ReplicasResponse, event::EventCode, member::Lifecycle};
 use serde_json::json;
 use test_support::{
     client::Api,
-    cluster::{Cluster, votes},
-    wait::{GENEROUS, eventually},
+    cluster::Cluster,
+    wait::{GENEROUS, eventually, holds},
 };
 
 const KEYS: usize = 60;
@@ -24,17 +25,17 @@ async fn write_all(api: &Api, round: usize) {
 }
 
 /// Checks that all replicas of every key are equal, including tombstones.
-async fn all_equal(api: &Api) -> Result<(), String> {
+async fn all_equal(api: &Api) -> anyhow::Result<()> {
     for i in 0..KEYS {
         let path = format!("/api/v1/data/{}/replicas", key(i));
-        let answer: ReplicasResponse = api.get(&path).await.map_err(|e| e.to_string())?;
+        let answer: ReplicasResponse = api.get(&path).await?;
         let first = answer.replicas.first().and_then(|r| r.fingerprint.clone());
         if first.is_none() {
-            return Err(format!("{} is not on its first replica", key(i)));
+            bail!("{} is not on its first replica", key(i));
         }
         for replica in &answer.replicas {
             if replica.error.is_some() || replica.fingerprint != first {
-                return Err(format!("{} differs: {replica:?}", key(i)));
+                bail!("{} differs: {replica:?}", key(i));
             }
         }
     }
@@ -57,15 +58,7 @@ async fn hints_update_a_returning_node() {
     cluster.agree().await;
     wait_until_equal(&cluster).await;
     // anti-entropy would have repaired it too, but later
-    eventually("hints were replayed", GENEROUS, async || {
-        let log = cluster.nodes[0].log();
-        if log.contains("HINTS_REPLAYED") {
-            Ok(())
-        } else {
-            Err(log)
-        }
-    })
-    .await;
+    cluster.nodes[0].logs(EventCode::HintsReplayed).await;
 }
 
 #[tokio::test]
@@ -139,11 +132,7 @@ async fn ring_changes_work_after_successive_data_losses() {
         let seed = cluster.seed(0);
         cluster.nodes[victim].start(&seed);
         cluster.agree().await;
-        let api = cluster.api(victim);
-        eventually("it votes again by itself", GENEROUS, async || {
-            votes(&api).await
-        })
-        .await;
+        cluster.api(victim).votes(GENEROUS).await;
     }
     let seed = cluster.seed(0);
     cluster.add(&seed).await;
@@ -166,28 +155,18 @@ async fn a_member_without_data_that_joins_through_a_stale_node_re_replicates() {
     }
     fs::remove_dir_all(cluster.nodes[3].data_dir()).expect("removed");
 
-    cluster.nodes[2].start(&[]);
-    assert!(cluster.responds(2).await);
+    cluster.run(2, &[]).await;
     let stale = cluster.seed(2);
     cluster.nodes[3].start(&stale);
     eventually("it joins through the stale node", GENEROUS, async || {
-        let log = cluster.nodes[3].log();
-        let last = log.rsplit("joined cluster").next().unwrap_or_default();
-        let joined = log.contains("CLUSTER_JOINED") && last.contains(&cluster.nodes[2].address());
-        if joined { Ok(()) } else { Err(log) }
+        let joins = cluster.nodes[3].logged(EventCode::ClusterJoined);
+        let last = joins.last().context("it has not joined")?;
+        holds(last.contains(&cluster.nodes[2].address()), last)
     })
     .await;
     cluster.nodes[1].start(&[]);
-    let api = cluster.api(3);
-    eventually("it detects the data loss", GENEROUS, async || {
-        let node = api.status().await.map_err(|e| format!("{e:#}"))?.node;
-        // a stopped replica may have the only copy of acknowledged writes
-        match node.lifecycle {
-            Lifecycle::Recovering => Ok(()),
-            other => Err(format!("{other:?}")),
-        }
-    })
-    .await;
+    // a stopped replica may have the only copy of acknowledged writes
+    cluster.api(3).becomes(Lifecycle::Recovering).await;
     cluster.nodes[0].start(&[]);
     cluster.agree().await;
     wait_until_equal(&cluster).await;

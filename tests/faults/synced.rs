@@ -11,7 +11,7 @@ use test_support::{
     cluster::Cluster,
     skip::skipped,
     trace::{self, Call},
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 
 const WRITES: usize = 30;
@@ -161,14 +161,10 @@ async fn traced_values(
         assert!(cluster.nodes[i].stop().await.success());
         let last = format!("{} ", status.node.pid);
         eventually("the trace is complete", GENEROUS, async || {
-            let trace = fs::read(file(i)).map_err(|e| e.to_string())?;
+            let trace = fs::read(file(i))?;
             let trace = String::from_utf8_lossy(&trace);
             let end = |l: &str| l.starts_with(&last) && l.contains("+++ exited");
-            trace
-                .lines()
-                .any(end)
-                .then_some(())
-                .ok_or_else(|| "not yet".into())
+            holds(trace.lines().any(end), "not yet")
         })
         .await;
     }

@@ -16,7 +16,7 @@ use test_support::{
     binaries::binaries,
     client::Api,
     cluster::Cluster,
-    node::free_port,
+    port::free_port,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -91,14 +91,7 @@ async fn a_log_that_is_not_read_does_not_stall_the_node() {
 
     // a restart works although the last log lines cannot be written
     let api = cluster.api(node);
-    let before = api.status().await.expect("response").node.generation;
-    let restart = api.send(Method::POST, "/api/v1/admin/restart", None).await;
-    assert_eq!(restart.expect("response").status, 202);
-    eventually("the node restarts", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        same("restarted", &(status.node.generation > before), &true)
-    })
-    .await;
+    api.restart().await;
     cluster.agree().await;
 
     cluster.nodes[1].kill9();

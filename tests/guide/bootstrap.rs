@@ -4,7 +4,8 @@ use ringmaster_shared::quorum::ClusterHealth;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
-    node::{Node, free_port},
+    node::Node,
+    port::free_port,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -49,23 +50,16 @@ async fn three_nodes_in_sequence() {
 #[tokio::test]
 async fn data_is_replicated_to_later_members() {
     let mut cluster = Cluster::start(1).await;
-    for n in 0..50 {
-        let key = format!("early-{n}");
-        cluster.write(0, &key, &json!(n), GENEROUS).await;
-    }
+    cluster.seed_keys(50).await;
     for _ in 0..2 {
         let seeds = cluster.seed(0);
         cluster.add(&seeds).await;
         cluster.agree().await;
     }
-    for n in 0..50 {
-        cluster.reads(2, &format!("early-{n}"), &json!(n)).await;
-    }
+    cluster.reads_seeded_keys(2).await;
     // nodes 2 and 3 have all data
     cluster.nodes[0].kill9();
-    for n in 0..50 {
-        cluster.reads(1, &format!("early-{n}"), &json!(n)).await;
-    }
+    cluster.reads_seeded_keys(1).await;
 }
 
 #[tokio::test]
@@ -77,17 +71,7 @@ async fn a_node_waits_for_its_seed_and_reports_it() {
         .await;
     let api = cluster.api(waiting);
     // the node responds already, and reports what it waits for
-    let status = eventually("it names the seed", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        let waits_for = status.node.waiting_for.clone().unwrap_or_default();
-        let named = waits_for.contains(&seed_port.to_string());
-        if named {
-            Ok(status)
-        } else {
-            Err(format!("it waits for {waits_for:?}"))
-        }
-    })
-    .await;
+    let status = api.waits_for(&seed_port.to_string()).await;
     assert_eq!(status.node.lifecycle.as_str(), "joining");
     assert_eq!(
         status.cluster.cluster_id, "",
@@ -105,7 +89,7 @@ async fn a_node_waits_for_its_seed_and_reports_it() {
     late.port = seed_port;
     late.start(&[]);
     cluster.nodes.push(late);
-    assert!(cluster.responds(1).await);
+    assert!(cluster.nodes[1].responds().await);
     cluster.agree().await;
     let ids: Vec<_> = [cluster.api(0), cluster.api(1)].into();
     let mut clusters = Vec::new();
@@ -141,7 +125,7 @@ async fn all_at_once() {
     cluster.agree().await;
     let api = cluster.api(3);
     eventually("the ring has four nodes", GENEROUS, async || {
-        let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+        let ring = api.ring().await?;
         same("physical_nodes", &ring.ring.physical_nodes, &4)
     })
     .await;

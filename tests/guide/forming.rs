@@ -2,37 +2,22 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::Context;
+use ringmaster_shared::event::EventCode;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
-    node::free_port,
+    command::ringmaster,
+    port::free_port,
     proxy::CuttableProxy,
     wait::{GENEROUS, eventually, same},
 };
 
-use crate::console::run::ringmaster;
-
-/// `--seed-nodes` with these nodes.
-fn seeds(cluster: &Cluster, nodes: &[usize]) -> Vec<String> {
-    let addresses = nodes.iter().map(|i| cluster.nodes[*i].address());
-    let list = addresses.collect::<Vec<_>>().join(",");
-    vec![format!("--seed-nodes={list}")]
-}
+const KEYS: usize = 20;
 
 async fn cluster_id(cluster: &Cluster, node: usize) -> String {
     let status = cluster.api(node).status().await.expect("response");
     status.cluster.cluster_id
-}
-
-/// Waits until the node's `waiting_for` contains `words`.
-async fn waits_for(cluster: &Cluster, node: usize, words: &str) {
-    let api = cluster.api(node);
-    eventually("waiting_for", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        let waits = status.node.waiting_for.unwrap_or_default();
-        waits.contains(words).then_some(()).ok_or(waits)
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -41,16 +26,13 @@ async fn the_same_seed_list_on_all_nodes_forms_one_cluster() {
         let mut cluster = Cluster::empty().await;
         cluster.prepare(count);
         let all: Vec<usize> = (0..count).collect();
-        let list = seeds(&cluster, &all);
+        let list = cluster.seeds(&all);
         for node in &mut cluster.nodes {
             node.start(&list);
         }
         cluster.agree().await;
-        let founded = cluster
-            .nodes
-            .iter()
-            .filter(|n| n.log().contains("founded cluster"));
-        assert_eq!(founded.count(), 1, "{count} nodes");
+
+        assert_eq!(cluster.founders(), 1, "{count} nodes");
     }
 }
 
@@ -58,17 +40,17 @@ async fn the_same_seed_list_on_all_nodes_forms_one_cluster() {
 async fn nodes_wait_for_missing_seeds_and_report_them() {
     let mut cluster = Cluster::empty().await;
     cluster.prepare(3);
-    let list = seeds(&cluster, &[0, 1, 2]);
+    let list = cluster.seeds(&[0, 1, 2]);
     for started in 0..2 {
         cluster.nodes[started].start(&list);
         let missing = cluster.nodes[2].address();
-        waits_for(&cluster, started, &missing).await;
+        cluster.api(started).waits_for(&missing).await;
         assert_eq!(cluster_id(&cluster, started).await, "");
     }
     // a restart in between changes nothing
     cluster.nodes[0].kill9();
     cluster.nodes[0].start(&list);
-    waits_for(&cluster, 0, &cluster.nodes[2].address()).await;
+    cluster.api(0).waits_for(&cluster.nodes[2].address()).await;
     cluster.nodes[2].start(&list);
     cluster.agree().await;
 }
@@ -82,7 +64,7 @@ async fn a_node_behind_a_load_balancer_founds_no_second_cluster() {
     let balancer = CuttableProxy::to(cluster.nodes[1].port).await;
     let seed = format!("--seed-node=127.0.0.1:{}", balancer.port);
     cluster.nodes[1].start(&[seed]);
-    waits_for(&cluster, 1, "this node itself answers there").await;
+    cluster.api(1).waits_for("[ONLY_ITSELF]").await;
     assert_eq!(cluster_id(&cluster, 1).await, "");
     balancer.lead_to(&[cluster.nodes[0].port]);
     cluster.agree().await;
@@ -100,20 +82,12 @@ async fn new_nodes_behind_a_load_balancer_wait_for_one_without_a_seed() {
     for node in &mut cluster.nodes[..4] {
         node.start(std::slice::from_ref(&seed));
     }
-    waits_for(
-        &cluster,
-        0,
-        "found the cluster with exactly one node without seeds [NOT_NAMED]",
-    )
-    .await;
+    cluster.api(0).waits_for("[NOT_NAMED]").await;
     cluster.nodes[4].start(&[]);
     balancer.lead_to(&ports);
     cluster.agree().await;
-    let founded = cluster
-        .nodes
-        .iter()
-        .filter(|n| n.log().contains("founded cluster"));
-    assert_eq!(founded.count(), 1);
+
+    assert_eq!(cluster.founders(), 1);
 }
 
 #[tokio::test]
@@ -128,7 +102,7 @@ async fn overlapping_seed_lists_form_one_cluster() {
         let mut cluster = Cluster::empty().await;
         cluster.prepare(lists.len());
         for (node, list) in lists.iter().enumerate() {
-            let list = seeds(&cluster, list);
+            let list = cluster.seeds(list);
             cluster.nodes[node].start(&list);
         }
         cluster.agree().await;
@@ -155,8 +129,7 @@ async fn separately_founded_nodes_form_one_cluster_after_a_restart() {
     for node in &mut cluster.nodes {
         assert!(node.stop().await.success());
     }
-    cluster.nodes[0].start(&[]);
-    assert!(cluster.responds(0).await);
+    cluster.run(0, &[]).await;
     let seed = cluster.seed(0);
     for node in [1, 2] {
         cluster.nodes[node].start(&seed);
@@ -166,26 +139,10 @@ async fn separately_founded_nodes_form_one_cluster_after_a_restart() {
     cluster.reads(2, "kept", &json!("by node-1")).await;
 }
 
-/// Writes twenty keys through all nodes.
-async fn write_keys(cluster: &Cluster) {
-    for n in 0..20 {
-        let node = n % cluster.nodes.len();
-        let key = format!("k{n}");
-        cluster.write(node, &key, &json!(n), GENEROUS).await;
-    }
-}
-
-/// The first node returns them all.
-async fn reads_keys(cluster: &Cluster) {
-    for n in 0..20 {
-        cluster.reads(0, &format!("k{n}"), &json!(n)).await;
-    }
-}
-
 #[tokio::test]
 async fn a_bootstrap_node_that_lost_its_data_directory_returns_to_its_cluster() {
     let mut cluster = Cluster::start(3).await;
-    write_keys(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     let before = cluster_id(&cluster, 1).await;
     cluster.nodes[0].kill9();
     cluster.nodes[0].delete_data("");
@@ -193,18 +150,18 @@ async fn a_bootstrap_node_that_lost_its_data_directory_returns_to_its_cluster() 
     cluster.nodes[0].start(&[]);
     let api = cluster.api(0);
     eventually("it is back in its cluster", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         same("cluster", &status.cluster.cluster_id, &before)
     })
     .await;
     cluster.agree().await;
-    reads_keys(&cluster).await;
+    cluster.reads_seeded_keys(0).await;
 }
 
 /// Three nodes with data were stopped, and the first one has started without its data. Returns their cluster, too.
 async fn with_a_seed_founded_anew() -> (Cluster, String) {
     let mut cluster = Cluster::start(3).await;
-    write_keys(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     let before = cluster_id(&cluster, 1).await;
     for node in &mut cluster.nodes {
         assert!(node.stop().await.success());
@@ -218,14 +175,14 @@ async fn with_a_seed_founded_anew() -> (Cluster, String) {
 #[tokio::test]
 async fn nodes_with_data_keep_their_cluster_when_their_seed_lost_its_data() {
     let (mut cluster, before) = with_a_seed_founded_anew().await;
-    assert!(cluster.responds(0).await);
+    assert!(cluster.nodes[0].responds().await);
     let seed = cluster.seed(0);
     for node in [1, 2] {
         cluster.nodes[node].start(&seed);
     }
     cluster.agree().await;
     assert_eq!(cluster_id(&cluster, 0).await, before);
-    reads_keys(&cluster).await;
+    cluster.reads_seeded_keys(0).await;
 }
 
 /// As above, but a client wrote to the seed before the others started.
@@ -238,19 +195,14 @@ async fn members_serve_although_their_only_seed_founded_another_cluster() {
         cluster.nodes[node].start(&seed);
     }
     for node in [1, 2] {
-        eventually("it refuses the seed", GENEROUS, async || {
-            let log = cluster.nodes[node].log();
-            let stays = log.contains("this node stays in its cluster");
-            stays.then_some(()).ok_or("not yet".to_owned())
-        })
-        .await;
+        cluster.nodes[node].logs(EventCode::SeedRefused).await;
         assert_eq!(cluster_id(&cluster, node).await, before);
     }
     cluster.write(1, "later", &json!(2), GENEROUS).await;
 
     let (from, into) = (cluster.nodes[0].address(), cluster.nodes[1].address());
     let endpoints = [from.clone(), into.clone()];
-    let read = ringmaster(&endpoints, &["get", "k1"]).await;
+    let read = ringmaster(&endpoints, &["get", "kept-1"]).await;
     assert!(read.err.contains("belong to 2 clusters"), "{read:?}");
     let export = ringmaster(&endpoints, &["export"]).await;
     assert_eq!((export.code, &*export.out), (Some(1), ""), "{export:?}");
@@ -258,7 +210,7 @@ async fn members_serve_although_their_only_seed_founded_another_cluster() {
     let merged = ringmaster(&[], &adopt).await;
     assert_eq!(merged.code, Some(0), "{merged:?}");
     cluster.agree().await;
-    reads_keys(&cluster).await;
+    cluster.reads_seeded_keys(0).await;
     cluster.reads(0, "early", &json!(1)).await;
     cluster.reads(0, "later", &json!(2)).await;
 }
@@ -273,11 +225,7 @@ async fn a_node_with_data_does_not_join_another_cluster_by_itself() {
     assert!(cluster.nodes[1].stop().await.success());
     let seed = cluster.seed(0);
     cluster.nodes[1].start(&seed);
-    let ended = eventually("it refuses the seed", GENEROUS, async || {
-        cluster.nodes[1].ended().ok_or("it runs".to_owned())
-    })
-    .await;
-    assert_eq!(ended.code(), Some(1));
+    cluster.nodes[1].exits_with(1).await;
     let log = cluster.nodes[1].log();
     for part in ["--adopt", "1 key"] {
         assert!(log.contains(part), "the message must contain {part:?}");
@@ -289,7 +237,7 @@ async fn a_node_with_data_does_not_join_another_cluster_by_itself() {
 #[tokio::test]
 async fn members_return_although_their_first_seeds_founded_another_cluster() {
     let mut cluster = Cluster::start(5).await;
-    write_keys(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     cluster.agree().await;
     let before = cluster_id(&cluster, 4).await;
     for node in &mut cluster.nodes {
@@ -297,16 +245,16 @@ async fn members_return_although_their_first_seeds_founded_another_cluster() {
     }
     for node in [0, 1] {
         cluster.nodes[node].delete_data("");
-        let seed = seeds(&cluster, &[0][..node]);
+        let seed = cluster.seeds(&[0][..node]);
         cluster.nodes[node].start(if node == 0 { &[] } else { &seed });
         cluster.sees_quorum(node, true).await;
     }
-    let list = seeds(&cluster, &[0, 1, 2, 3, 4]);
+    let list = cluster.seeds(&[0, 1, 2, 3, 4]);
     for node in 2..5 {
         cluster.nodes[node].start(&list);
     }
     for node in 2..5 {
-        assert!(cluster.responds(node).await);
+        assert!(cluster.nodes[node].responds().await);
         assert_eq!(cluster_id(&cluster, node).await, before);
     }
 
@@ -321,11 +269,11 @@ async fn members_return_although_their_first_seeds_founded_another_cluster() {
     let accept = ["refill", "node-2", "--accept-loss", "--yes"];
     eventually("the loss is accepted", GENEROUS, async || {
         let ended = ringmaster(&[cluster.nodes[2].address()], &accept).await;
-        same("exit code", &ended.code, &Some(0)).map_err(|why| format!("{why}: {ended:?}"))
+        same("exit code", &ended.code, &Some(0)).with_context(|| format!("{ended:?}"))
     })
     .await;
     cluster.agree().await;
-    reads_keys(&cluster).await;
+    cluster.reads_seeded_keys(0).await;
 }
 
 #[tokio::test]
@@ -335,15 +283,15 @@ async fn an_unreachable_node_is_refused_and_does_not_block_others() {
     let mut flags = cluster.seed(0);
     flags.push(format!("--advertise={unreachable}"));
     let lost = cluster.add(&flags).await;
-    waits_for(&cluster, lost, "check --advertise").await;
-    waits_for(&cluster, lost, &unreachable).await;
+    cluster.api(lost).waits_for("[UNREACHABLE]").await;
+    cluster.api(lost).waits_for(&unreachable).await;
     let seed = cluster.seed(0);
     let fine = cluster.add(&seed).await;
     let api = cluster.api(fine);
     eventually("the other node serves", GENEROUS, async || {
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
+        let members = api.members().await?;
         same("total_members", &members.total_members, &2)?;
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         same("lifecycle", &status.node.lifecycle.as_str(), &"serving")
     })
     .await;

@@ -1,61 +1,6 @@
-//! The shell blocks of `docs/operations-guide.md`, by heading.
+//! The tests find the shell blocks of `docs/operations-guide.md`.
 
-const PAGE: &str = include_str!("../../docs/operations-guide.md");
-
-/// All shell blocks under a heading.
-pub fn blocks(heading: &str) -> Vec<&'static str> {
-    blocks_in(PAGE, heading)
-}
-
-/// The same in another page, under the first heading with this text.
-pub fn blocks_in(page: &'static str, heading: &str) -> Vec<&'static str> {
-    let mut found = Vec::new();
-    let mut rest = section(page, heading);
-    while let Some((_, from)) = rest.split_once("```bash\n") {
-        let (block, after) = from.split_once("```").expect("the block ends");
-        found.push(block);
-        rest = after;
-    }
-    assert!(!found.is_empty(), "no shell block under {heading:?}");
-    found
-}
-
-/// The only shell block under a heading.
-pub fn block(heading: &str) -> &'static str {
-    let [block] = blocks(heading)[..] else {
-        panic!("several blocks under {heading:?}");
-    };
-    block
-}
-
-/// The text from a heading to the next one. Ignores comments in shell blocks, which look like
-/// headings.
-fn section(page: &'static str, heading: &str) -> &'static str {
-    let mut in_block = false;
-    let mut start = None;
-    let mut at = 0;
-    for line in page.split_inclusive('\n') {
-        in_block ^= line.starts_with("```");
-        if line.starts_with('#') && !in_block {
-            if let Some(start) = start {
-                return &page[start..at];
-            }
-            if line.trim_start_matches('#').trim() == heading {
-                start = Some(at);
-            }
-        }
-        at += line.len();
-    }
-    &page[start.unwrap_or_else(|| panic!("the page has no heading {heading:?}"))..]
-}
-
-/// The commands of a block, without comments.
-pub fn commands(block: &str) -> Vec<String> {
-    let whole = block.replace("\\\n", "");
-    let lines = whole.lines().map(str::trim);
-    let commands = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    commands.map(str::to_owned).collect()
-}
+use test_support::markdown::{block, blocks, commands};
 
 #[test]
 fn blocks_and_commands_are_found() {

@@ -4,13 +4,10 @@
 
 use serde_json::{Deserializer, Value};
 use test_support::{
+    markdown::{block, blocks, commands},
+    shell::Machine,
     skip::missing,
-    wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    machine::Machine,
-    page::{block, blocks, commands},
+    wait::{GENEROUS, eventually, holds, same},
 };
 
 /// Parses a sequence of JSON documents.
@@ -254,7 +251,7 @@ async fn nodes_find_each_other_through_a_discovery_service() {
         machine.open(server);
         eventually(server, GENEROUS, async || {
             let shown = machine.run(is_up).await;
-            shown.success.then_some(()).ok_or(shown.err)
+            holds(shown.success, shown.err)
         })
         .await;
         for number in ["1", "2", "3"] {

@@ -5,7 +5,7 @@ use ringmaster_shared::api::data::ReplicasResponse;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 
 /// Waits until all replicas of the key are equal, without a repair request.
@@ -13,15 +13,10 @@ async fn all_replicas_same(cluster: &Cluster, key: &str) {
     let api = cluster.api(0);
     let path = format!("/api/v1/data/{key}/replicas");
     eventually("all replicas are equal", GENEROUS, async || {
-        let found = api.get::<ReplicasResponse>(&path).await;
-        let replicas = found.map_err(|e| format!("{e:#}"))?.replicas;
+        let replicas = api.get::<ReplicasResponse>(&path).await?.replicas;
         let first = replicas.first().and_then(|r| r.fingerprint.clone());
         let same = first.is_some() && replicas.iter().all(|r| r.fingerprint == first);
-        if same {
-            Ok(())
-        } else {
-            Err(format!("{replicas:?}"))
-        }
+        holds(same, format!("{replicas:?}"))
     })
     .await;
 }
@@ -64,10 +59,7 @@ async fn a_node_returns_without_any_seed() {
 #[tokio::test]
 async fn a_fourth_node_joins_through_any_member() {
     let mut cluster = Cluster::start(3).await;
-    for n in 0..40 {
-        let key = format!("k-{n}");
-        cluster.write(n % 3, &key, &json!(n), GENEROUS).await;
-    }
+    cluster.seed_keys(40).await;
     let seeds = cluster.seed(1);
     let fourth = cluster.add(&seeds).await;
     cluster.agree().await;
@@ -83,24 +75,19 @@ async fn a_fourth_node_joins_through_any_member() {
             "{shares:?}"
         );
     }
-    for n in 0..40 {
-        cluster.reads(fourth, &format!("k-{n}"), &json!(n)).await;
-    }
+    cluster.reads_seeded_keys(fourth).await;
 }
 
 #[tokio::test]
 async fn a_node_without_its_data_re_replicates() {
     let mut cluster = Cluster::start(3).await;
-    for n in 0..40 {
-        let key = format!("k-{n}");
-        cluster.write(0, &key, &json!(n), GENEROUS).await;
-    }
+    cluster.seed_keys(40).await;
     cluster.nodes[2].kill9();
     std::fs::remove_dir_all(cluster.nodes[2].data_dir()).expect("removed");
     let seeds = cluster.seed(0);
     cluster.nodes[2].start(&seeds);
     cluster.agree().await;
-    for n in 0..40 {
-        all_replicas_same(&cluster, &format!("k-{n}")).await;
+    for (key, _) in cluster.seeded_keys() {
+        all_replicas_same(&cluster, &key).await;
     }
 }

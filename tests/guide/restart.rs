@@ -9,12 +9,7 @@ use test_support::{
 #[tokio::test]
 async fn all_data_survives_a_stop_of_all_nodes() {
     let mut cluster = Cluster::start(3).await;
-    for n in 0..30 {
-        let key = format!("kept-{n}");
-        cluster
-            .write(n % 3, &key, &json!({ "n": n }), GENEROUS)
-            .await;
-    }
+    cluster.seed_keys(30).await;
     let before = cluster.api(0).status().await.expect("response");
     let mut lengths = Vec::new();
     for i in 0..3 {
@@ -28,19 +23,14 @@ async fn all_data_survives_a_stop_of_all_nodes() {
         assert!(!log.contains("panicked"), "{log}");
     }
 
-    cluster.nodes[0].start(&[]);
-    assert!(cluster.responds(0).await);
+    cluster.run(0, &[]).await;
     // alone it responds, and reports the missing quorum
     cluster.sees_alive(0, 1).await;
     cluster.sees_quorum(0, false).await;
     let refused = cluster.api(0).put("kept-0", &json!(0)).await;
     assert_eq!(refused.expect("response").error().code.http_status(), 503);
     eventually("the status names the others", GENEROUS, async || {
-        let status = cluster
-            .api(0)
-            .status()
-            .await
-            .map_err(|e| format!("{e:#}"))?;
+        let status = cluster.api(0).status().await?;
         let waiting_for = status.node.waiting_for.unwrap_or_default();
         let names = waiting_for.starts_with("node-2 and node-3");
         same(&format!("named in {waiting_for:?}"), &names, &true)
@@ -69,11 +59,7 @@ async fn all_data_survives_a_stop_of_all_nodes() {
         assert_eq!(status.cluster.cluster_id, before.cluster.cluster_id);
         assert!(status.cluster.ring_epoch >= before.cluster.ring_epoch);
         digests.push(members.membership_digest);
-        for n in 0..30 {
-            cluster
-                .reads(i, &format!("kept-{n}"), &json!({ "n": n }))
-                .await;
-        }
+        cluster.reads_seeded_keys(i).await;
     }
     assert!(digests.windows(2).all(|w| w[0] == w[1]), "{digests:?}");
 }

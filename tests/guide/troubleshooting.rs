@@ -4,7 +4,7 @@ use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    wait::{GENEROUS, eventually},
+    wait::{GENEROUS, eventually, holds},
 };
 
 #[tokio::test]
@@ -55,11 +55,7 @@ async fn clusters_do_not_merge_by_accident() {
     eventually("the refusal names both clusters", GENEROUS, async || {
         let log = node.log()[length..].to_owned();
         let both = log.contains(&our_id) && log.contains(&their_id) && log.contains("--adopt");
-        if both {
-            Ok(())
-        } else {
-            Err(format!("log: {log}"))
-        }
+        holds(both, format!("log: {log}"))
     })
     .await;
     let members = theirs.api(0).members().await.expect("response");
@@ -80,11 +76,7 @@ async fn clusters_do_not_merge_by_accident() {
     assert!(theirs.nodes[0].stop().await.success());
     theirs.nodes[0].start(&ours.seed(0));
     let node = &mut theirs.nodes[0];
-    let status = eventually("it ends", GENEROUS, async || {
-        node.ended().ok_or_else(|| "it runs".to_owned())
-    })
-    .await;
-    assert_eq!(status.code(), Some(1));
+    node.exits_with(1).await;
     let log = node.log()[length..].to_owned();
     assert!(log.contains("already has a node-1 at"), "{log}");
 }
@@ -116,23 +108,17 @@ async fn a_split_brain_is_resolved_by_a_restart_with_seeds() {
         ids.push(status.cluster.cluster_id);
         cluster.nodes[i].kill9();
     }
-    cluster.nodes[0].start(&[]);
-    assert!(cluster.responds(0).await);
+    cluster.run(0, &[]).await;
     // without --adopt the node refuses to join, and the message names the flag
     let seed = cluster.seed(0);
     cluster.nodes[1].start(&seed);
     let node = &mut cluster.nodes[1];
-    let status = eventually("it ends", GENEROUS, async || {
-        node.ended().ok_or_else(|| "it runs".to_owned())
-    })
-    .await;
-    assert_eq!(status.code(), Some(1));
+    node.exits_with(1).await;
     let log = node.log();
     let last = log.lines().last().unwrap_or_default();
     for part in [ids[0].as_str(), ids[1].as_str(), "--adopt"] {
         assert!(last.contains(part), "{part} is missing in: {last}");
     }
-    node.kill9();
     let flags = [seed, vec!["--adopt".to_owned()]].concat();
     for i in [1, 2] {
         cluster.nodes[i].start(&flags);

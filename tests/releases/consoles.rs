@@ -7,18 +7,13 @@ use tempfile::TempDir;
 use test_support::{
     binaries::{Binaries, binaries},
     cluster::Cluster,
+    command::{Ended, bundle_text, endpoints, flags, spawn_with, wait},
+    dashboard::{COLUMNS, ROWS},
     pty::Terminal,
     released::Release,
-    wait::{GENEROUS, eventually},
-};
-
-use super::with_each_release;
-use crate::console::{
-    COLUMNS, ROWS,
-    bundle::text_of,
-    endpoints, flags,
-    restart::{restarted_with_data, statuses, write_keys},
-    run::{Ended, spawn_with, wait},
+    restarts::{KEYS, restarted_with_data},
+    wait::{GENEROUS, eventually, holds},
+    with_each_release,
 };
 
 with_each_release!(
@@ -38,7 +33,7 @@ async fn drive(ringmaster: &Path, ringd: &Path) {
     let mut cluster = Cluster::empty().await;
     cluster.set_program(ringd);
     cluster.form(3).await;
-    write_keys(&cluster).await;
+    cluster.seed_keys(KEYS).await;
     let console = Console::new(ringmaster, &cluster).await;
     console.uses_keys().await;
     console.saves_and_restores().await;
@@ -101,7 +96,7 @@ impl<'a> Console<'a> {
         eventually("the check passes", GENEROUS, async || {
             let ended = self.run(&["check"]).await;
             let is_well = ended.code == Some(0);
-            is_well.then_some(()).ok_or(format!("{ended:?}"))
+            holds(is_well, format!("{ended:?}"))
         })
         .await;
     }
@@ -155,7 +150,7 @@ impl<'a> Console<'a> {
     async fn restarts(&self, cluster: &mut Cluster) {
         for kind in ["--rolling", "--clean"] {
             self.finds_it_well().await;
-            let before = statuses(cluster).await;
+            let before = cluster.statuses().await;
             self.ok(&["restart", kind, "--yes"]).await;
             restarted_with_data(cluster, &before).await;
         }
@@ -196,7 +191,7 @@ impl<'a> Console<'a> {
         if self.has("bundle") {
             let file = self.file("bundle");
             self.ok(&["bundle", &file]).await;
-            let bundle: Value = serde_json::from_str(&text_of(file.as_ref())).expect("JSON");
+            let bundle: Value = serde_json::from_str(&bundle_text(file.as_ref())).expect("JSON");
             let nodes = bundle["nodes"].as_array().expect("nodes");
             assert_eq!(nodes.len(), 4);
             for node in nodes {

@@ -8,9 +8,8 @@ use test_support::{
     binaries::{Binaries, binaries},
     cluster::Cluster,
     released::Release,
+    with_each_release,
 };
-
-use super::with_each_release;
 
 /// The first release serves these, but its document leaves them out.
 const UNDOCUMENTED: [&str; 2] = ["get /api/v1/openapi.json", "get /ws"];

@@ -3,11 +3,11 @@
 use std::fs;
 
 use reqwest::Method;
-use test_support::{binaries::binaries, cluster::Cluster, released::SECOND};
-
-use crate::console::{
-    endpoints,
-    run::{ringmaster, spawn, wait},
+use test_support::{
+    binaries::binaries,
+    cluster::Cluster,
+    command::{endpoints, ringmaster, spawn, wait},
+    released::SECOND,
 };
 
 const PROCESSES: usize = 6;

@@ -7,27 +7,22 @@ use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use anyhow::Context;
 use tempfile::TempDir;
 use test_support::{
     binaries::{Binaries, binaries, install},
     client::Api,
     cluster::Cluster,
+    command::{endpoints, ringmaster, wait},
+    contention::{check, check_acknowledged, increments, locks, union},
+    load::{Load, STRICT},
+    markdown::{blocks_in, commands},
     released::{FIRST, Release},
-    wait::{GENEROUS, eventually},
+    restarts::{KEYS, restarted_with_data},
+    wait::{GENEROUS, eventually, holds},
+    with_each_release,
 };
 use tokio::process::Command;
-
-use super::with_each_release;
-use crate::{
-    console::{
-        endpoints,
-        load::Load,
-        restart::{restarted_with_data, statuses, write_keys},
-        run::{ringmaster, wait},
-    },
-    faults::compare_and_set::{apis, check, check_acknowledged, increments, locks, union},
-    guide::page::{blocks_in, commands},
-};
 
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 /// Where the changelog installs the programs, below the root of a [`Machine`].
@@ -63,7 +58,7 @@ impl Machine {
         let mut cluster = Cluster::empty().await;
         cluster.set_program(&self.ringd());
         cluster.form(3).await;
-        write_keys(&cluster).await;
+        cluster.seed_keys(KEYS).await;
         cluster
     }
 
@@ -93,7 +88,7 @@ impl Machine {
 async fn all_run(cluster: &Cluster, ringd: &Path) {
     let printed = Command::new(ringd).arg("--version").output().await;
     let printed = String::from_utf8(printed.expect("it runs").stdout).expect("text");
-    for status in statuses(cluster).await {
+    for status in cluster.statuses().await {
         let node = status.node;
         let runs = format!("ringd {} (commit {})\n", node.version, node.commit);
         assert_eq!(runs, printed, "{}", node.id);
@@ -106,7 +101,7 @@ async fn contend(apis: &[Api], round: usize, has_elections: bool) -> usize {
     // without elections, all competitors may lose many times in a row
     let held = eventually("a client gets the lock", GENEROUS, async || {
         let held = locks(apis, &lock).await;
-        (held > 0).then_some(held).ok_or("none did".to_owned())
+        (held > 0).then_some(held).context("none did")
     });
     let ((ledger, end), held) = tokio::join!(increments(apis, &counter), held);
     if has_elections {
@@ -138,13 +133,13 @@ async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
     let machine = Machine::with(programs);
     let mut cluster = machine.start().await;
     all_run(&cluster, &programs.ringd).await;
-    let before = statuses(&cluster).await;
-    let load = Load::start(&cluster);
+    let before = cluster.statuses().await;
+    let load = Load::start(&cluster.apis(), STRICT);
     let upgrade = machine.upgrade(&cluster);
-    contend_during(&apis(&cluster), release.holds_elections, upgrade).await;
+    contend_during(&cluster.apis(), release.holds_elections, upgrade).await;
     let tally = load.stop().await;
     eprintln!("{tally:?}");
-    tally.assert_none_failed();
+    tally.assert_retried_without_loss();
     restarted_with_data(&mut cluster, &before).await;
     all_run(&cluster, &binaries().ringd).await;
 }
@@ -156,7 +151,7 @@ async fn nodes_of_both_versions_serve_together(release: Release, programs: &Bina
     cluster.set_env("RINGD_BREAK", "list-after");
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
-    let (apis, seed) = (apis(&cluster), cluster.seed(0));
+    let (apis, seed) = (cluster.apis(), cluster.seed(0));
     let epoch = apis[0].ring().await.expect("a ring").epoch;
     let mut upgrade = async |i: usize| {
         assert!(cluster.nodes[i].stop().await.success());
@@ -172,9 +167,9 @@ async fn nodes_of_both_versions_serve_together(release: Release, programs: &Bina
         upgrade(2).await;
         for api in apis.iter().filter(|_| !release.holds_elections) {
             eventually("data directories are listed", GENEROUS, async || {
-                let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+                let ring = api.ring().await?;
                 let is_later = ring.epoch > epoch;
-                is_later.then_some(()).ok_or(format!("epoch {epoch}"))
+                holds(is_later, format!("epoch {epoch}"))
             })
             .await;
         }
@@ -188,8 +183,8 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     let machine = Machine::with(programs);
     let mut cluster = machine.start().await;
     machine.upgrade(&cluster).await;
-    let (ledger, _) = increments(&apis(&cluster), "counter").await;
-    let before = statuses(&cluster).await;
+    let (ledger, _) = increments(&cluster.apis(), "counter").await;
+    let before = cluster.statuses().await;
     install(&programs.ringd, &machine.ringd());
     let back = ringmaster(&endpoints(&cluster), &["restart", "--rolling", "--yes"]).await;
     if release.commit == FIRST.commit {
@@ -204,5 +199,5 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     all_run(&cluster, &programs.ringd).await;
     let kept = cluster.api(0).get("/api/v1/data/counter").await;
     check_acknowledged(&ledger, &union(&kept.expect("a quorum")));
-    contend(&apis(&cluster), 0, release.holds_elections).await;
+    contend(&cluster.apis(), 0, release.holds_elections).await;
 }

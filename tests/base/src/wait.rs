@@ -1,6 +1,11 @@
 //! Waits for conditions.
 
-use std::time::{Duration, Instant};
+use std::{
+    fmt::{Debug, Display},
+    time::{Duration, Instant},
+};
+
+use anyhow::ensure;
 
 /// Timeout for conditions that normally take seconds. Long enough for a busy machine.
 pub const GENEROUS: Duration = Duration::from_secs(90);
@@ -11,7 +16,7 @@ const POLL: Duration = Duration::from_millis(50);
 pub async fn eventually<T>(
     what: &str,
     limit: Duration,
-    mut look: impl AsyncFnMut() -> Result<T, String>,
+    mut look: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> T {
     let began = Instant::now();
     loop {
@@ -25,20 +30,29 @@ pub async fn eventually<T>(
 }
 
 /// Panics after `limit`. Separate from [`eventually`], which is compiled again for each caller.
-fn next_pause(what: &str, why: &str, limit: Duration, began: Instant, looked: Instant) -> Duration {
+fn next_pause(
+    what: &str,
+    why: &anyhow::Error,
+    limit: Duration,
+    began: Instant,
+    looked: Instant,
+) -> Duration {
     assert!(
         began.elapsed() < limit,
-        "timed out after {} s waiting for: {what}: {why}",
+        "timed out after {} s waiting for: {what}: {why:#}",
         limit.as_secs()
     );
     POLL.max(2 * looked.elapsed()).max(began.elapsed() / 20)
 }
 
 /// Compares two values, for use in [`eventually`].
-pub fn same<T: PartialEq + std::fmt::Debug>(what: &str, is: &T, want: &T) -> Result<(), String> {
-    if is == want {
-        Ok(())
-    } else {
-        Err(format!("{what} is {is:?}, not {want:?}"))
-    }
+pub fn same<T: PartialEq + Debug>(what: &str, is: &T, want: &T) -> anyhow::Result<()> {
+    ensure!(is == want, "{what} is {is:?}, not {want:?}");
+    Ok(())
+}
+
+/// Checks a condition, for use in [`eventually`].
+pub fn holds(condition: bool, otherwise: impl Display) -> anyhow::Result<()> {
+    ensure!(condition, "{otherwise}");
+    Ok(())
 }

@@ -15,8 +15,8 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::{
-    cluster::Cluster,
     load::{Figures, Kind, Load, Target},
+    ringd::Ringd,
 };
 
 const CLIENTS: Load = Load {
@@ -50,7 +50,7 @@ pub async fn run(
         "", "seconds", "keys/s", "MB/s", "resident, MB"
     );
 
-    let mut first = Cluster::start(ringd, &dir.join("first")).await?;
+    let first = Ringd::start(ringd).await?;
     let target = first.target();
     let command = async |name: &str, target: &Target, args: &[&str]| {
         let run = ringmaster_run(&ringmaster, target, args).await;
@@ -70,9 +70,9 @@ pub async fn run(
     let saved = command("backup", &target, &["backup", &path("ring")]).await?;
     command("verify", &target, &["verify", &path("ring")]).await?;
     clients(&ringmaster, &target, &path("beside"), turn).await?;
-    first.stop().await;
+    drop(first);
 
-    let mut second = Cluster::start(ringd, &dir.join("second")).await?;
+    let second = Ringd::start(ringd).await?;
     let target = second.target();
     command("restore", &target, &["restore", &path("ring"), "--yes"]).await?;
     wait_until_idle(&ringmaster, &target).await?;
@@ -82,7 +82,7 @@ pub async fn run(
         &["backup", &path("copy")],
     )
     .await?;
-    second.stop().await;
+    drop(second);
     ensure!(
         saved["manifest"]["files"] == copy["manifest"]["files"],
         "the restored cluster has other keys"

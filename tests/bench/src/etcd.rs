@@ -13,12 +13,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use http_body_util::Full;
 use hyper::{Method, Request, body::Bytes};
 use serde_json::{Value, json};
+use test_support::port::free_port;
 use tokio::process::{Child, Command};
 
-use crate::{
-    cluster::free_ports,
-    load::{Kind, Protocol, Target},
-};
+use crate::load::{Kind, Protocol, Target};
 
 const NODES: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -40,7 +38,7 @@ pub fn in_path() -> Option<PathBuf> {
 impl Etcd {
     /// Starts three members with data below `directory` and waits for a leader.
     pub async fn start(etcd: &Path, dir: &Path) -> anyhow::Result<Self> {
-        let ports = free_ports(2 * NODES)?;
+        let ports: Vec<u16> = (0..2 * NODES).map(|_| free_port()).collect();
         let (clients, peers) = ports.split_at(NODES);
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let names: Vec<String> = (1..=NODES).map(|n| format!("etcd-{n}")).collect();

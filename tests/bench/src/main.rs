@@ -17,21 +17,21 @@
 
 mod access;
 mod backup;
-mod cluster;
 mod echo;
 mod etcd;
 mod flood;
 mod gossip;
 mod load;
+mod ringd;
 
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context;
 use clap::Parser;
 
-use cluster::Cluster;
 use etcd::Etcd;
 use load::{Figures, Kind, Load, Protocol, Target};
+use ringd::Ringd;
 
 /// Load before each measurement, not measured.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ struct Args {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let args = Args::parse();
-    access::provider()
+    test_support::client::provider()
         .install_default()
         .map_err(|_| anyhow::anyhow!("TLS is set up already"))?;
     if let Some(port) = args.echo_server {
@@ -89,27 +89,29 @@ async fn main() -> anyhow::Result<()> {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("ringd"),
     };
-    anyhow::ensure!(
-        ringd.is_file(),
-        "no daemon at {}; build it first: cargo build --release",
-        ringd.display()
-    );
+    for program in [&ringd].into_iter().chain(&args.against) {
+        anyhow::ensure!(
+            program.is_file(),
+            "no daemon at {}; build it first: cargo build --release",
+            program.display()
+        );
+    }
     if args.gossip.gossip {
         return gossip::run(&args.gossip, &ringd).await;
     }
     let dir = tempfile::tempdir()?;
     if let Some(connections) = args.flood {
-        return small_beside_large(&args, &ringd, dir.path(), connections).await;
+        return small_beside_large(&args, &ringd, connections).await;
     }
     if let Some(keys) = args.backup {
         let turn = Duration::from_secs(args.seconds);
         return backup::run(keys, args.value_bytes, turn, &ringd, dir.path()).await;
     }
     let echo = echo::Echo::start().await.context("the echo server")?;
-    let mut cluster = Cluster::start(&ringd, dir.path()).await?;
-    let mut secure = Cluster::start_secure(&ringd, &dir.path().join("secure")).await?;
+    let mut cluster = Ringd::start(&ringd).await?;
+    let secure = Ringd::start_secure(&ringd).await?;
     let other = match &args.against {
-        Some(path) => Some(Cluster::start(path, &dir.path().join("against")).await?),
+        Some(path) => Some(Ringd::start(path).await?),
         None => None,
     };
     let etcd = start_etcd(&args, dir.path()).await?;
@@ -131,15 +133,10 @@ async fn main() -> anyhow::Result<()> {
     drop(etcd);
     let noticed = cluster.kill_last_and_wait().await?;
     println!("killed node marked dead by both others after {noticed:.1} s");
-    cluster.stop().await;
-    secure.stop().await;
-    if let Some(mut other) = other {
-        other.stop().await;
-    }
     Ok(())
 }
 
-fn other_target(cluster: &Cluster) -> Target {
+fn other_target(cluster: &Ringd) -> Target {
     Target {
         name: "ringd, the other binary".into(),
         ..cluster.target()
@@ -149,23 +146,17 @@ fn other_target(cluster: &Cluster) -> Target {
 async fn small_beside_large(
     args: &Args,
     ringd: &std::path::Path,
-    dir: &std::path::Path,
     connections: usize,
 ) -> anyhow::Result<()> {
-    let mut cluster = Cluster::start(ringd, dir).await?;
-    let mut other = match &args.against {
-        Some(path) => Some(Cluster::start(path, &dir.join("against")).await?),
+    let cluster = Ringd::start(ringd).await?;
+    let other = match &args.against {
+        Some(path) => Some(Ringd::start(path).await?),
         None => None,
     };
     let mut targets = vec![cluster.target()];
     targets.extend(other.as_ref().map(other_target));
     let turn = Duration::from_secs(args.seconds) / args.turns;
-    flood::run(&targets, connections, args.turns, turn).await?;
-    cluster.stop().await;
-    if let Some(other) = &mut other {
-        other.stop().await;
-    }
-    Ok(())
+    flood::run(&targets, connections, args.turns, turn).await
 }
 
 async fn start_etcd(args: &Args, dir: &std::path::Path) -> anyhow::Result<Option<Etcd>> {

@@ -1,37 +1,37 @@
 //! Nodes that join, change their address, or miss ring changes during partitions.
 
+use anyhow::Context;
 use ringmaster_shared::{
     event::EventCode,
     member::{Lifecycle, MemberStatus},
 };
 use test_support::{
-    cluster::FAST_PROBES,
-    netns::{Cluster, Traffic},
+    cluster::{Cluster, FAST_PROBES, id},
+    network::Traffic,
+    partition::{
+        Ledger, agree, cluster_and_ring, outlast_suspicions, rejects_requests, reported, sees,
+        timed,
+    },
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    Ledger, agree, cluster_and_ring, id, outlast_suspicions, rejects_requests, reported, sees,
-    timed,
 };
 
 #[tokio::test]
 async fn a_joining_node_uses_the_reachable_seed() {
-    let Some(mut cluster) = Cluster::start_with(2, &FAST_PROBES).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(2, &FAST_PROBES).await else {
         return;
     };
     let before = cluster_and_ring(&cluster.api(0)).await;
-    let joiner = cluster.add();
-    cluster.network.cut(joiner, 0, Traffic::All);
+    let joiner = cluster.prepare(1);
+    cluster.network().cut(joiner, 0, Traffic::All);
     let seeds = cluster.seeds(&[0, 1]);
     cluster.run(joiner, &seeds).await;
     let api = cluster.api(joiner);
     let enters = async {
         eventually("it joins through the second seed", GENEROUS, async || {
-            let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+            let status = api.status().await?;
             let waiting_for = status.node.waiting_for;
             same("cluster", &status.cluster.cluster_id, &before.0)
-                .map_err(|e| format!("{e}; it waits for {waiting_for:?}"))
+                .with_context(|| format!("it waits for {waiting_for:?}"))
         })
         .await;
     };
@@ -49,7 +49,7 @@ async fn a_joining_node_uses_the_reachable_seed() {
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1], "joining").await;
     ledger.readable(&cluster, &[0, 1]).await;
-    cluster.network.heal();
+    cluster.network().heal();
     timed("until all agree", agree(&cluster)).await;
     let status = api.status().await.expect("response");
     assert_eq!(status.node.lifecycle, Lifecycle::Serving);
@@ -60,35 +60,25 @@ async fn a_joining_node_uses_the_reachable_seed() {
 
 #[tokio::test]
 async fn an_isolated_node_catches_up_with_ring_changes() {
-    let Some(mut cluster) = Cluster::start_with(3, &FAST_PROBES).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
         return;
     };
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2], "before").await;
     let before = cluster_and_ring(&cluster.api(2)).await;
-    cluster.network.isolate(2, Traffic::All);
+    cluster.network().isolate(2, Traffic::All);
     sees(&cluster, 0, &[0, 1]).await;
-    let joiner = cluster.add();
+    let joiner = cluster.prepare(1);
     // node-3 must be isolated from the new host too
-    cluster.network.cut(2, joiner, Traffic::All);
+    cluster.network().cut(2, joiner, Traffic::All);
     let seeds = cluster.seeds(&[0]);
     cluster.run(joiner, &seeds).await;
-    let api = cluster.api(joiner);
-    let serves = async {
-        eventually("the new node serves", GENEROUS, async || {
-            let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-            let waiting_for = status.node.waiting_for;
-            same("lifecycle", &status.node.lifecycle, &Lifecycle::Serving)
-                .map_err(|e| format!("{e}; it waits for {waiting_for:?}"))
-        })
-        .await;
-    };
-    timed("until the new node serves", serves).await;
+    timed("until the new node serves", cluster.nodes[joiner].serves()).await;
     ledger.write(&cluster, &[0, 1, joiner], "without").await;
     let behind = cluster_and_ring(&cluster.api(2)).await;
     assert_eq!(behind, before, "an isolated node must not commit an epoch");
     rejects_requests(&cluster, 2, &[0, 1]).await;
-    cluster.network.heal();
+    cluster.network().heal();
     timed("until all agree", agree(&cluster)).await;
     let after = cluster_and_ring(&cluster.api(2)).await;
     assert!(after.0 == before.0 && after.1 > before.1, "{after:?}");
@@ -97,15 +87,18 @@ async fn an_isolated_node_catches_up_with_ring_changes() {
 
 #[tokio::test]
 async fn a_node_with_a_new_address_is_found() {
-    let Some(mut cluster) = Cluster::start_with(3, &FAST_PROBES).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
         return;
     };
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2], "before").await;
-    let (old, before) = (cluster.address(2), cluster_and_ring(&cluster.api(0)).await);
+    let (old, before) = (
+        cluster.nodes[2].address(),
+        cluster_and_ring(&cluster.api(0)).await,
+    );
     cluster.nodes[2].kill9();
-    cluster.network.move_host(2);
-    let new = cluster.address(2);
+    cluster.move_node(2);
+    let new = cluster.nodes[2].address();
     // without seeds: it remembers the others
     cluster.run(2, &[]).await;
     for i in 0..3 {
@@ -115,12 +108,12 @@ async fn a_node_with_a_new_address_is_found() {
                 "the new address in the ring and the members",
                 GENEROUS,
                 async || {
-                    let members = api.members().await.map_err(|e| format!("{e:#}"))?;
+                    let members = api.members().await?;
                     let member = members.cluster_members.get(&id(2));
                     let seen = member.map(|m| (m.address.clone(), m.status));
                     let want = Some((new.clone(), MemberStatus::Alive));
                     same("the member", &seen, &want)?;
-                    let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+                    let ring = api.ring().await?;
                     let node = ring.nodes.iter().find(|n| n.id == id(2));
                     same("the ring", &node.map(|n| n.address.as_str()), &Some(&new))
                 },

@@ -9,13 +9,9 @@ use ringmaster_shared::{
 use serde_json::json;
 use test_support::{
     client::Api,
-    netns::Cluster,
-    wait::{GENEROUS, eventually},
-};
-
-use super::{
-    SHORT_INTERVALS, agree, cluster_and_ring, id, sees, timed,
-    without_udp::{events, receives},
+    cluster::{Cluster, id},
+    partition::{SHORT_INTERVALS, agree, cluster_and_ring, receives, sees, timed},
+    wait::{GENEROUS, eventually, holds},
 };
 
 /// The rate of rejected messages is measured over this many messages of a live member, of which at
@@ -35,12 +31,12 @@ async fn listed(api: &Api) -> BTreeSet<NodeId> {
 /// Waits until the node reports messages of the other cluster.
 async fn reports(api: &Api, theirs: &str) {
     eventually("an event about the other cluster", GENEROUS, async || {
-        let all = events(api, EventCode::ForeignMessages).await?;
+        let all = api.events(&[EventCode::ForeignMessages]).await?;
         let messages: Vec<&str> = all.iter().map(|e| e.message.as_str()).collect();
         let reported = messages
             .iter()
             .any(|m| m.contains(theirs) && m.contains("Correct the seeds or addresses"));
-        reported.then_some(()).ok_or(format!("{messages:?}"))
+        holds(reported, format!("{messages:?}"))
     })
     .await;
 }
@@ -57,14 +53,14 @@ async fn a_foreign_node_with_the_id_of_a_dead_member_does_not_merge() {
 }
 
 async fn does_not_merge(name: &str) {
-    let Some(mut cluster) = Cluster::start_with(3, &SHORT_INTERVALS).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &SHORT_INTERVALS).await else {
         return;
     };
     let ours = cluster_and_ring(&cluster.api(0)).await;
     let members = listed(&cluster.api(0)).await;
-    let elsewhere = cluster.network.add_host();
+    let elsewhere = cluster.network().add_host();
     let mut foreign = cluster.run_foreign_node(elsewhere, name).await;
-    let put = cluster.api(elsewhere).put("own", &json!(1)).await;
+    let put = foreign.api().put("own", &json!(1)).await;
     assert_eq!(put.expect("response").status, 200);
     assert!(foreign.stop().await.success());
     cluster.nodes[2].kill9();
@@ -92,7 +88,7 @@ async fn does_not_merge(name: &str) {
     let grown = (after.0 - before.0).max(after.1 - before.1);
     assert!(grown < 2 * MESSAGES, "{grown} in {MESSAGES} messages");
     for i in [0, 1, 2] {
-        let events = events(&cluster.api(i), EventCode::ForeignMessages).await;
+        let events = cluster.api(i).events(&[EventCode::ForeignMessages]).await;
         let count = events.expect("response").len();
         assert!(count <= 4, "{} reported it {count} times", id(i));
     }

@@ -1,15 +1,13 @@
 //! Nodes reconnect by themselves: after long partitions, after a failure of all nodes, with new
 //! addresses, and after a restart that the failure detector did not notice.
 
+use anyhow::Context;
 use ringmaster_shared::{event::EventCode, member::MemberStatus};
 use test_support::{
-    netns::{Cluster, Traffic},
+    cluster::{Cluster, id},
+    network::Traffic,
+    partition::{Ledger, SHORT_INTERVALS, agree, cluster_and_ring, receives, reports, sees, timed},
     wait::{GENEROUS, eventually, same},
-};
-
-use super::{
-    Ledger, SHORT_INTERVALS, agree, cluster_and_ring, id, sees, timed,
-    without_udp::{events, receives, reports},
 };
 
 /// Number of messages that takes several times longer than all timeouts, including suspicions and
@@ -18,14 +16,14 @@ const LONG: u64 = 80;
 
 #[tokio::test]
 async fn two_halves_reconnect_after_a_long_partition() {
-    let Some(mut cluster) = Cluster::start_with(4, &SHORT_INTERVALS).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(4, &SHORT_INTERVALS).await else {
         return;
     };
     let before = cluster_and_ring(&cluster.api(0)).await;
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2, 3], "before").await;
     for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
-        cluster.network.cut(a, b, Traffic::All);
+        cluster.network().cut(a, b, Traffic::All);
     }
     for (half, of) in [([0, 1], 0), ([0, 1], 1), ([2, 3], 2), ([2, 3], 3)] {
         sees(&cluster, of, &half).await;
@@ -34,7 +32,7 @@ async fn two_halves_reconnect_after_a_long_partition() {
         receives(&cluster, 0, 1, LONG),
         receives(&cluster, 2, 3, LONG)
     );
-    cluster.network.heal();
+    cluster.network().heal();
     timed("until all agree again", agree(&cluster)).await;
     ledger.readable(&cluster, &[0, 1, 2, 3]).await;
     for i in 0..4 {
@@ -46,11 +44,11 @@ async fn two_halves_reconnect_after_a_long_partition() {
 async fn finds(cluster: &Cluster, by: usize, about: usize) {
     let api = cluster.api(by);
     let what = format!("{} finds {}", id(by), id(about));
-    let want = (MemberStatus::Alive, cluster.address(about));
+    let want = (MemberStatus::Alive, cluster.nodes[about].address());
     eventually(&what, GENEROUS, async || {
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
+        let members = api.members().await?;
         let member = members.cluster_members.get(&id(about));
-        let member = member.ok_or("not listed")?;
+        let member = member.context("not listed")?;
         same(
             "status and address",
             &(member.status, member.address.clone()),
@@ -62,7 +60,7 @@ async fn finds(cluster: &Cluster, by: usize, about: usize) {
 
 #[tokio::test]
 async fn nodes_reconnect_after_a_total_failure_with_new_addresses_and_without_the_seed() {
-    let Some(mut cluster) = Cluster::start_with(4, &SHORT_INTERVALS).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(4, &SHORT_INTERVALS).await else {
         return;
     };
     let before = cluster_and_ring(&cluster.api(0)).await;
@@ -71,7 +69,7 @@ async fn nodes_reconnect_after_a_total_failure_with_new_addresses_and_without_th
     }
     // node-1 was the seed of all others; they remember old addresses, except that of node-2
     for moved in [2, 3] {
-        cluster.network.move_host(moved);
+        cluster.move_node(moved);
     }
     for i in [2, 3, 1] {
         cluster.run(i, &[]).await;
@@ -100,7 +98,7 @@ async fn an_undetected_restart_is_reported() {
         &[("RINGD_GOSSIP_SUSPICION_MULT", "60")],
     ]
     .concat();
-    let Some(mut cluster) = Cluster::start_with(3, &slow).await else {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &slow).await else {
         return;
     };
     let generation = async |by: usize| {
@@ -109,25 +107,19 @@ async fn an_undetected_restart_is_reported() {
     };
     let first = generation(0).await;
     // otherwise its closed port would tell the others
-    cluster.network.isolate(2, Traffic::All);
+    cluster.network().isolate(2, Traffic::All);
     cluster.nodes[2].kill9();
     cluster.run(2, &[]).await;
-    cluster.network.heal();
+    cluster.network().heal();
     for by in [0, 1] {
-        let reported = reports(
-            &cluster,
-            by,
-            EventCode::MemberRestarted,
-            "node-3 restarted",
-            1,
-        );
+        let reported = reports(&cluster, by, EventCode::MemberRestarted, Some(2), 1);
         timed("until the restart is reported", reported).await;
     }
     agree(&cluster).await;
     for by in [0, 1] {
         let members = cluster.api(by).members().await.expect("response");
         assert!(members.cluster_members[&id(2)].generation > first);
-        let dead = events(&cluster.api(by), EventCode::MemberDead).await;
+        let dead = cluster.api(by).events(&[EventCode::MemberDead]).await;
         assert_eq!(dead.expect("response").len(), 0, "at {}", id(by));
     }
 }

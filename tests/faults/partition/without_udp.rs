@@ -1,18 +1,14 @@
 //! Nodes with blocked UDP, in one or both directions: they stay members while TCP works, all nodes
 //! report the problem and its end, and membership updates still spread.
 
-use ringmaster_shared::{
-    api::admin::EventsResponse,
-    event::{Event, EventCode},
-    member::MemberStatus,
-};
+use anyhow::Context;
+use ringmaster_shared::{event::EventCode, member::MemberStatus};
 use test_support::{
-    client::Api,
-    netns::{Cluster, Traffic},
+    cluster::{Cluster, id},
+    network::Traffic,
+    partition::{Ledger, agree, receives, reported, reports, sees, timed},
     wait::{GENEROUS, eventually, same},
 };
-
-use super::{Ledger, agree, id, reported, sees, timed};
 
 /// The default probes, because a busy machine causes false suspicions with shorter ones. Regular push/pull
 /// runs only once an hour, so that updates must use the paths for blocked UDP.
@@ -22,47 +18,6 @@ const DEFAULT_PROBES: [(&str, &str); 2] = [
 ];
 /// Long enough for several probes of every member.
 const MESSAGES: u64 = 20;
-
-pub async fn events(api: &Api, code: EventCode) -> Result<Vec<Event>, String> {
-    let path = "/api/v1/events?limit=1000";
-    let answer: EventsResponse = api.get(path).await.map_err(|e| format!("{e:#}"))?;
-    let all = answer.events.into_iter();
-    Ok(all.filter(|e| e.code == code).collect())
-}
-
-/// Waits until `by` has reported `times` events that contain `words`.
-pub async fn reports(cluster: &Cluster, by: usize, code: EventCode, words: &str, times: usize) {
-    let api = cluster.api(by);
-    let what = format!("{} reports {words:?}, {times} in total", id(by));
-    eventually(&what, GENEROUS, async || {
-        let all = events(&api, code).await?;
-        let matching = all.iter().filter(|e| e.message.contains(words)).count();
-        let messages: Vec<&str> = all.iter().map(|e| e.message.as_str()).collect();
-        same("count", &matching, &times).map_err(|e| format!("{e}: {messages:?}"))
-    })
-    .await;
-}
-
-/// Waits until `by` has received this many messages from `from`.
-pub async fn receives(cluster: &Cluster, by: usize, from: usize, messages: u64) {
-    let api = cluster.api(by);
-    let count = async || {
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-        let member = members.cluster_members.get(&id(from));
-        member
-            .map(|m| m.heartbeat_seq)
-            .ok_or("not listed".to_owned())
-    };
-    let first = eventually("the counter", GENEROUS, count).await;
-    eventually("messages arrive", GENEROUS, async || {
-        let now = count().await?;
-        let more = now.saturating_sub(first);
-        (more >= messages)
-            .then_some(())
-            .ok_or(format!("{more} so far"))
-    })
-    .await;
-}
 
 /// Checks that no member was suspected or marked dead. Only for preferred nodes: a busy machine makes others late.
 async fn no_suspicions(cluster: &Cluster) {
@@ -74,16 +29,13 @@ async fn no_suspicions(cluster: &Cluster) {
     assert!(events.is_empty(), "{events:?}");
 }
 
-const OWN_UDP_BLOCKED: &str = "this node's own UDP is blocked: no member answers over UDP";
-
 /// Waits until all nodes report the blocked UDP of node-3, including node-3.
 async fn all_report_blocked_udp(cluster: &Cluster, times: usize) {
     let blocked = async {
         for by in [0, 1] {
-            let words = "node-3 answers over TCP but not over UDP";
-            reports(cluster, by, EventCode::UdpBlocked, words, times).await;
+            reports(cluster, by, EventCode::UdpBlocked, Some(2), times).await;
         }
-        reports(cluster, 2, EventCode::UdpBlocked, OWN_UDP_BLOCKED, times).await;
+        reports(cluster, 2, EventCode::UdpBlocked, None, times).await;
     };
     timed("until all report the blocked UDP", blocked).await;
 }
@@ -91,11 +43,9 @@ async fn all_report_blocked_udp(cluster: &Cluster, times: usize) {
 async fn all_report_working_udp(cluster: &Cluster, times: usize) {
     let working = async {
         for by in [0, 1] {
-            let words = "node-3 answers over UDP again";
-            reports(cluster, by, EventCode::UdpOpen, words, times).await;
+            reports(cluster, by, EventCode::UdpOpen, Some(2), times).await;
         }
-        let words = "this node's UDP works again";
-        reports(cluster, 2, EventCode::UdpOpen, words, times).await;
+        reports(cluster, 2, EventCode::UdpOpen, None, times).await;
         // A node may also have taken single members for blocked, and asks those for no indirect probe.
         for (by, about) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {
             lists_udp(cluster, by, about, false).await;
@@ -116,25 +66,25 @@ async fn sees_generation(
     let api = cluster.api(by);
     let what = format!("{} sees {} {}", id(by), id(about), status.as_str());
     eventually(&what, GENEROUS, async || {
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
+        let members = api.members().await?;
         let member = members.cluster_members.get(&id(about));
-        let member = member.ok_or("not listed")?;
+        let member = member.context("not listed")?;
         same("status", &member.status, &status)?;
         let later = member.generation > after;
         later
             .then_some(member.generation)
-            .ok_or(format!("{member:?}"))
+            .with_context(|| format!("{member:?}"))
     })
     .await
 }
 
 #[tokio::test]
 async fn updates_spread_in_both_directions_without_udp() {
-    let Some(mut cluster) = Cluster::start_preferred(3, &DEFAULT_PROBES).await else {
+    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
         return;
     };
     let mut ledger = Ledger::default();
-    cluster.network.isolate(2, Traffic::Udp);
+    cluster.network().isolate(2, Traffic::Udp);
     all_report_blocked_udp(&cluster, 1).await;
     receives(&cluster, 0, 1, MESSAGES).await;
     no_suspicions(&cluster).await;
@@ -159,17 +109,16 @@ async fn updates_spread_in_both_directions_without_udp() {
         timed("until the restart of node-3 is seen", seen).await;
     }
     // once by each of its processes
-    reports(&cluster, 2, EventCode::UdpBlocked, OWN_UDP_BLOCKED, 2).await;
-    cluster.network.heal();
-    let words = "this node's UDP works again";
-    reports(&cluster, 2, EventCode::UdpOpen, words, 1).await;
+    reports(&cluster, 2, EventCode::UdpBlocked, None, 2).await;
+    cluster.network().heal();
+    reports(&cluster, 2, EventCode::UdpOpen, None, 1).await;
     timed("until all agree", agree(&cluster)).await;
     ledger.readable(&cluster, &[0, 1, 2]).await;
 }
 
 #[tokio::test]
 async fn udp_blocked_in_one_direction_is_reported_but_one_bad_link_is_tolerated() {
-    let Some(mut cluster) = Cluster::start_preferred(3, &DEFAULT_PROBES).await else {
+    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
         return;
     };
     let mut ledger = Ledger::default();
@@ -179,16 +128,16 @@ async fn udp_blocked_in_one_direction_is_reported_but_one_bad_link_is_tolerated(
     ];
     for (round, (what, lost)) in (1..).zip(ways) {
         for (from, to) in lost {
-            cluster.network.drop_packets(from, to, Traffic::Udp);
+            cluster.network().drop_packets(from, to, Traffic::Udp);
         }
         all_report_blocked_udp(&cluster, round).await;
         receives(&cluster, 0, 1, MESSAGES / 2).await;
         ledger.write(&cluster, &[0, 1, 2], what).await;
-        cluster.network.heal();
+        cluster.network().heal();
         all_report_working_udp(&cluster, round).await;
     }
     // all packets from node-1 to node-3 are dropped, so TCP between them fails too
-    cluster.network.drop_packets(0, 2, Traffic::All);
+    cluster.network().drop_packets(0, 2, Traffic::All);
     tokio::join!(
         receives(&cluster, 1, 0, MESSAGES),
         receives(&cluster, 1, 2, MESSAGES)
@@ -198,7 +147,7 @@ async fn udp_blocked_in_one_direction_is_reported_but_one_bad_link_is_tolerated(
     }
     no_suspicions(&cluster).await;
     ledger.write(&cluster, &[0, 1, 2], "one-way").await;
-    cluster.network.heal();
+    cluster.network().heal();
     agree(&cluster).await;
     ledger.readable(&cluster, &[0, 1, 2]).await;
 }
@@ -207,7 +156,7 @@ async fn udp_blocked_in_one_direction_is_reported_but_one_bad_link_is_tolerated(
 async fn lists_udp(cluster: &Cluster, by: usize, about: usize, listed: bool) {
     let api = cluster.api(by);
     eventually("the status shows the path", GENEROUS, async || {
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
+        let status = api.status().await?;
         let blocked = status.gossip.unwrap_or_default().udp_blocked;
         same("listed", &blocked.contains(&id(about)), &listed)
     })
@@ -217,14 +166,14 @@ async fn lists_udp(cluster: &Cluster, by: usize, about: usize, listed: bool) {
 /// Nothing fails, because the third node forwards the probes.
 #[tokio::test]
 async fn udp_cut_between_two_nodes_is_in_their_status() {
-    let Some(mut cluster) = Cluster::start_preferred(3, &DEFAULT_PROBES).await else {
+    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
         return;
     };
-    cluster.network.cut(0, 1, Traffic::Udp);
+    cluster.network().cut(0, 1, Traffic::Udp);
     lists_udp(&cluster, 0, 1, true).await;
     lists_udp(&cluster, 1, 0, true).await;
     lists_udp(&cluster, 2, 0, false).await;
     no_suspicions(&cluster).await;
-    cluster.network.heal();
+    cluster.network().heal();
     lists_udp(&cluster, 0, 1, false).await;
 }

@@ -12,20 +12,25 @@ use reqwest::{
 };
 use tempfile::TempDir;
 
-use super::{
-    binaries::binaries,
-    client::{builder, http},
-};
+use crate::{binaries::binaries, client::builder};
 
 /// Certificates of `node-1` and so on, a tokens file with the token `admin`, and a keyring.
 pub struct AccessFiles {
     root: TempDir,
+    ringmaster: PathBuf,
 }
 
 impl AccessFiles {
     pub fn create(nodes: usize) -> Self {
+        Self::create_with(&binaries().ringmaster, nodes)
+    }
+
+    /// Like [`Self::create`], with this console instead of the one under test.
+    pub fn create_with(ringmaster: &Path, nodes: usize) -> Self {
         let root = tempfile::tempdir().expect("a temporary directory");
-        let files = Self { root };
+        // it runs in another directory
+        let ringmaster = std::path::absolute(ringmaster).expect("a path");
+        let files = Self { root, ringmaster };
         files.issue("certs", nodes);
         files.add_token("admin", &["--operate"]);
         let keyring = files.ringmaster(&["keyring", "generate"]);
@@ -55,7 +60,7 @@ impl AccessFiles {
 
     /// Runs a command in the directory of the files; returns its output.
     pub fn ringmaster(&self, args: &[&str]) -> String {
-        let ran = Command::new(&binaries().ringmaster)
+        let ran = Command::new(&self.ringmaster)
             .args(args)
             .current_dir(self.root.path())
             .output()
@@ -117,9 +122,4 @@ pub fn client(ca: &Path, token: Option<PathBuf>) -> Client {
     }
     let client = builder().tls_certs_only(cas).default_headers(headers);
     client.build().expect("a client with TLS")
-}
-
-/// A client for plain HTTP.
-pub fn plain() -> Client {
-    http()
 }

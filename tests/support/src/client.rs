@@ -7,12 +7,14 @@ use reqwest::{Client, ClientBuilder, Method, header::HeaderMap};
 use ringmaster_shared::{
     api::{
         HEADER_REQUEST_ID,
+        admin::EventsResponse,
         data::{BATCH_MAX, BatchResponse, ReadResponse},
         health::StatusResponse,
         membership::MembersResponse,
         ring::RingResponse,
     },
     error::ErrorBody,
+    event::{Event, EventCode},
 };
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -80,7 +82,7 @@ pub fn builder() -> ClientBuilder {
         .pool_idle_timeout(IDLE_TIMEOUT)
 }
 
-fn provider() -> CryptoProvider {
+pub fn provider() -> CryptoProvider {
     #[expect(deprecated, reason = "as the daemon")]
     ring::default_provider()
 }
@@ -151,6 +153,13 @@ impl Api {
 
     pub async fn ring(&self) -> anyhow::Result<RingResponse> {
         self.get("/api/v1/ring").await
+    }
+
+    /// The events with one of these codes that the node has reported.
+    pub async fn events(&self, codes: &[EventCode]) -> anyhow::Result<Vec<Event>> {
+        let mut page: EventsResponse = self.get("/api/v1/events?limit=1000").await?;
+        page.events.retain(|event| codes.contains(&event.code));
+        Ok(page.events)
     }
 
     /// `key` must need no URL encoding.

@@ -1,28 +1,38 @@
-//! A cluster of real nodes on localhost.
+//! A cluster of real nodes, on localhost or each in its own network namespace.
+//!
+//! Nodes and namespaces have the same indexes. Dropping the cluster ends its processes and deletes their data.
+
+mod agreement;
+mod keys;
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use reqwest::Client;
-use ringmaster_shared::member::{Lifecycle, MemberStatus};
+use ringmaster_shared::{api::health::StatusResponse, event::EventCode, id::NodeId};
 use tempfile::TempDir;
 
-use super::{
+use crate::{
     access::AccessFiles,
     binaries::install,
-    client::{Api, http},
+    client::Api,
     machine::{Place, beside_others},
-    node::Node,
-    wait::{GENEROUS, eventually, same},
+    network::Network,
+    node::{Node, copy_dir},
+    wait::{GENEROUS, eventually, holds, same},
 };
+
+pub use agreement::agreement;
 
 /// Attempts to find a port that no other process takes.
 const PORT_ATTEMPTS: usize = 5;
-/// Lines of each node's output shown when a test fails.
-const LOG_TAIL: usize = 60;
+/// In namespaces, all nodes listen on the same port, each at its own address.
+const NAMESPACE_PORT: u16 = 8080;
+/// Prefix of a command that the scheduler runs before most others.
+const PREFERRED: [&str; 3] = ["nice", "-n", "-15"];
 
 /// Gossip settings that detect failures about four times faster than the defaults. Not for tests
 /// that check that no healthy node is suspected: a busy machine causes false suspicions.
@@ -43,49 +53,104 @@ pub const FAST_PROBES: [(&str, &str); 5] = [
 ];
 
 pub struct Cluster {
+    // first, so that processes end before their namespaces are deleted
     pub nodes: Vec<Node>,
-    http: Client,
+    network: Option<Network>,
     root: TempDir,
     environment: Vec<(String, String)>,
     /// Instead of the program under test.
     program: Option<PathBuf>,
-    /// The nodes enforce access.
-    is_secure: bool,
+    is_preferred: bool,
+    /// Indexes of the nodes that are not members.
+    retired: BTreeSet<usize>,
+    /// Number of keys that [`Self::seed_keys`] wrote.
+    seeded: usize,
+    agreement_timeout: Duration,
     _place: Arc<Place>,
 }
 
+/// The ID of the node with this index.
+pub fn id(index: usize) -> NodeId {
+    NodeId::new(&format!("node-{}", index + 1)).expect("a valid name")
+}
+
 impl Cluster {
-    /// Without nodes.
+    /// On localhost, without nodes.
     pub async fn empty() -> Self {
         Self {
             nodes: Vec::new(),
-            http: http(),
+            network: None,
             root: tempfile::tempdir().expect("a temporary directory"),
             environment: Vec::new(),
             program: None,
-            is_secure: false,
+            is_preferred: false,
+            retired: BTreeSet::new(),
+            seeded: 0,
+            agreement_timeout: GENEROUS,
             _place: beside_others().await,
         }
     }
 
-    /// Starts `count` nodes and waits until they agree. All others join through the first one at
-    /// once.
+    /// Starts `count` nodes on localhost; see [`Self::form`].
     pub async fn start(count: usize) -> Self {
         Self::start_with(count, &[]).await
     }
 
     /// Like [`Self::start`], with additional environment variables.
     pub async fn start_with(count: usize, environment: &[(&str, &str)]) -> Self {
+        Self::empty().await.formed(count, environment).await
+    }
+
+    /// Like [`Self::start_with`], with links that can be cut. `None` skips the test.
+    pub async fn in_namespaces(count: usize, environment: &[(&str, &str)]) -> Option<Self> {
         let mut cluster = Self::empty().await;
-        for (name, value) in environment {
-            let pair = ((*name).to_owned(), (*value).to_owned());
-            cluster.environment.push(pair);
+        cluster.network = Some(Network::create().await?);
+        Some(cluster.formed(count, environment).await)
+    }
+
+    /// Like [`Self::in_namespaces`], with nodes that the scheduler prefers: no other test makes them late.
+    pub async fn preferred_in_namespaces(
+        count: usize,
+        environment: &[(&str, &str)],
+    ) -> Option<Self> {
+        let mut cluster = Self::empty().await;
+        cluster.network = Some(Network::create().await?);
+        cluster.is_preferred = true;
+        Some(cluster.formed(count, environment).await)
+    }
+
+    /// For random faults: in namespaces if they are available, and otherwise on localhost.
+    pub async fn for_faults(count: usize) -> Self {
+        let mut cluster = Self::empty().await;
+        cluster.network = Network::create().await;
+        // several nodes may re-replicate one after the other
+        cluster.agreement_timeout = 2 * GENEROUS;
+        cluster.formed(count, &[]).await
+    }
+
+    /// Starts `count` nodes that enforce access, and waits until they agree. Their clients have the operator's token.
+    pub async fn start_secure(count: usize, files: &AccessFiles) -> Self {
+        let mut cluster = Self::empty().await;
+        for i in 0..count {
+            cluster.prepare(1);
+            cluster.nodes[i].enforce_access(files, i + 1);
+            let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+            cluster.nodes[i].start(&seeds);
+            cluster.finish_start(i, &seeds).await;
         }
-        cluster.form(count).await;
+        cluster.agree().await;
         cluster
     }
 
-    /// Starts the first `count` nodes of an empty cluster, as [`Self::start`] does.
+    async fn formed(mut self, count: usize, environment: &[(&str, &str)]) -> Self {
+        for (name, value) in environment {
+            self.set_env(name, value);
+        }
+        self.form(count).await;
+        self
+    }
+
+    /// Starts the first `count` nodes and waits until they agree. All others join through the first one at once.
     pub async fn form(&mut self, count: usize) {
         self.add(&[]).await;
         let seed = self.seed(0);
@@ -96,35 +161,12 @@ impl Cluster {
         for i in 1..count {
             self.finish_start(i, &seed).await;
         }
-        self.agree().await;
-    }
-
-    /// Starts `count` nodes that enforce access, and waits until they agree. The API is used as the
-    /// operator.
-    pub async fn start_secure(count: usize, files: &AccessFiles) -> Self {
-        let mut cluster = Self::empty().await;
-        cluster.enforces(files);
-        for i in 0..count {
-            let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
-            let environment = files.environment(i + 1);
-            let environment: Vec<_> = environment.iter().map(|(k, v)| (&**k, &**v)).collect();
-            cluster.add_wrapped(&seeds, Vec::new(), &environment).await;
-        }
-        cluster.agree().await;
-        cluster
-    }
-
-    /// From now on the API is used with TLS, as the operator.
-    pub fn enforces(&mut self, files: &AccessFiles) {
-        (self.is_secure, self.http) = (true, files.admin());
+        self.all_agree().await;
     }
 
     /// Data directory of node `i`, which need not exist yet.
     pub fn data_dir(&self, i: usize) -> PathBuf {
-        self.root
-            .path()
-            .join(format!("node-{}", i + 1))
-            .join("data")
+        self.root.path().join(id(i).as_str()).join("data")
     }
 
     /// Applies to nodes added later.
@@ -150,90 +192,143 @@ impl Cluster {
         vec![format!("--seed-node={}", self.nodes[i].address())]
     }
 
-    /// Starts a new node (`node-1` is the first), waits until it responds, and returns its index.
-    pub async fn add(&mut self, flags: &[String]) -> usize {
-        self.add_wrapped(flags, Vec::new(), &[]).await
+    /// The flag that names these nodes as seeds.
+    pub fn seeds(&self, nodes: &[usize]) -> Vec<String> {
+        let addresses: Vec<_> = nodes.iter().map(|i| self.nodes[*i].address()).collect();
+        vec![format!("--seed-nodes={}", addresses.join(","))]
     }
 
-    /// Like [`Self::add`], with a wrapper program and more environment; see [`Node::set_wrapper`].
-    pub async fn add_wrapped(
-        &mut self,
-        flags: &[String],
-        wrapper: Vec<String>,
-        environment: &[(&str, &str)],
-    ) -> usize {
-        let index = self.nodes.len();
-        let mut node = self.next_node();
-        node.set_wrapper(wrapper);
-        for (name, value) in environment {
-            node.set_env(name, value);
+    /// Adds `count` nodes without starting them, and returns the index of the first.
+    pub fn prepare(&mut self, count: usize) -> usize {
+        let first = self.nodes.len();
+        for index in first..first + count {
+            if let Some(network) = &mut self.network {
+                assert_eq!(network.add_host(), index, "a host has no node");
+            }
+            let node = self.node_at(index, id(index).as_str(), self.root.path());
+            self.nodes.push(node);
         }
-        node.start(flags);
-        self.nodes.push(node);
-        self.finish_start(index, flags).await;
-        index
+        first
     }
 
-    /// A node that is not started and not yet in the list.
-    fn next_node(&self) -> Node {
-        let name = format!("node-{}", self.nodes.len() + 1);
-        let mut node = Node::new(&name, self.root.path());
+    fn node_at(&self, host: usize, id: &str, root: &Path) -> Node {
+        let mut node = Node::new(id, root);
         if let Some(program) = &self.program {
             node.set_program(program.clone());
         }
         for (name, value) in &self.environment {
             node.set_env(name, value);
         }
+        if let Some(network) = &self.network {
+            node.set_ip(network.address(host));
+            node.port = NAMESPACE_PORT;
+            let mut wrapper = network.wrapper(host);
+            if self.is_preferred {
+                wrapper.splice(..0, PREFERRED.map(str::to_owned));
+            }
+            node.add_wrapper(wrapper);
+        }
         node
+    }
+
+    /// Starts a new node (`node-1` is the first), waits until it responds, and returns its index.
+    pub async fn add(&mut self, flags: &[String]) -> usize {
+        self.add_wrapped(flags, Vec::new(), &[]).await
+    }
+
+    /// Like [`Self::add`], with a wrapper program and more environment; see [`Node::add_wrapper`].
+    pub async fn add_wrapped(
+        &mut self,
+        flags: &[String],
+        wrapper: Vec<String>,
+        environment: &[(&str, &str)],
+    ) -> usize {
+        let index = self.prepare(1);
+        let node = &mut self.nodes[index];
+        node.add_wrapper(wrapper);
+        for (name, value) in environment {
+            node.set_env(name, value);
+        }
+        node.start(flags);
+        self.finish_start(index, flags).await;
+        index
     }
 
     /// Waits until a new node responds. Starts it again at another port if its port is taken.
     async fn finish_start(&mut self, index: usize, flags: &[String]) {
+        let node = &mut self.nodes[index];
         for _ in 0..PORT_ATTEMPTS {
-            if self.responds(index).await {
+            if node.responds().await {
                 return;
             }
-            let node = &mut self.nodes[index];
-            assert!(node.log().contains("use"), "{} exited", node.id);
+            let is_port_taken = self.network.is_none() && node.log().contains("use");
+            assert!(is_port_taken, "{} exited", node.id);
             node.kill9();
             node.take_another_port();
             node.start(flags);
         }
-        let name = &self.nodes[index].id;
-        panic!("{name} found no port in {PORT_ATTEMPTS} attempts");
+        panic!("{} found no port in {PORT_ATTEMPTS} attempts", node.id);
     }
 
-    /// Adds `count` nodes without starting them.
-    pub fn prepare(&mut self, count: usize) {
-        for _ in 0..count {
-            let node = self.next_node();
-            self.nodes.push(node);
-        }
-    }
-
-    /// Waits until the node responds; `false` if its process exited.
-    pub async fn responds(&mut self, index: usize) -> bool {
-        let api = self.api(index);
+    /// Starts a stopped node and waits until it responds.
+    pub async fn run(&mut self, index: usize, flags: &[String]) {
         let node = &mut self.nodes[index];
-        eventually("the node responds", GENEROUS, async || {
-            if node.ended().is_some() {
-                return Ok(false);
-            }
-            match api.get::<serde_json::Value>("/api/v1/status").await {
-                Ok(_) => Ok(true),
-                Err(error) => Err(format!("{error:#}")),
-            }
-        })
-        .await
+        node.start(flags);
+        assert!(node.responds().await, "{} exited", node.id);
     }
 
-    pub fn api(&self, index: usize) -> Api {
-        let (http, port) = (self.http.clone(), self.nodes[index].port);
-        if self.is_secure {
-            Api::secure(http, port)
-        } else {
-            Api::new(http, port)
-        }
+    /// Adds a node with the ID and a copy of the data directory of another. It is not started, and not a member.
+    pub fn copy_of(&mut self, original: usize) -> usize {
+        let copy = self.prepare(1);
+        self.retired.insert(copy);
+        self.nodes[copy].id = self.nodes[original].id.clone();
+        copy_dir(
+            &self.nodes[original].data_dir(),
+            &self.nodes[copy].data_dir(),
+        );
+        copy
+    }
+
+    /// Kills a node and removes it from [`Self::members`].
+    pub fn retire(&mut self, index: usize) {
+        self.nodes[index].kill9();
+        self.retired.insert(index);
+    }
+
+    pub fn has_network(&self) -> bool {
+        self.network.is_some()
+    }
+
+    pub fn network(&mut self) -> &mut Network {
+        self.network.as_mut().expect("the nodes run in namespaces")
+    }
+
+    /// Gives a stopped node another address.
+    pub fn move_node(&mut self, index: usize) {
+        self.network().move_host(index);
+        let ip = self.network().address(index);
+        self.nodes[index].set_ip(ip);
+    }
+
+    /// Starts a node without seeds in the namespace `host`, and waits until it is in a cluster. It is not part of
+    /// [`Self::nodes`].
+    pub async fn run_foreign_node(&self, host: usize, id: &str) -> Node {
+        let mut node = self.node_at(host, id, &self.root.path().join("foreign"));
+        node.start(&[]);
+        let api = node.api();
+        eventually("the foreign node responds", GENEROUS, async || {
+            let status = api.status().await?;
+            same("node ID", &status.node.id.as_str(), &id)?;
+            holds(!status.cluster.cluster_id.is_empty(), "no cluster yet")
+        })
+        .await;
+        node
+    }
+
+    /// Indexes of all nodes that are not retired, whether they run or not.
+    pub fn members(&self) -> Vec<usize> {
+        let all = 0..self.nodes.len();
+        all.filter(|i| !self.retired.contains(i)).collect()
     }
 
     /// Indexes of the running nodes.
@@ -244,138 +339,33 @@ impl Cluster {
             .collect()
     }
 
-    /// Waits until the running nodes serve, consider only each other alive, and have the same ring
-    /// without a running change. Every partition must have a quorum, or all replicas if all run.
-    pub async fn agree(&mut self) {
-        let running = self.running();
-        let apis: Vec<Api> = running.iter().map(|i| self.api(*i)).collect();
-        let what = format!("{} nodes agree", apis.len());
-        eventually(&what, GENEROUS, async || agreement(&apis).await).await;
+    pub fn api(&self, index: usize) -> Api {
+        self.nodes[index].api()
     }
 
-    /// Waits until node `index` considers exactly `count` members alive.
-    pub async fn sees_alive(&self, index: usize, count: usize) {
-        let api = self.api(index);
-        let what = format!("{} sees {count} alive", self.nodes[index].id);
-        eventually(&what, GENEROUS, async || {
-            let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-            same("alive_members", &members.alive_members, &count)
-        })
-        .await;
+    /// Clients of all members.
+    pub fn apis(&self) -> Vec<Api> {
+        self.members().into_iter().map(|i| self.api(i)).collect()
     }
 
-    /// Waits until node `index` marks `node` dead, not only suspected.
-    pub async fn sees_dead(&self, index: usize, node: &str) {
-        let api = self.api(index);
-        eventually("it is marked dead", GENEROUS, async || {
-            let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-            let mut seen = members.cluster_members.values();
-            let status = seen.find(|m| m.node_id.as_str() == node).map(|m| m.status);
-            same("status", &status, &Some(MemberStatus::Dead))
-        })
-        .await;
+    /// IDs and clients of all members.
+    pub fn named_apis(&self) -> Vec<(String, Api)> {
+        let named = |i: usize| (self.nodes[i].id.clone(), self.api(i));
+        self.members().into_iter().map(named).collect()
     }
 
-    /// Waits until node `index` reports a quorum for every partition, or not.
-    pub async fn sees_quorum(&self, index: usize, want: bool) {
-        let api = self.api(index);
-        let what = format!("{}: quorum_available {want}", self.nodes[index].id);
-        eventually(&what, GENEROUS, async || {
-            let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-            same(
-                "quorum_available",
-                &status.replication.quorum_available,
-                &want,
-            )
-        })
-        .await;
-    }
-
-    /// Writes through node `index`, with retries until the write is acknowledged.
-    pub async fn write(&self, index: usize, key: &str, value: &serde_json::Value, limit: Duration) {
-        let api = self.api(index);
-        let what = format!("a write of {key} through {}", self.nodes[index].id);
-        eventually(&what, limit, async || {
-            let reply = api.put(key, value).await.map_err(|e| e.to_string())?;
-            same("status", &reply.status, &200).map_err(|e| format!("{e}: {}", reply.text()))
-        })
-        .await;
-    }
-
-    /// Waits until a read through node `index` returns `value`.
-    pub async fn reads(&self, index: usize, key: &str, value: &serde_json::Value) {
-        let api = self.api(index);
-        let what = format!("a read of {key} through {}", self.nodes[index].id);
-        eventually(&what, GENEROUS, async || {
-            let found = api.value(key).await.map_err(|e| format!("{e:#}"))?;
-            same("the value", &found.as_ref(), &Some(value))
-        })
-        .await;
-    }
-}
-
-/// Checks that the node votes on ring changes.
-pub async fn votes(api: &Api) -> Result<(), String> {
-    let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-    let mut problems = status.cluster.problems.into_iter();
-    match problems.find(|p| p.code == "VOTES_FORGOTTEN") {
-        Some(problem) => Err(problem.message),
-        None => Ok(()),
-    }
-}
-
-/// Checks that all nodes serve, with the same members and the same ring without a running change.
-pub async fn agreement(apis: &[Api]) -> Result<(), String> {
-    let mut rings = Vec::new();
-    for api in apis {
-        let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-        let node = &members.current_node;
-        same(
-            &format!("alive_members at {node}"),
-            &members.alive_members,
-            &apis.len(),
-        )?;
-        for (id, member) in &members.cluster_members {
-            if member.status == MemberStatus::Alive && member.lifecycle != Lifecycle::Serving {
-                let lifecycle = member.lifecycle.as_str();
-                return Err(format!("{node} sees {id} {lifecycle}"));
-            }
+    /// The status of each member.
+    pub async fn statuses(&self) -> Vec<StatusResponse> {
+        let mut all = Vec::new();
+        for api in self.apis() {
+            all.push(api.status().await.expect("response"));
         }
-        let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-        let partitions = status.replication.partitions;
-        same(
-            &format!("partitions with a quorum at {node}"),
-            &partitions.quorum,
-            &partitions.total,
-        )?;
-        if partitions.total == 0 {
-            return Err(format!("{node} has no ring"));
-        }
-        let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
-        let complete = ring.ring.physical_nodes == apis.len();
-        if complete && partitions.all_replicas != partitions.total {
-            return Err(format!("{node} lacks replicas: {partitions:?}"));
-        }
-        if ring.transition.is_some() {
-            return Err(format!("{node} has a running ring change"));
-        }
-        rings.push((ring.digest, status.cluster.cluster_id));
+        all
     }
-    rings
-        .windows(2)
-        .try_for_each(|w| same("a ring", &w[0], &w[1]))
-}
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            return;
-        }
-        for node in &self.nodes {
-            let log = node.log();
-            let lines: Vec<&str> = log.lines().collect();
-            let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
-            eprintln!("--- {} ({})\n{}", node.id, node.address(), tail.join("\n"));
-        }
+    /// Number of nodes that have founded a cluster.
+    pub fn founders(&self) -> usize {
+        let has_founded = |node: &&Node| !node.logged(EventCode::ClusterFounded).is_empty();
+        self.nodes.iter().filter(has_founded).count()
     }
 }

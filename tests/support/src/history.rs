@@ -10,7 +10,7 @@ use linearizability::{Action, Operation, Violation, check};
 use ringmaster_shared::id::ClusterId;
 use tokio::sync::OnceCell;
 
-use super::{
+use crate::{
     checks::{
         Check, Report,
         cover::Cover,
@@ -122,6 +122,16 @@ impl Recorder {
             Some(explanation) => Err(Violation { explanation }),
             None => Ok(checked),
         }
+    }
+
+    /// Panics unless [`Self::verify`] passes, on more than this many reads and writes.
+    pub fn assert_linearizable(&self, reads: usize, writes: usize) {
+        if let Err(violation) = self.verify() {
+            panic!("{}", violation.explanation);
+        }
+        let counts = self.counts();
+        eprintln!("{counts:?}");
+        assert!(counts.reads > reads && counts.writes > writes, "{counts:?}");
     }
 
     /// Runs all checks with the final state of the cluster.

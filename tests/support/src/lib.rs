@@ -4,20 +4,33 @@
 
 pub mod access;
 pub mod binaries;
+pub mod campaign;
 pub mod checks;
 pub mod client;
 pub mod cluster;
-pub mod field;
+pub mod command;
+pub mod contention;
+pub mod crowd;
+pub mod dashboard;
+pub mod disk;
+pub mod feed_proxy;
 pub mod history;
+pub mod latency;
+pub mod lifecycle;
 pub mod load;
 pub mod machine;
-pub mod netns;
+pub mod markdown;
+pub mod nemesis;
+pub mod network;
 pub mod node;
 pub mod observer;
+pub mod partition;
 pub mod proxy;
 pub mod pty;
 pub mod raw;
 pub mod released;
+pub mod restarts;
+pub mod shell;
 pub mod trace;
 
 pub use test_base::{port, registry, skip, wait};

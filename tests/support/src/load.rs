@@ -1,112 +1,188 @@
-//! Clients that write and read while nodes restart, and retry a failed request once at the next node.
+//! Clients that write and read in the background while nodes restart.
+//!
+//! A read must return the client's last write. A failed request is retried once, at the next node.
 
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use reqwest::Method;
-use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{sync::RwLock, task::JoinSet, time::sleep};
 
-use super::{
-    client::Api,
-    wait::{GENEROUS, eventually, same},
+use crate::client::{Api, Reply};
+
+/// Number of keys that each client reuses in turn.
+const KEYS: usize = 40;
+
+/// How the clients behave.
+#[derive(Debug, Clone, Copy)]
+pub struct Profile {
+    clients: usize,
+    /// Pause after each write and its read, so that the nodes have processor time to start.
+    pace: Duration,
+    retry: Retry,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Retry {
+    /// Only after a 503 or a connection error.
+    AtOnce,
+    /// After any failure.
+    After(Duration),
+}
+
+/// For restarts by the console, which waits for the other nodes before each step.
+pub const STRICT: Profile = Profile {
+    clients: 4,
+    pace: Duration::from_millis(5),
+    retry: Retry::AtOnce,
+};
+/// For restarts by [`restart`], which waits only for the restarted node.
+pub const STEADY: Profile = Profile {
+    clients: 6,
+    pace: Duration::from_millis(10),
+    retry: Retry::After(Duration::from_millis(250)),
+};
+/// The same for tests that last a minute beside others.
+pub const GENTLE: Profile = Profile {
+    pace: Duration::from_millis(60),
+    ..STEADY
 };
 
-const CLIENTS: usize = 6;
-/// Before a client retries a failed request once through the next node.
-const RETRY_AFTER: Duration = Duration::from_millis(250);
-/// Between two operations of a client, so that the nodes have processor time to start.
-const PACE: Duration = Duration::from_millis(5);
+/// Results of the requests.
+#[derive(Debug, Default)]
+pub struct Tally {
+    done: usize,
+    /// Succeeded at the second attempt.
+    retried: usize,
+    failed: Vec<String>,
+}
 
-/// The same for tests that last a minute beside others.
-const GENTLE_PACE: Duration = Duration::from_millis(30);
+impl Tally {
+    /// Panics if a request failed, or if the clients noticed no restart.
+    pub fn assert_retried_without_loss(&self) {
+        self.assert_none_failed();
+        assert!(self.retried > 0, "no request was retried: {self:?}");
+    }
 
-/// Errors of requests that failed twice.
-type Lost = Vec<String>;
+    fn assert_none_failed(&self) {
+        let (failed, done) = (&self.failed, self.done);
+        assert!(failed.is_empty(), "{} of {done}: {failed:#?}", failed.len());
+    }
+}
 
 pub struct Load {
-    clients: JoinSet<(usize, Lost)>,
+    clients: JoinSet<Tally>,
     shared: Arc<Shared>,
 }
 
-#[derive(Default)]
 struct Shared {
-    over: AtomicBool,
+    apis: Vec<Api>,
+    profile: Profile,
+    is_over: AtomicBool,
     /// Each client holds this for reading from the first attempt of a request to the last.
     requests: RwLock<()>,
 }
 
 impl Load {
-    pub fn start(apis: &[Api]) -> Self {
-        Self::with(apis, PACE)
-    }
-
-    pub fn gentle(apis: &[Api]) -> Self {
-        Self::with(apis, GENTLE_PACE)
-    }
-
-    fn with(apis: &[Api], pace: Duration) -> Self {
-        let shared = Arc::<Shared>::default();
-        let mut clients = JoinSet::new();
-        for number in 0..CLIENTS {
-            clients.spawn(client(number, apis.to_vec(), pace, shared.clone()));
+    /// Starts the clients, which use all nodes in turn.
+    pub fn start(apis: &[Api], profile: Profile) -> Self {
+        let shared = Arc::new(Shared {
+            apis: apis.to_vec(),
+            profile,
+            is_over: AtomicBool::new(false),
+            requests: RwLock::new(()),
+        });
+        let clients = (0..profile.clients).map(|first| client(first, shared.clone()));
+        Self {
+            clients: clients.collect(),
+            shared,
         }
-        Self { clients, shared }
     }
 
-    /// Ends the clients. Panics if a request failed at two nodes.
+    pub async fn stop(self) -> Tally {
+        self.shared.is_over.store(true, Ordering::Relaxed);
+        let mut all = Tally::default();
+        for one in self.clients.join_all().await {
+            all.done += one.done;
+            all.retried += one.retried;
+            all.failed.extend(one.failed);
+        }
+        all
+    }
+
+    /// Stops the clients. Panics if a request failed, or if they made few.
     pub async fn end_without_loss(self) {
-        self.shared.over.store(true, Ordering::Relaxed);
-        let results = self.clients.join_all().await;
-        let done: usize = results.iter().map(|(done, _)| done).sum();
-        let lost: Lost = results.into_iter().flat_map(|(_, lost)| lost).collect();
-        assert!(done > 100, "only {done} requests were made");
-        assert!(lost.is_empty(), "{} of {done}: {lost:#?}", lost.len());
+        let tally = self.stop().await;
+        assert!(tally.done > 100, "only {} requests were made", tally.done);
+        tally.assert_none_failed();
     }
 }
 
-/// Alternates writes and reads, each through the next node.
-async fn client(
-    number: usize,
-    apis: Vec<Api>,
-    pace: Duration,
-    shared: Arc<Shared>,
-) -> (usize, Lost) {
-    let (mut done, mut lost) = (0, Vec::new());
-    for n in 0.. {
-        if shared.over.load(Ordering::Relaxed) {
-            break;
-        }
-        let path = format!("/api/v1/data/client-{number}");
+/// Writes a key through one node and reads it through the next, beginning at node `first`.
+async fn client(first: usize, shared: Arc<Shared>) -> Tally {
+    // two loads may run at once, and each client must know the values of its keys
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    let name = NEXT.fetch_add(1, Ordering::Relaxed);
+    let mut tally = Tally::default();
+    let mut n = first;
+    while !shared.is_over.load(Ordering::Relaxed) {
+        n += 1;
+        let path = format!("/api/v1/data/load-{name}-{}", n % KEYS);
         let body = json!({ "value": n });
-        for (method, body) in [(Method::PUT, Some(&body)), (Method::GET, None)] {
-            let request = shared.requests.read().await;
-            let mut errors = Vec::new();
-            for attempt in 0..2 {
-                let api = &apis[(number + n + attempt) % apis.len()];
-                match api.send(method.clone(), &path, body).await {
-                    Ok(reply) if reply.status == 200 => break,
-                    Ok(reply) => errors.push(reply.text()),
-                    Err(error) => errors.push(format!("{:#}", anyhow::Error::from(error))),
+        let written = shared.send(n, Method::PUT, &path, Some(&body), &mut tally);
+        if written.await.is_some()
+            && let Some(read) = shared
+                .send(n + 1, Method::GET, &path, None, &mut tally)
+                .await
+        {
+            let found: Value = read.json().expect("JSON");
+            assert_eq!(found["value"], n, "{path} does not return what was written");
+        }
+        sleep(shared.profile.pace).await;
+    }
+    tally
+}
+
+impl Shared {
+    /// Sends a request to node `at`, and after a failure to the next node.
+    async fn send(
+        &self,
+        at: usize,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+        tally: &mut Tally,
+    ) -> Option<Reply> {
+        let _request = self.requests.read().await;
+        let mut errors = Vec::new();
+        for attempt in 0..2 {
+            let api = &self.apis[(at + attempt) % self.apis.len()];
+            let (error, is_unavailable) = match api.send(method.clone(), path, body).await {
+                Ok(reply) if reply.status == 200 => {
+                    tally.done += 1;
+                    tally.retried += attempt;
+                    return Some(reply);
                 }
-                sleep(RETRY_AFTER).await;
-            }
-            drop(request);
-            sleep(pace).await;
-            if errors.len() < 2 {
-                done += 1;
-            } else {
-                lost.push(format!("{method} {path}: {}", errors.join("; then ")));
+                Ok(reply) => (reply.text(), reply.status == 503),
+                Err(error) => (format!("{:#}", anyhow::Error::from(error)), true),
+            };
+            errors.push(error);
+            match self.profile.retry {
+                Retry::AtOnce if is_unavailable => {}
+                Retry::AtOnce => break,
+                Retry::After(pause) => sleep(pause).await,
             }
         }
+        let errors = errors.join("; then ");
+        tally.failed.push(format!("{method} {path}: {errors}"));
+        None
     }
-    (done, lost)
 }
 
 /// Restarts a node and waits until it serves again. It lets the requests of `loads` end first: one
@@ -120,18 +196,5 @@ pub async fn restart_as(before: &Api, after: &Api, loads: &[&Load]) {
     for load in loads {
         drop(load.shared.requests.write().await);
     }
-    let old = before.status().await.expect("response").node.generation;
-    let reply = before
-        .send(Method::POST, "/api/v1/admin/restart", None)
-        .await;
-    let reply = reply.expect("response");
-    assert_eq!(reply.status, 202, "{}", reply.text());
-    eventually("it serves again", GENEROUS, async || {
-        let status: StatusResponse = after.status().await.map_err(|e| format!("{e:#}"))?;
-        if status.node.generation == old {
-            return Err("it has not restarted".to_owned());
-        }
-        same("lifecycle", &status.node.lifecycle, &Lifecycle::Serving)
-    })
-    .await;
+    after.restarted(&before.begin_restart().await).await;
 }

@@ -7,19 +7,34 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::Context;
+use reqwest::Client;
+use ringmaster_shared::{api::health::NodeStatus, event::EventCode, member::Lifecycle};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 
-use super::binaries::binaries;
-pub use super::port::free_port;
+use crate::{
+    access::AccessFiles,
+    binaries::binaries,
+    client::{Api, http},
+    port::free_port,
+    wait::{GENEROUS, eventually, holds},
+};
 
 /// Limit for a graceful stop.
 const STOP_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
+/// Lines of the output shown when a test fails.
+const LOG_TAIL: usize = 60;
 
-/// Killed when dropped.
+/// Killed when dropped. If the test fails, the end of its log is printed.
 pub struct Node {
     pub id: String,
     pub port: u16,
+    /// Its address in a network namespace; otherwise it runs on localhost.
+    ip: Option<String>,
+    http: Client,
+    uses_tls: bool,
     dir: PathBuf,
     environment: Vec<(String, String)>,
     /// Instead of the program under test.
@@ -35,6 +50,9 @@ impl Node {
         Self {
             id: id.to_owned(),
             port: free_port(),
+            ip: None,
+            http: http(),
+            uses_tls: false,
             dir: root.join(id),
             environment: Vec::new(),
             program: None,
@@ -53,14 +71,39 @@ impl Node {
         self.program = Some(program);
     }
 
-    /// Later starts use this program, such as a tracer. It must replace itself with the node.
-    pub fn set_wrapper(&mut self, program_and_arguments: Vec<String>) {
-        self.wrapper = program_and_arguments;
+    /// Later starts use this program, such as a tracer, inside earlier wrappers. It must replace itself with the node.
+    pub fn add_wrapper(&mut self, program_and_arguments: Vec<String>) {
+        self.wrapper.extend(program_and_arguments);
     }
 
-    /// `localhost:port`, as in the guide.
+    /// Later starts bind and advertise this address.
+    pub fn set_ip(&mut self, ip: String) {
+        self.ip = Some(ip);
+    }
+
+    /// Later starts require TLS and tokens, with the files of node `n`. [`Self::api`] has the operator's token.
+    pub fn enforce_access(&mut self, files: &AccessFiles, n: usize) {
+        self.environment.extend(files.environment(n));
+        (self.uses_tls, self.http) = (true, files.admin());
+    }
+
+    /// `host:port`; `localhost:port` outside a namespace, as in the guide.
     pub fn address(&self) -> String {
-        format!("localhost:{}", self.port)
+        let host = self.ip.as_deref().unwrap_or("localhost");
+        format!("{host}:{}", self.port)
+    }
+
+    pub fn api(&self) -> Api {
+        if self.uses_tls {
+            Api::secure(self.http.clone(), self.port)
+        } else {
+            Api::at(self.http.clone(), &self.address())
+        }
+    }
+
+    /// The process ID, from a start until the process is reaped.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.as_ref().map(Child::id)
     }
 
     pub fn data_dir(&self) -> PathBuf {
@@ -83,6 +126,59 @@ impl Node {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
+    /// The lines of its log that report this event.
+    pub fn logged(&self, code: EventCode) -> Vec<String> {
+        let name = serde_json::to_value(code).expect("a code");
+        let field = format!(" code={}", name.as_str().expect("a name"));
+        let log = self.log();
+        let lines = log.lines().filter(|line| line.ends_with(&field));
+        lines.map(str::to_owned).collect()
+    }
+
+    /// Waits until one of its processes has logged this event.
+    pub async fn logs(&self, code: EventCode) {
+        let what = format!("{} logs {code:?}", self.id);
+        let look = async || holds(!self.logged(code).is_empty(), "not in its log");
+        eventually(&what, GENEROUS, look).await;
+    }
+
+    /// Waits for a text in its output. Prefer [`Self::logs`], unless the test checks the wording.
+    pub async fn prints(&self, text: &str) {
+        let what = format!("{} prints {text:?}", self.id);
+        let look = async || holds(self.log().contains(text), "not in its log");
+        eventually(&what, GENEROUS, look).await;
+    }
+
+    /// Waits until the node responds; `false` if its process exited.
+    pub async fn responds(&mut self) -> bool {
+        let (api, what) = (self.api(), format!("{} responds", self.id));
+        eventually(&what, GENEROUS, async || {
+            if self.ended().is_some() {
+                return Ok(false);
+            }
+            api.get::<Value>("/api/v1/status").await.map(|_| true)
+        })
+        .await
+    }
+
+    /// Waits until the node serves.
+    pub async fn serves(&self) -> NodeStatus {
+        self.api().becomes(Lifecycle::Serving).await
+    }
+
+    /// Waits until a later process than that of `before` serves.
+    pub async fn restarted(&self, before: &NodeStatus) -> NodeStatus {
+        self.api().restarted(before).await
+    }
+
+    /// Waits until the process exits by itself, and checks its exit code. The node can then be started again.
+    pub async fn exits_with(&mut self, code: i32) {
+        let what = format!("{} exits", self.id);
+        let status = eventually(&what, GENEROUS, async || self.ended().context("it runs")).await;
+        self.child = None;
+        assert_eq!(status.code(), Some(code), "{}", self.log());
+    }
+
     /// Starts the node as in the guide, with additional flags.
     pub fn start(&mut self, more: &[String]) {
         assert!(self.child.is_none(), "{} runs already", self.id);
@@ -98,6 +194,10 @@ impl Node {
                 command
             }
         };
+        if let Some(ip) = &self.ip {
+            command.arg(format!("--bind={ip}"));
+            command.arg(format!("--advertise={}", self.address()));
+        }
         let child = command
             .arg(format!("--node-id={}", self.id))
             .arg(format!("--port={}", self.port))
@@ -178,6 +278,12 @@ impl Node {
 impl Drop for Node {
     fn drop(&mut self) {
         self.kill9();
+        if std::thread::panicking() {
+            let log = self.log();
+            let lines: Vec<&str> = log.lines().collect();
+            let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
+            eprintln!("--- {} ({})\n{}", self.id, self.address(), tail.join("\n"));
+        }
     }
 }
 

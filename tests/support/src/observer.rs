@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Context, bail};
 use reqwest::Method;
 use ringmaster_shared::{
     api::{
@@ -20,7 +21,7 @@ use ringmaster_shared::{
 };
 use serde_json::json;
 
-use super::{
+use crate::{
     checks::{
         convergence,
         ended::{FinalState, KeyState, NodeState, ReplicaState},
@@ -260,10 +261,10 @@ fn counted(siblings: &[SiblingInfo]) -> (Vec<u64>, usize) {
     (values, tombstones)
 }
 
-async fn node_end(node: &str, api: &Api) -> Result<NodeState, String> {
-    let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-    let members = api.members().await.map_err(|e| format!("{e:#}"))?;
-    let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+async fn node_end(node: &str, api: &Api) -> anyhow::Result<NodeState> {
+    let status = api.status().await?;
+    let members = api.members().await?;
+    let ring = api.ring().await?;
     Ok(NodeState {
         node: node.to_owned(),
         cluster: status.cluster.cluster_id,
@@ -275,7 +276,7 @@ async fn node_end(node: &str, api: &Api) -> Result<NodeState, String> {
 }
 
 /// Queries all nodes for all keys. Replicas come first, because reads would repair them.
-pub async fn query_state(nodes: &[(String, Api)], keys: &[String]) -> Result<FinalState, String> {
+pub async fn query_state(nodes: &[(String, Api)], keys: &[String]) -> anyhow::Result<FinalState> {
     let mut end = FinalState::default();
     for (node, api) in nodes {
         end.nodes.push(node_end(node, api).await?);
@@ -284,7 +285,7 @@ pub async fn query_state(nodes: &[(String, Api)], keys: &[String]) -> Result<Fin
         let mut of_key = KeyState::default();
         for (node, api) in nodes {
             let path = format!("/api/v1/data/{key}/replicas");
-            let answer: ReplicasResponse = api.get(&path).await.map_err(|e| format!("{e:#}"))?;
+            let answer: ReplicasResponse = api.get(&path).await?;
             let replicas = answer.replicas.into_iter().map(|replica| ReplicaState {
                 node: replica.node_id.to_string(),
                 fingerprint: replica.fingerprint,
@@ -295,14 +296,13 @@ pub async fn query_state(nodes: &[(String, Api)], keys: &[String]) -> Result<Fin
         end.keys.insert(key.clone(), of_key);
     }
     let cluster = end.nodes.first().map_or("", |node| &node.cluster);
-    let cluster = ClusterId::new(cluster).map_err(|e| e.to_string())?;
+    let cluster = ClusterId::new(cluster)?;
     for key in keys {
         for (node, api) in nodes {
             let path = format!("/api/v1/data/{key}?consistency=all");
-            let reply = api.send(Method::GET, &path, None).await;
-            let reply = reply.map_err(|e| e.to_string())?;
+            let reply = api.send(Method::GET, &path, None).await?;
             let (seen, _) = seen(&cluster, key, &reply)
-                .ok_or_else(|| format!("{key} at {node}: {}", reply.text()))?;
+                .with_context(|| format!("{key} at {node}: {}", reply.text()))?;
             if let Some(of_key) = end.keys.get_mut(key) {
                 of_key.reads.push((node.clone(), seen));
             }
@@ -325,7 +325,7 @@ pub async fn wait_for_convergence(
         if agrees || began.elapsed() > limit {
             Ok(end)
         } else {
-            Err("the replicas differ".to_owned())
+            bail!("the replicas differ")
         }
     });
     found.await

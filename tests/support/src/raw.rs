@@ -9,7 +9,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::client::Reply;
+use crate::{client::Reply, node::Node};
 
 /// Longer than any timeout of the nodes for clients.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
@@ -70,4 +70,16 @@ pub fn parse(bytes: &[u8]) -> Option<Reply> {
         headers,
         body: bytes[end + 4..].to_vec(),
     })
+}
+
+/// Starts an incomplete request, which delays a graceful stop until the connection is dropped.
+pub async fn start_incomplete_request(node: &Node) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", node.port))
+        .await
+        .expect("it listens");
+    let half = b"PUT /api/v1/data/half HTTP/1.1\r\nhost: h\r\n\
+        content-type: application/json\r\ncontent-length: 12\r\n\r\n{\"val";
+    stream.write_all(half).await.expect("sent");
+    node.api().has_requests(2).await;
+    stream
 }

@@ -1,6 +1,6 @@
 //! The programs of the releases, which `.ci/released` puts into `target/released`.
 
-use super::{
+use crate::{
     binaries::{Binaries, workspace},
     skip::skipped,
 };
@@ -40,4 +40,25 @@ impl Release {
             ringmaster: dir.join("ringmaster"),
         })
     }
+}
+
+/// Runs each function as a test with each release. It gets the release and its programs.
+#[macro_export]
+macro_rules! with_each_release {
+    ($($test:ident),+) => {
+        $(mod $test {
+            $crate::with_each_release!(@one $test, release_604e5a4, FIRST);
+            $crate::with_each_release!(@one $test, release_7b37152, SECOND);
+            $crate::with_each_release!(@one $test, release_e74669e, V0_2_0);
+        })+
+    };
+    (@one $test:ident, $name:ident, $release:ident) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $name() {
+            let release = $crate::released::$release;
+            if let Some(programs) = release.programs() {
+                super::$test(release, &programs).await;
+            }
+        }
+    };
 }

@@ -90,7 +90,7 @@ impl Registered {
 async fn finds(discovery: &Discovery, wanted: &[Found]) {
     let what = format!("{} knows {wanted:?}", discovery.service);
     eventually(&what, GENEROUS, async || {
-        let mut found = discovery.find().await.map_err(|e| e.to_string())?;
+        let mut found = discovery.find().await?;
         found.sort_by(|a, b| a.address.cmp(&b.address));
         same("the answer", &found.as_slice(), &wanted)
     })
@@ -100,8 +100,7 @@ async fn finds(discovery: &Discovery, wanted: &[Found]) {
 /// Waits until the registry has a leader.
 async fn ready(discovery: &Discovery) {
     eventually("the registry answers", GENEROUS, async || {
-        let read = discovery.founding().await;
-        read.map(|_| ()).map_err(|e| e.to_string())
+        Ok(discovery.founding().await?)
     })
     .await;
 }

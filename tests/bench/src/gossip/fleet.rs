@@ -15,10 +15,10 @@ use ringmaster_shared::{
     event::EventCode,
     member::{Lifecycle, MemberStatus},
 };
+use test_support::port::free_port;
 use tokio::sync::Mutex;
 
 use super::{Kind, serf::Rpc};
-use crate::cluster::free_ports;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub struct Fleet {
 impl Fleet {
     /// Chooses names and ports without starting processes.
     pub fn new(kind: Kind, binary: &Path, count: usize) -> anyhow::Result<Self> {
-        let ports = free_ports(2 * count)?;
+        let ports: Vec<u16> = (0..2 * count).map(|_| free_port()).collect();
         let (first, second) = ports.split_at(count);
         let agents = first
             .iter()

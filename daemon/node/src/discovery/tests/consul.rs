@@ -18,7 +18,7 @@ async fn a_killed_node_is_listed_after_the_healthy_ones() {
     finds(&ring, &[killed.clone(), healthy.clone()]).await;
     first.task.abort();
     eventually("the check of the killed node fails", GENEROUS, async || {
-        let found = ring.find().await.map_err(|e| e.to_string())?;
+        let found = ring.find().await?;
         same("the answer", &found, &vec![healthy.clone(), killed.clone()])
     })
     .await;

@@ -39,7 +39,7 @@ async fn addresses(server: &registry::Registry, name: &str) -> Vec<String> {
 async fn addresses_for(server: &registry::Registry, name: &str, bind: &str) -> Vec<String> {
     let discovery = discovery(server, name, bind);
     let mut found = eventually("the DNS server answers", GENEROUS, async || {
-        discovery.find().await.map_err(|e| e.to_string())
+        Ok(discovery.find().await?)
     })
     .await;
     assert!(found.iter().all(|node| node.node_id.is_none()));

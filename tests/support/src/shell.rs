@@ -9,12 +9,14 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
+use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
-use test_support::{
+
+use crate::{
     binaries::binaries,
-    netns::Network,
-    wait::{GENEROUS, eventually},
+    network::Network,
+    wait::{GENEROUS, eventually, holds},
 };
 
 const LOG_TAIL: usize = 40;
@@ -117,7 +119,7 @@ impl Machine {
             let status = format!("curl -s -f http://localhost:{port}/api/v1/status");
             eventually("the node responds", GENEROUS, async || {
                 let shown = self.run(&status).await;
-                shown.success.then_some(()).ok_or(shown.err)
+                holds(shown.success, shown.err)
             })
             .await;
         }
@@ -141,7 +143,7 @@ impl Machine {
             let what = format!("the exit of: {}", terminal.command);
             let status = eventually(&what, GENEROUS, async || {
                 let status = terminal.shell.try_wait().expect("its status");
-                status.ok_or_else(|| "it runs".to_owned())
+                status.context("it runs")
             })
             .await;
             assert!(status.success(), "{status}: {}", terminal.text());

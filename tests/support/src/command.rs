@@ -3,17 +3,20 @@
 use std::{
     path::Path,
     process::{Output, Stdio},
+    time::Duration,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use test_support::binaries::binaries;
 use tokio::{
     process::{Child, Command},
     time::timeout,
 };
 
-use super::LONG;
+use crate::{binaries::binaries, cluster::Cluster, node::Node};
+
+/// Timeout for procedures that wait for several nodes in turn.
+pub const LONG: Duration = Duration::from_secs(150);
 
 #[derive(Debug)]
 pub struct Ended {
@@ -50,7 +53,7 @@ pub fn spawn_with(
         .arg("--default-signal=HUP,INT")
         .arg(program)
         .args(own)
-        .args(super::flags(endpoints))
+        .args(flags(endpoints))
         .args(rest)
         .envs(env.iter().copied())
         .stdin(Stdio::null())
@@ -95,4 +98,35 @@ pub fn signal(child: &Child, signal: Signal) {
     let id = child.id().and_then(|id| id.try_into().ok());
     let pid = id.and_then(Pid::from_raw).expect("it runs");
     kill_process(pid, signal).expect("the signal is sent");
+}
+
+/// Runs a command that must succeed.
+pub async fn succeeds(all: &[String], args: &[&str]) -> Ended {
+    let ended = ringmaster(all, args).await;
+    assert_eq!(ended.code, Some(0), "{args:?}: {ended:?}");
+    ended
+}
+
+pub fn endpoints(cluster: &Cluster) -> Vec<String> {
+    cluster.nodes.iter().map(Node::address).collect()
+}
+
+pub fn flags(endpoints: &[String]) -> Vec<&str> {
+    let pair = |e| ["--endpoint", e];
+    endpoints
+        .iter()
+        .map(String::as_str)
+        .flat_map(pair)
+        .collect()
+}
+
+/// The JSON text in a file of `ringmaster bundle`.
+pub fn bundle_text(file: &Path) -> String {
+    let unpacked = std::process::Command::new("gzip")
+        .arg("-dc")
+        .arg(file)
+        .output();
+    let unpacked = unpacked.expect("gzip runs");
+    assert!(unpacked.status.success(), "{unpacked:?}");
+    String::from_utf8(unpacked.stdout).expect("text")
 }

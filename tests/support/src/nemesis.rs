@@ -5,23 +5,25 @@
 
 use std::{fmt, fs, time::Duration};
 
+use anyhow::{Context, bail};
 use rand::{Rng, rngs::StdRng, seq::SliceRandom};
 use reqwest::Method;
 use ringmaster_shared::{
     api::ring::{ApplyRequest, Change, PlanRequest, PlanResponse},
-    id::NodeId,
+    id::Generation,
     member::Lifecycle,
 };
 use serde_json::json;
-use test_support::{
-    field::FaultCluster,
-    history::Recorder,
-    observer::Observer,
-    wait::{GENEROUS, eventually},
-};
 use tokio::time::sleep;
 
-use super::crowd::Clients;
+use crate::{
+    cluster::{Cluster, id},
+    crowd::Clients,
+    history::Recorder,
+    network::Traffic,
+    observer::Observer,
+    wait::{GENEROUS, eventually, holds, same},
+};
 
 /// No more nodes join beyond this number.
 const NODES_MAX: usize = 5;
@@ -29,6 +31,10 @@ const NODES_MAX: usize = 5;
 const NODES_MIN: usize = 3;
 /// Client number of the nemesis in the history.
 const CLIENT: usize = 1_000_000;
+/// Limited by the addresses of the test network. Nodes that left keep theirs.
+const HOSTS_MAX: usize = 200;
+/// Long enough for several nodes that re-replicate one after the other.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Fault {
@@ -144,7 +150,7 @@ impl Nemesis {
     /// Injects the next fault and reverts it.
     pub async fn inject_next(
         &mut self,
-        cluster: &mut FaultCluster,
+        cluster: &mut Cluster,
         clients: &Clients,
         recorder: &Recorder,
     ) {
@@ -162,8 +168,8 @@ impl Nemesis {
             Fault::Kill => {
                 self.kill(cluster, victim);
                 self.wait(100..3000).await;
-                cluster.start_node(victim);
-                cluster.serves(victim).await.is_some()
+                start(cluster, victim);
+                serves_or_exits(cluster, victim).await
             }
             Fault::KillTwice => {
                 self.kill(cluster, victim);
@@ -171,44 +177,44 @@ impl Nemesis {
                 true
             }
             Fault::Pause => {
-                cluster.node(victim).pause();
+                cluster.nodes[victim].pause();
                 self.wait(500..6000).await;
-                cluster.node(victim).resume();
+                cluster.nodes[victim].resume();
                 true
             }
             Fault::Restart => {
-                let ended = cluster.node(victim).stop().await;
+                let ended = cluster.nodes[victim].stop().await;
                 assert!(ended.success(), "{ended}");
-                cluster.start_node(victim);
-                cluster.serves(victim).await.is_some()
+                start(cluster, victim);
+                serves_or_exits(cluster, victim).await
             }
-            Fault::Isolate | Fault::Cut if !cluster.can_cut() => false,
+            Fault::Isolate | Fault::Cut if !cluster.has_network() => false,
             Fault::Isolate => {
-                cluster.isolate(victim);
+                cluster.network().isolate(victim, Traffic::All);
                 self.wait(1000..7000).await;
-                cluster.heal();
+                cluster.network().heal();
                 true
             }
             Fault::Cut => {
                 let others: Vec<usize> = members.into_iter().filter(|m| *m != victim).collect();
                 let other = others[self.random.random_range(0..others.len())];
-                cluster.cut(victim, other);
+                cluster.network().cut(victim, other, Traffic::All);
                 self.wait(1000..7000).await;
-                cluster.heal();
+                cluster.network().heal();
                 true
             }
             Fault::Wipe => self.wipe(cluster, victim).await,
             Fault::OldDisk => self.old_disk(cluster, victim).await,
-            Fault::Copy if !cluster.has_room() => false,
+            Fault::Copy if !has_room(cluster) => false,
             Fault::Copy => self.copy(cluster, victim).await,
             Fault::KillAll => self.kill_all(cluster, clients, recorder).await,
             Fault::Skew => {
                 let minutes = self.random.random_range(-5..=5_i64);
                 self.kill(cluster, victim);
                 let skew = (minutes * 60_000).to_string();
-                cluster.node(victim).set_env("RINGD_CLOCK_SKEW_MS", &skew);
-                cluster.start_node(victim);
-                cluster.serves(victim).await.is_some()
+                cluster.nodes[victim].set_env("RINGD_CLOCK_SKEW_MS", &skew);
+                start(cluster, victim);
+                serves_or_exits(cluster, victim).await
             }
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
@@ -222,16 +228,16 @@ impl Nemesis {
         sleep(Duration::from_millis(self.random.random_range(millis))).await;
     }
 
-    fn kill(&mut self, cluster: &mut FaultCluster, victim: usize) {
-        cluster.node(victim).kill9();
+    fn kill(&mut self, cluster: &mut Cluster, victim: usize) {
+        cluster.nodes[victim].kill9();
         self.done.kills += 1;
     }
 
     /// Starts the nodes, kills some of them during the start, and starts those again.
-    async fn start_with_kills(&mut self, cluster: &mut FaultCluster, nodes: &[usize]) {
+    async fn start_with_kills(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
         let mut killed = Vec::new();
         for node in nodes {
-            cluster.start_node(*node);
+            start(cluster, *node);
         }
         self.wait(0..120).await;
         for node in nodes {
@@ -244,76 +250,70 @@ impl Nemesis {
             }
         }
         for node in killed {
-            cluster.start_node(node);
+            start(cluster, node);
         }
         for node in nodes {
-            cluster.serves(*node).await;
+            serves_or_exits(cluster, *node).await;
         }
     }
 
-    async fn wipe(&mut self, cluster: &mut FaultCluster, victim: usize) -> bool {
-        cluster.agree().await;
+    async fn wipe(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
+        cluster.all_agree().await;
         self.kill(cluster, victim);
         let what = ["", "store"][self.random.random_range(0..2)];
-        cluster.node(victim).delete_data(what);
-        cluster.start_node(victim);
+        cluster.nodes[victim].delete_data(what);
+        start(cluster, victim);
         // another loss before the node is complete and votes could be unrecoverable
-        cluster.agree().await;
-        cluster.votes(victim).await;
+        cluster.all_agree().await;
+        cluster.api(victim).votes(RECOVERY_TIMEOUT).await;
         true
     }
 
-    async fn old_disk(&mut self, cluster: &mut FaultCluster, victim: usize) -> bool {
-        cluster.agree().await;
+    async fn old_disk(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
+        cluster.all_agree().await;
         let part = ["", "store"][self.random.random_range(0..2)];
-        let disk = cluster.node(victim).data_dir().join(part);
+        let disk = cluster.nodes[victim].data_dir().join(part);
         let old = disk.with_extension("old");
         for returns in [false, true] {
             self.kill(cluster, victim);
             if returns {
-                cluster.node(victim).delete_data(part);
+                cluster.nodes[victim].delete_data(part);
                 fs::rename(&old, &disk).expect("the disk is put back");
             } else {
                 fs::rename(&disk, &old).expect("the disk is taken out");
             }
-            cluster.start_node(victim);
-            cluster.agree().await;
-            cluster.votes(victim).await;
+            start(cluster, victim);
+            cluster.all_agree().await;
+            cluster.api(victim).votes(RECOVERY_TIMEOUT).await;
             self.wait(500..3000).await;
         }
         true
     }
 
-    async fn copy(&mut self, cluster: &mut FaultCluster, victim: usize) -> bool {
-        cluster.agree().await;
-        let before = cluster.generation(victim).await;
+    async fn copy(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
+        cluster.all_agree().await;
+        let before = generation(cluster, victim).await;
         // the state of one moment, as a snapshot has it
-        cluster.node(victim).pause();
+        cluster.nodes[victim].pause();
         let copy = cluster.copy_of(victim);
-        cluster.node(victim).resume();
+        cluster.nodes[victim].resume();
         self.wait(0..2000).await;
-        cluster.start_node(copy);
-        let ended = eventually("the copy ends", GENEROUS, async || {
-            let ended = cluster.node(copy).ended();
-            ended.ok_or_else(|| "it runs".to_owned())
-        });
-        let code = ended.await.code();
-        assert_eq!(code, Some(2), "{}", cluster.node(copy).log());
-        cluster.node(copy).kill9();
-        let after = cluster.generation(victim).await;
+        start(cluster, copy);
+        cluster.nodes[copy].exits_with(2).await;
+        let after = generation(cluster, victim).await;
         assert_eq!(after, before, "the original restarted");
         true
     }
 
     async fn kill_all(
         &mut self,
-        cluster: &mut FaultCluster,
+        cluster: &mut Cluster,
         clients: &Clients,
         recorder: &Recorder,
     ) -> bool {
         eventually("a write is acknowledged", GENEROUS, async || {
             let written = recorder.is_written(&clients.keys());
-            written.then_some(()).ok_or_else(|| "none".to_owned())
+            holds(written, "none")
         })
         .await;
         let members = cluster.members();
@@ -322,32 +322,32 @@ impl Nemesis {
         }
         recorder.all_killed();
         self.start_with_kills(cluster, &members).await;
-        cluster.agree().await;
+        cluster.all_agree().await;
         let observer = Observer {
             recorder,
             client: CLIENT,
         };
         for key in clients.keys() {
-            for (name, api) in cluster.apis() {
+            for (name, api) in cluster.named_apis() {
                 observer.read(&name, &api, &key).await;
             }
         }
         true
     }
 
-    async fn join(&mut self, cluster: &mut FaultCluster, clients: &Clients) -> bool {
-        if cluster.members().len() >= NODES_MAX || !cluster.has_room() {
+    async fn join(&mut self, cluster: &mut Cluster, clients: &Clients) -> bool {
+        if cluster.members().len() >= NODES_MAX || !has_room(cluster) {
             return false;
         }
-        cluster.add(&[]).await;
-        cluster.agree().await;
-        clients.set_nodes(cluster.apis());
+        cluster.add(&cluster.seeds(&cluster.members())).await;
+        cluster.all_agree().await;
+        clients.set_nodes(cluster.named_apis());
         true
     }
 
     /// Makes a ring change, sometimes with a kill during the change.
-    async fn ring(&mut self, cluster: &mut FaultCluster, clients: &Clients) -> bool {
-        cluster.agree().await;
+    async fn ring(&mut self, cluster: &mut Cluster, clients: &Clients) -> bool {
+        cluster.all_agree().await;
         if self.plans.is_none() {
             self.plans = Some(plan(cluster, 0, Change::Rebalance {}).await.is_some());
         }
@@ -356,10 +356,8 @@ impl Nemesis {
         }
         let members = cluster.members();
         let victim = members[self.random.random_range(0..members.len())];
-        let id = |cluster: &mut FaultCluster, i: usize| {
-            NodeId::new(&cluster.node(i).id).expect("a valid name")
-        };
-        let node = id(cluster, victim);
+
+        let node = id(victim);
         let shrinks = members.len() > NODES_MIN;
         let mut leaves = None;
         let change = match self.random.random_range(0..8) {
@@ -370,15 +368,17 @@ impl Nemesis {
             2..4 if shrinks => {
                 self.kill(cluster, victim);
                 cluster.retire(victim);
-                clients.set_nodes(cluster.apis());
+                clients.set_nodes(cluster.named_apis());
                 Change::Remove { node }
             }
-            0..6 if cluster.has_room() => {
-                let candidate = cluster.add(&["--join=manual".to_owned()]).await;
-                let with = id(cluster, candidate);
+            0..6 if has_room(cluster) => {
+                let mut flags = cluster.seeds(&cluster.members());
+                flags.push("--join=manual".to_owned());
+                let candidate = cluster.add(&flags).await;
+                let with = id(candidate);
                 self.kill(cluster, victim);
                 cluster.retire(victim);
-                clients.set_nodes(cluster.apis());
+                clients.set_nodes(cluster.named_apis());
                 Change::Replace { dead: node, with }
             }
             _ => Change::Rebalance {},
@@ -390,14 +390,14 @@ impl Nemesis {
         let name = format!("{change:?}");
         let began = eventually("the change starts", GENEROUS, async || {
             let plan = plan(cluster, through, change.clone()).await;
-            let plan = plan.ok_or("no plan")?;
+            let plan = plan.context("no plan")?;
             if plan.obstacles.is_empty() {
                 return apply(cluster, through, plan.plan_id).await.map(|()| true);
             }
             if is_rebalance {
                 return Ok(false); // already balanced
             }
-            Err(plan.obstacles.join("; "))
+            bail!(plan.obstacles.join("; "))
         })
         .await;
         if !began {
@@ -414,31 +414,63 @@ impl Nemesis {
             self.wait_until_left(cluster, through, leaver).await;
             cluster.retire(leaver);
         }
-        cluster.agree().await;
-        clients.set_nodes(cluster.apis());
+        cluster.all_agree().await;
+        clients.set_nodes(cluster.named_apis());
         self.done.ring_changes.push(name);
         true
     }
 
     /// Waits until the leaving node is removed from the ring.
-    async fn wait_until_left(&self, cluster: &mut FaultCluster, through: usize, leaver: usize) {
+    async fn wait_until_left(&self, cluster: &Cluster, through: usize, leaver: usize) {
         let api = cluster.api(through);
-        let leaver = cluster.node(leaver).id.clone();
+        let leaver = cluster.nodes[leaver].id.clone();
         let what = format!("{leaver} has left the ring");
         eventually(&what, GENEROUS * 2, async || {
-            let ring = api.ring().await.map_err(|e| format!("{e:#}"))?;
+            let ring = api.ring().await?;
             let listed = ring.nodes.iter().any(|n| n.id.as_str() == leaver);
             match (&ring.transition, listed) {
                 (None, false) => Ok(()),
-                (transition, _) => Err(format!("{transition:?}, listed: {listed}")),
+                (transition, _) => bail!("{transition:?}, listed: {listed}"),
             }
         })
         .await;
     }
 }
 
+fn has_room(cluster: &Cluster) -> bool {
+    cluster.nodes.len() < HOSTS_MAX
+}
+
+/// Starts a node with all other members as seeds, without waiting for it.
+fn start(cluster: &mut Cluster, index: usize) {
+    let mut others = cluster.members();
+    others.retain(|i| *i != index);
+    let seeds = cluster.seeds(&others);
+    cluster.nodes[index].start(&seeds);
+}
+
+/// Waits until the node serves; `false` if its process exited.
+async fn serves_or_exits(cluster: &mut Cluster, index: usize) -> bool {
+    let node = &mut cluster.nodes[index];
+    let (api, what) = (node.api(), format!("{} serves", node.id));
+    eventually(&what, RECOVERY_TIMEOUT, async || {
+        if node.ended().is_some() {
+            return Ok(false);
+        }
+        let lifecycle = api.status().await?.node.lifecycle;
+        same("lifecycle", &lifecycle, &Lifecycle::Serving).map(|()| true)
+    })
+    .await
+}
+
+async fn generation(cluster: &Cluster, index: usize) -> Generation {
+    let api = cluster.api(index);
+    let status = eventually("a status", RECOVERY_TIMEOUT, async || api.status().await);
+    status.await.node.generation
+}
+
 /// `None` if the node returns no plan.
-async fn plan(cluster: &FaultCluster, through: usize, change: Change) -> Option<PlanResponse> {
+async fn plan(cluster: &Cluster, through: usize, change: Change) -> Option<PlanResponse> {
     let body = json!(PlanRequest { change });
     let api = cluster.api(through);
     let reply = api
@@ -448,16 +480,11 @@ async fn plan(cluster: &FaultCluster, through: usize, change: Change) -> Option<
     reply.json().ok()
 }
 
-async fn apply(cluster: &FaultCluster, through: usize, plan_id: String) -> Result<(), String> {
+async fn apply(cluster: &Cluster, through: usize, plan_id: String) -> anyhow::Result<()> {
     let body = json!(ApplyRequest { plan_id });
     let api = cluster.api(through);
     let reply = api
         .send(Method::POST, "/api/v1/ring/apply", Some(&body))
-        .await;
-    let reply = reply.map_err(|e| e.to_string())?;
-    if (200..300).contains(&reply.status) {
-        Ok(())
-    } else {
-        Err(reply.text())
-    }
+        .await?;
+    holds((200..300).contains(&reply.status), reply.text())
 }

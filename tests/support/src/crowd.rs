@@ -12,12 +12,13 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use test_support::{
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::{
     client::Api,
     history::Recorder,
     observer::{CausalContext, Change, Observer},
 };
-use tokio::{task::JoinSet, time::sleep};
 
 const CLIENTS: usize = 8;
 /// Keys per phase without deletes, which are checked for linearizability.

@@ -8,15 +8,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::Context;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use test_support::{
+use tokio::{task::JoinSet, time::sleep};
+
+use crate::{
     client::Api,
     cluster::Cluster,
     history::Recorder,
     observer::{Change, Observer},
     wait::{GENEROUS, eventually},
 };
-use tokio::{task::JoinSet, time::sleep};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Faults {
@@ -73,9 +75,7 @@ pub fn enough_operations(recorder: &Recorder) -> bool {
 
 /// Runs the plan. `prefix` must be new, so that the keys are unused.
 pub async fn run(cluster: &mut Cluster, prefix: &str, plan: Plan) -> (Recorder, Injected) {
-    let nodes: Vec<(String, Api)> = (0..cluster.nodes.len())
-        .map(|i| (cluster.nodes[i].id.clone(), cluster.api(i)))
-        .collect();
+    let nodes = cluster.named_apis();
     let config = Clients {
         keys: plan.keys,
         writers: plan.writers,
@@ -99,7 +99,7 @@ pub async fn run_during<T>(
         eventually("enough operations", GENEROUS, async || {
             let counts = recorder.counts();
             let enough = enough_operations(recorder).then_some(());
-            enough.ok_or_else(|| format!("{counts:?}"))
+            enough.with_context(|| format!("{counts:?}"))
         })
         .await;
         result

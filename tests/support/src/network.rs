@@ -14,27 +14,17 @@ use std::{
     },
 };
 
-use reqwest::Client;
-use tempfile::TempDir;
-
-use super::{
-    client::{Api, http},
-    cluster::agreement,
+use crate::{
     machine::{Place, beside_others},
-    node::Node,
     skip::skipped,
-    wait::{GENEROUS, eventually, same},
 };
 
-/// All nodes listen on the same port, each at its own address.
-const PORT: u16 = 8080;
 /// Last part of the test's own address.
 const OWN_HOST: usize = 254;
 /// The interface inside a namespace.
 const INSIDE: &str = "eth0";
 /// Dropped packets go to this interface, whose peer is unused.
 const VOID: &str = "void";
-const LOG_TAIL: usize = 60;
 
 static CREATED: AtomicUsize = AtomicUsize::new(0);
 
@@ -296,182 +286,5 @@ fn run<'a>(program: &str, words: impl IntoIterator<Item = &'a str>) -> Result<St
 fn must(result: Result<String, String>) {
     if let Err(why) = result {
         panic!("{why}");
-    }
-}
-
-/// Prefix of a command that runs before most others.
-const PREFERRED: [&str; 3] = ["nice", "-n", "-15"];
-
-/// A cluster with each node in its own namespace. Nodes and namespaces have the same indexes.
-pub struct Cluster {
-    // first, so that processes end before their namespaces are deleted
-    pub nodes: Vec<Node>,
-    pub network: Network,
-    http: Client,
-    root: TempDir,
-    environment: Vec<(String, String)>,
-    is_preferred: bool,
-}
-
-impl Cluster {
-    /// Without nodes; `None` if namespaces are not available.
-    pub async fn empty() -> Option<Self> {
-        Some(Self {
-            nodes: Vec::new(),
-            network: Network::create().await?,
-            http: http(),
-            root: tempfile::tempdir().expect("a temporary directory"),
-            environment: Vec::new(),
-            is_preferred: false,
-        })
-    }
-
-    /// Starts `count` nodes and waits until they agree. All others join through the first one at
-    /// once.
-    pub async fn start(count: usize) -> Option<Self> {
-        Self::start_with(count, &[]).await
-    }
-
-    /// Like [`Self::start`], with additional environment variables.
-    pub async fn start_with(count: usize, environment: &[(&str, &str)]) -> Option<Self> {
-        let mut cluster = Self::empty().await?;
-        cluster.form(count, environment).await;
-        Some(cluster)
-    }
-
-    /// Like [`Self::start_with`], with nodes that the processor serves first: no other test makes them late.
-    pub async fn start_preferred(count: usize, environment: &[(&str, &str)]) -> Option<Self> {
-        let mut cluster = Self::empty().await?;
-        cluster.is_preferred = true;
-        cluster.form(count, environment).await;
-        Some(cluster)
-    }
-
-    async fn form(&mut self, count: usize, environment: &[(&str, &str)]) {
-        let own = environment.iter();
-        self.environment = own.map(|(k, v)| (k.to_string(), v.to_string())).collect();
-        let first = self.add();
-        self.run(first, &[]).await;
-        let seeds = self.seeds(&[first]);
-        for _ in 1..count {
-            let node = self.add();
-            self.launch(node, &seeds);
-        }
-        for node in 1..count {
-            self.responds(node).await;
-        }
-        self.agree().await;
-    }
-
-    /// Adds a host and a node that is not started. Returns the index.
-    pub fn add(&mut self) -> usize {
-        let host = self.network.add_host();
-        let node = self.node_at(host, &format!("node-{}", host + 1), "");
-        self.nodes.push(node);
-        host
-    }
-
-    /// A node on this host, with its data below `directory`.
-    fn node_at(&self, host: usize, id: &str, dir: &str) -> Node {
-        let mut node = Node::new(id, &self.root.path().join(dir));
-        node.port = PORT;
-        let mut wrapper = self.network.wrapper(host);
-        if self.is_preferred {
-            wrapper.splice(..0, PREFERRED.map(str::to_owned));
-        }
-        node.set_wrapper(wrapper);
-        for (name, value) in &self.environment {
-            node.set_env(name, value);
-        }
-        node
-    }
-
-    /// Starts a node of a new cluster at the address of a stopped node. Not part of
-    /// [`Self::nodes`].
-    pub async fn run_foreign_node(&self, host: usize, id: &str) -> Node {
-        let mut node = self.node_at(host, id, &format!("foreign-{id}"));
-        let address = self.network.address(host);
-        node.start(&[
-            format!("--bind={address}"),
-            format!("--advertise={address}:{PORT}"),
-        ]);
-        let api = self.api(host);
-        eventually("the foreign node responds", GENEROUS, async || {
-            let status = api.status().await.map_err(|e| format!("{e:#}"))?;
-            same("node ID", &status.node.id.as_str(), &id)?;
-            let founded = !status.cluster.cluster_id.is_empty();
-            founded.then_some(()).ok_or("no cluster yet".to_owned())
-        })
-        .await;
-        node
-    }
-
-    /// Starts the node, without waiting for it.
-    pub fn launch(&mut self, index: usize, flags: &[String]) {
-        let address = self.network.address(index);
-        let mut all = vec![
-            format!("--bind={address}"),
-            format!("--advertise={address}:{PORT}"),
-        ];
-        all.extend_from_slice(flags);
-        self.nodes[index].start(&all);
-    }
-
-    /// Starts the node and waits until it responds.
-    pub async fn run(&mut self, index: usize, flags: &[String]) {
-        self.launch(index, flags);
-        self.responds(index).await;
-    }
-
-    async fn responds(&mut self, index: usize) {
-        let api = self.api(index);
-        let node = &mut self.nodes[index];
-        eventually("the node responds", GENEROUS, async || {
-            assert!(node.is_running(), "{} exited", node.id);
-            api.status().await.map_err(|e| format!("{e:#}"))
-        })
-        .await;
-    }
-
-    /// `host:port` of a node.
-    pub fn address(&self, index: usize) -> String {
-        format!("{}:{PORT}", self.network.address(index))
-    }
-
-    /// The flag that names these nodes as seeds.
-    pub fn seeds(&self, of: &[usize]) -> Vec<String> {
-        let addresses: Vec<String> = of.iter().map(|i| self.address(*i)).collect();
-        vec![format!("--seed-nodes={}", addresses.join(","))]
-    }
-
-    pub fn api(&self, index: usize) -> Api {
-        Api::at(self.http.clone(), &self.address(index))
-    }
-
-    /// IDs and clients of all nodes.
-    pub fn apis(&self) -> Vec<(String, Api)> {
-        let nodes = self.nodes.iter().enumerate();
-        nodes.map(|(i, n)| (n.id.clone(), self.api(i))).collect()
-    }
-
-    /// Waits until all nodes serve and agree; see [`agreement`].
-    pub async fn agree(&self) {
-        let apis: Vec<Api> = self.apis().into_iter().map(|(_, api)| api).collect();
-        let what = format!("{} nodes agree", apis.len());
-        eventually(&what, GENEROUS, async || agreement(&apis).await).await;
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if !std::thread::panicking() {
-            return;
-        }
-        for node in &self.nodes {
-            let log = node.log();
-            let lines: Vec<&str> = log.lines().collect();
-            let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
-            eprintln!("--- {}\n{}", node.id, tail.join("\n"));
-        }
     }
 }

@@ -1,0 +1,124 @@
+//! Three `ringd` nodes as a target, and the times that they take to agree and to detect a failure.
+
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, ensure};
+use ringmaster_shared::member::MemberStatus;
+use test_support::{
+    access::AccessFiles,
+    cluster::{Cluster, agreement, id},
+    wait::same,
+};
+
+use crate::{
+    access::Access,
+    load::{Protocol, Target},
+};
+
+const NODES: usize = 3;
+const DEADLINE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(20);
+
+/// The nodes end when this is dropped.
+pub struct Ringd {
+    cluster: Cluster,
+    /// Seconds from the start of the last node until all agreed.
+    pub agreed_after_s: f64,
+    access: Option<(Access, AccessFiles)>,
+}
+
+impl Ringd {
+    pub async fn start(ringd: &Path) -> anyhow::Result<Self> {
+        Self::start_with(ringd, None).await
+    }
+
+    /// With TLS and a login; needs the `ringmaster` beside the daemon.
+    pub async fn start_secure(ringd: &Path) -> anyhow::Result<Self> {
+        let ringmaster = ringd.with_file_name("ringmaster");
+        ensure!(
+            ringmaster.is_file(),
+            "no console at {}",
+            ringmaster.display()
+        );
+        let files = AccessFiles::create_with(&ringmaster, NODES);
+        Self::start_with(ringd, Some((Access::of(&files)?, files))).await
+    }
+
+    async fn start_with(
+        ringd: &Path,
+        access: Option<(Access, AccessFiles)>,
+    ) -> anyhow::Result<Self> {
+        let mut cluster = Cluster::empty().await;
+        cluster.set_program(ringd);
+        let mut agreed_after_s = 0.0;
+        for i in 0..NODES {
+            cluster.prepare(1);
+            if let Some((_, files)) = &access {
+                cluster.nodes[i].enforce_access(files, i + 1);
+            }
+            let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+            let (apis, began) = (cluster.apis(), Instant::now());
+            cluster.nodes[i].start(&seeds);
+            let agreed = seconds_until(began, async || agreement(&apis).await);
+            agreed_after_s = agreed.await.context("the nodes did not agree")?;
+        }
+        Ok(Self {
+            cluster,
+            agreed_after_s,
+            access,
+        })
+    }
+
+    /// Requests are spread evenly over all nodes.
+    pub fn target(&self) -> Target {
+        let nodes = self.cluster.nodes.iter();
+        Target {
+            name: match self.access {
+                Some(_) => "ringd, TLS and login".into(),
+                None => "ringd, quorum".into(),
+            },
+            access: self.access.as_ref().map(|(access, _)| access.clone()),
+            addresses: nodes.map(|n| format!("127.0.0.1:{}", n.port)).collect(),
+            protocol: Protocol::Ring,
+            pids: self.processes().into_iter().map(|(_, pid)| pid).collect(),
+        }
+    }
+
+    pub fn processes(&self) -> Vec<(String, u32)> {
+        let nodes = self.cluster.nodes.iter();
+        nodes
+            .filter_map(|n| Some((n.id.clone(), n.pid()?)))
+            .collect()
+    }
+
+    /// Kills the last node. Returns the seconds until both others mark it dead.
+    pub async fn kill_last_and_wait(&mut self) -> anyhow::Result<f64> {
+        self.cluster.retire(NODES - 1);
+        let (apis, victim) = (self.cluster.apis(), id(NODES - 1));
+        let noticed = seconds_until(Instant::now(), async || {
+            for api in &apis {
+                let members = api.members().await?.cluster_members;
+                let status = members.get(&victim).map(|m| m.status);
+                same("its status", &status, &Some(MemberStatus::Dead))?;
+            }
+            Ok(())
+        });
+        noticed.await.context("the killed node was not marked dead")
+    }
+}
+
+/// Polls at a fixed interval. The growing pauses of the tests would distort the result.
+async fn seconds_until(
+    began: Instant,
+    check: impl AsyncFn() -> anyhow::Result<()>,
+) -> anyhow::Result<f64> {
+    while let Err(why) = check().await {
+        let limit = DEADLINE.as_secs();
+        ensure!(began.elapsed() < DEADLINE, "after {limit} s: {why:#}");
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(began.elapsed().as_secs_f64())
+}

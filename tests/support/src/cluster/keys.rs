@@ -1,0 +1,55 @@
+//! Writes and reads of keys that wait until the cluster can serve them.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use serde_json::{Value, json};
+
+use super::Cluster;
+use crate::wait::{GENEROUS, eventually, same};
+
+impl Cluster {
+    /// Writes through node `index`, with retries until the write is acknowledged.
+    pub async fn write(&self, index: usize, key: &str, value: &Value, limit: Duration) {
+        let api = self.api(index);
+        let what = format!("a write of {key} through {}", self.nodes[index].id);
+        eventually(&what, limit, async || {
+            let reply = api.put(key, value).await?;
+            same("status", &reply.status, &200).with_context(|| reply.text())
+        })
+        .await;
+    }
+
+    /// Waits until a read through node `index` returns `value`.
+    pub async fn reads(&self, index: usize, key: &str, value: &Value) {
+        let api = self.api(index);
+        let what = format!("a read of {key} through {}", self.nodes[index].id);
+        eventually(&what, GENEROUS, async || {
+            let found = api.value(key).await?;
+            same("the value", &found.as_ref(), &Some(value))
+        })
+        .await;
+    }
+
+    /// Writes the keys `kept-0` and so on, through all nodes in turn.
+    pub async fn seed_keys(&mut self, count: usize) {
+        self.seeded = count;
+        for (n, (key, value)) in self.seeded_keys().iter().enumerate() {
+            self.write(n % self.nodes.len(), key, value, GENEROUS).await;
+        }
+    }
+
+    /// The keys and values that [`Self::seed_keys`] wrote.
+    pub fn seeded_keys(&self) -> Vec<(String, Value)> {
+        assert!(self.seeded > 0, "no keys were seeded");
+        let entry = |n| (format!("kept-{n}"), json!({ "n": n }));
+        (0..self.seeded).map(entry).collect()
+    }
+
+    /// Waits until reads through node `index` return all seeded keys.
+    pub async fn reads_seeded_keys(&self, index: usize) {
+        for (key, value) in self.seeded_keys() {
+            self.reads(index, &key, &value).await;
+        }
+    }
+}

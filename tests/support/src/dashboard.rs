@@ -1,0 +1,93 @@
+//! Opens the dashboard in a pseudo terminal, and reads its state from the screen.
+
+use crate::{
+    binaries::binaries,
+    command::{LONG, flags},
+    pty::Terminal,
+    wait::GENEROUS,
+};
+
+pub const ROWS: u16 = 40;
+pub const COLUMNS: u16 = 120;
+const STATES: [&str; 3] = ["Connected", "Fallback Mode", "Disconnected"];
+
+/// Opens the dashboard.
+pub fn open(endpoints: &[String]) -> Terminal {
+    Terminal::spawn(&binaries().ringmaster, &flags(endpoints), ROWS, COLUMNS)
+}
+
+/// The connection state in the header.
+pub fn state(screen: &str) -> Option<&'static str> {
+    let header = screen.lines().next().unwrap_or_default();
+    let mut shown = STATES.into_iter().filter(|state| header.contains(state));
+    let state = shown.next();
+    assert_eq!(shown.next(), None, "two states at once: {header}");
+    state
+}
+
+/// The endpoint in the header, if connected.
+pub fn connected_to(screen: &str) -> Option<String> {
+    let header = screen.lines().next().unwrap_or_default();
+    let mut words = header.split_whitespace();
+    let endpoint = words.find(|word| word.starts_with("localhost:"));
+    (state(screen) == Some("Connected")).then_some(endpoint?.to_owned())
+}
+
+/// Connected, with all of `count` nodes serving.
+pub fn is_well(screen: &str, count: usize) -> bool {
+    let health = match count {
+        1 | 2 => format!("▲ {count} of 3 copies"),
+        _ => "● healthy".to_owned(),
+    };
+    state(screen) == Some("Connected")
+        && screen.contains(&health)
+        && screen.contains(&format!("{count} of {count} serving"))
+}
+
+/// Quits the dashboard, which must restore the terminal.
+pub fn quits(console: &mut Terminal) {
+    console.press("Q");
+    assert_eq!(console.wait_exit(GENEROUS), Some(0));
+    console.wait_restored(GENEROUS);
+}
+
+/// Opens the preview of a restart, and waits until it has the status of all nodes.
+pub fn open_preview(console: &mut Terminal, kind: &str, steps: &[&str]) {
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
+    let command = format!(":restart {kind}\r");
+    let ready = |s: &str| s.contains("Ready to start");
+    let seen = console.press_until(&command, "the preview", GENEROUS, ready);
+    assert!(seen.contains("not started"), "{seen}");
+    for step in steps {
+        assert!(seen.contains(step), "no {step}: {seen}");
+    }
+}
+
+pub fn confirm(console: &mut Terminal, kind: &str) {
+    console.press("\r");
+    let words = format!("{kind} restart 3 nodes");
+    let question = format!("Type {words}");
+    console.wait_for("the question", GENEROUS, |s| s.contains(&question));
+    console.press(&format!("{words}\r"));
+}
+
+/// Waits until both consoles show the same on the doctor's screen.
+pub fn both_show(
+    consoles: &mut [Terminal; 2],
+    what: &str,
+    shows: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let seen = consoles.iter_mut().map(|console| {
+        console.press("8");
+        console.wait_for(what, GENEROUS, &shows)
+    });
+    seen.collect()
+}
+
+pub fn both_are_well(consoles: [Terminal; 2], count: usize) {
+    for mut console in consoles {
+        console.press("1");
+        console.wait_for("a healthy cluster", LONG, |s| is_well(s, count));
+        quits(&mut console);
+    }
+}

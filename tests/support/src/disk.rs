@@ -1,0 +1,64 @@
+//! A small file system that a test can fill.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::PathBuf,
+    process::Command,
+};
+
+use rustix::fs::statvfs;
+
+use crate::skip::skipped;
+
+pub const MIB: u64 = 1 << 20;
+
+/// A mounted tmpfs, unmounted when dropped.
+pub struct SmallDisk {
+    pub path: PathBuf,
+}
+
+impl SmallDisk {
+    pub fn mount(path: PathBuf, mib: u64) -> Option<Self> {
+        fs::create_dir_all(&path).expect("created");
+        let size = format!("size={mib}m");
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
+        let done = mount.arg(&path).output();
+        if done.is_ok_and(|o| o.status.success()) {
+            return Some(Self { path });
+        }
+        skipped("mounting a file system is not permitted here");
+        None
+    }
+
+    fn filler(&self) -> PathBuf {
+        self.path.join("foreign-file")
+    }
+
+    /// Fills the disk with a foreign file, except for `leave` bytes.
+    pub fn fill(&self, leave: u64) {
+        let mut options = File::options();
+        let file = options.create(true).append(true).open(self.filler());
+        let mut file = file.expect("created");
+        loop {
+            let stat = statvfs(&self.path).expect("a file system");
+            let free = stat.f_bavail * stat.f_frsize;
+            let more = free.saturating_sub(leave).min(MIB);
+            if more == 0 || file.write_all(&vec![1; more as usize]).is_err() {
+                return;
+            }
+        }
+    }
+
+    pub fn clear(&self) {
+        fs::remove_file(self.filler()).expect("there");
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // lazily: the nodes may still run
+        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
+    }
+}
