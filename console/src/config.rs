@@ -5,12 +5,12 @@ pub mod clusters;
 use std::{env, ffi::OsString};
 
 use clap::CommandFactory;
+use ringmaster_client::admin::Access;
 use ringmaster_shared::variables;
 
-use crate::{
-    batch,
-    cli::{Cli, Common},
-    client::Access,
+use crate::cli::{
+    args::{Cli, Common},
+    verbs,
 };
 use clusters::{Clusters, NameColor, NamedCluster};
 
@@ -107,7 +107,7 @@ pub fn unknown_variables() -> Vec<String> {
     let warning = |(name, value): (OsString, OsString)| {
         let name = name.to_str().filter(|name| name.starts_with(PREFIX))?;
         let is_known = known.contains(&name)
-            || name == batch::LOCK_VARIABLE
+            || name == verbs::LOCK_VARIABLE
             || variables::is_service_link(name, &value.to_string_lossy());
         (!is_known)
             .then(|| variables::unknown_variable_warning(name, PREFIX, known.iter().copied()))

@@ -15,7 +15,14 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use ringmaster_shared::{api::ring::ClusterResponse, id::NodeId};
+use ringmaster_client::{Client, admin::Access};
+use ringmaster_ops::{
+    connect,
+    format::count,
+    procedure::{Gate, clean::gates::agreed, survey::members},
+    progress::Target,
+};
+use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
 use tokio::{
@@ -24,16 +31,14 @@ use tokio::{
 };
 
 use crate::{
-    batch::restore,
-    cli::{Common, DemoArgs},
-    client::{Access, Client},
+    cli::{
+        args::{Common, DemoArgs},
+        verbs::restore,
+    },
     config::Settings,
     exit,
-    format::count,
     output::{print_lines, report, to_stderr},
-    procedure::{Gate, clean::gates::agreed, survey::members},
-    progress::Target,
-    runtime,
+    tui::runtime,
 };
 
 /// The first port of the operations guide; its ports are used if they are free.
@@ -87,9 +92,9 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
 }
 
 async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
-    let (client, endpoints) = (Client::new()?, cluster.endpoints());
+    let client = connect::client(&cluster.endpoints(), &Access::default())?;
     let keys = tokio::select! {
-        loaded = restore::fill(&client, &endpoints, dir) => loaded?,
+        loaded = restore::fill(&client, dir) => loaded?,
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
     };
     to_stderr(format_args!(
@@ -194,7 +199,7 @@ impl DemoCluster {
 
     /// Waits until all nodes agree; `Some` with the reason if a node exited.
     async fn launch(&mut self, ringd: &Path, ports: &[u16]) -> anyhow::Result<Option<String>> {
-        let client = Client::new()?;
+        let client = connect::client(&[], &Access::default())?;
         let first = spawn(ringd, &self.dir, 1, ports[0], None)?;
         let (seed, group) = (first.target.clone(), first.child.id().and_then(to_pid));
         self.nodes.push(first);
@@ -258,7 +263,7 @@ impl DemoCluster {
 /// Whether the node that answers at this address runs in this process group. Its process need not be
 /// the first of the group, because `--ringd` may name a script.
 async fn answers_from(client: &Client, target: &Target, group: Option<Pid>) -> Gate {
-    let pid = match client.status(&target.address).await {
+    let pid = match client.node(&target.address).status().await {
         Ok(status) => to_pid(status.node.pid),
         Err(e) => return Gate::Waiting(e.to_string()),
     };
@@ -284,10 +289,7 @@ async fn all_agree(client: &Client, targets: &[Target]) -> Gate {
 
 async fn ring_is_settled(client: &Client, targets: &[Target]) -> Gate {
     for target in targets {
-        match client
-            .get::<ClusterResponse>(&target.address, "/api/v1/cluster")
-            .await
-        {
+        match client.node(&target.address).cluster().await {
             Err(e) => return Gate::Waiting(e.to_string()),
             Ok(v) if v.ring.transition.is_some() || v.ring.nodes.len() < targets.len() => {
                 return Gate::Waiting(format!("the ring change is not finished on {}", target.id));

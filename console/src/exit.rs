@@ -1,6 +1,5 @@
 //! What the exit codes mean. Scripts rely on them; they are listed in `--help`.
-
-use crate::client::ClientError;
+use ringmaster_client::{Error as ClientError, ErrorKind};
 
 /// An exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,17 +21,12 @@ pub const INTERRUPTED: Exit = Exit(130);
 
 /// The exit code of a request that failed.
 pub fn of(error: &ClientError) -> Exit {
-    match error {
-        ClientError::Unreachable { .. } | ClientError::Protocol { .. } => UNREACHABLE,
-        ClientError::Refused {
-            status: 404 | 503 | 504 | 500,
-            ..
-        }
-        | ClientError::Unsupported { .. } => FAILED,
-        ClientError::Refused {
-            status: 400 | 413, ..
-        } => USAGE,
-        ClientError::Refused { .. } => REFUSED,
+    match (error.kind(), error.status()) {
+        (ErrorKind::Unreachable | ErrorKind::InvalidResponse, _) => UNREACHABLE,
+        (ErrorKind::InvalidInput, _) | (ErrorKind::Refused, Some(400 | 413)) => USAGE,
+        (ErrorKind::Refused, Some(404 | 500 | 503 | 504)) => FAILED,
+        (ErrorKind::Refused, _) => REFUSED,
+        _ => FAILED,
     }
 }
 

@@ -1,54 +1,33 @@
 //! `ringmaster`: the operator's console of a `ringd` cluster.
 
-mod app;
-mod archive;
-mod batch;
-mod bulk;
-mod bundle;
-mod change;
 mod cli;
-mod client;
-mod cluster;
-mod command;
 mod config;
 mod demo;
-mod doctor;
-mod editor;
-mod exit;
 #[cfg(test)]
-mod fixture;
-mod format;
-mod keymap;
-mod link;
+mod doctor_tests;
+mod exit;
 mod manual;
-mod matrix;
-mod merge;
-mod message;
-mod order;
 mod output;
-mod procedure;
-mod progress;
-mod race;
-mod reports;
-mod runtime;
-mod screen;
 mod signals;
-mod terminal;
-mod theme;
-mod widget;
+mod tui;
 
 use std::process::ExitCode;
+
+use cli::{args, verbs};
 
 const BACKUP_NICENESS: i32 = 15;
 
 fn main() -> ExitCode {
-    cli::completion::answer_shell();
-    let cli = cli::Cli::read();
+    args::completion::answer_shell();
+    let cli = args::Cli::read();
     let warnings = config::unknown_variables();
     for warning in &warnings {
         output::report!("{warning}");
     }
-    if matches!(&cli.verb, Some(cli::Verb::Batch(cli::BatchVerb::Backup(_)))) {
+    if matches!(
+        &cli.verb,
+        Some(args::Verb::Batch(args::BatchVerb::Backup(_)))
+    ) {
         // nodes and clients on this machine come first; new threads inherit it
         let _ = rustix::process::nice(BACKUP_NICENESS);
     }
@@ -70,15 +49,15 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(cli: cli::Cli, warnings: Vec<String>) -> ExitCode {
+async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
     match cli.verb {
-        None => runtime::run(config::Settings::new(&cli.common, warnings)).await,
-        Some(cli::Verb::Demo(demo)) => demo::run(&cli.common, demo).await,
-        Some(cli::Verb::Open(args)) => bundle::open(&args.file, &cli.common).await,
-        Some(cli::Verb::Batch(verb)) => batch::run(&cli.common, verb).await,
-        Some(cli::Verb::Cert(verb)) => batch::end(batch::cert::run(verb), false),
-        Some(cli::Verb::Token(verb)) => batch::end(batch::token::run(verb), false),
-        Some(cli::Verb::Completions { shell }) => manual::completions(shell),
-        Some(cli::Verb::Man { dir }) => manual::pages(dir.as_deref()),
+        None => tui::runtime::run(config::Settings::new(&cli.common, warnings)).await,
+        Some(args::Verb::Demo(demo)) => demo::run(&cli.common, demo).await,
+        Some(args::Verb::Open(args)) => tui::viewer::open(&args.file, &cli.common).await,
+        Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, verb).await,
+        Some(args::Verb::Cert(verb)) => verbs::end(verbs::cert::run(verb), false),
+        Some(args::Verb::Token(verb)) => verbs::end(verbs::token::run(verb), false),
+        Some(args::Verb::Completions { shell }) => manual::completions(shell),
+        Some(args::Verb::Man { dir }) => manual::pages(dir.as_deref()),
     }
 }

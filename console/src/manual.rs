@@ -6,7 +6,7 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::{
-    cli::{Cli, completion},
+    cli::args::{Cli, completion},
     exit,
     output::{print_bytes, report},
 };

@@ -13,10 +13,9 @@ use std::{
     },
 };
 
+use ringmaster_ops::format::{escape, printable};
 use ringmaster_shared::json_text::pretty;
 use serde::Serialize;
-
-use crate::format::{escape, printable};
 
 static CUT_OFF: OnceLock<String> = OnceLock::new();
 static CLOSED: AtomicBool = AtomicBool::new(false);

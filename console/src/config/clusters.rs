@@ -7,12 +7,12 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use ringmaster_client::admin::Access;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use crate::{
-    batch::source,
-    cli::{endpoint, take_https},
-    client::Access,
+use crate::cli::{
+    args::{endpoint, take_https},
+    verbs::source,
 };
 
 /// Largest accepted file, bytes.

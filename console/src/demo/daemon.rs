@@ -6,8 +6,7 @@ use std::{
 };
 
 use anyhow::bail;
-
-use crate::format::shell_word;
+use ringmaster_ops::format::shell_word;
 
 const NAME: &str = "ringd";
 

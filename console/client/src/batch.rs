@@ -1,0 +1,227 @@
+//! Reads and writes any number of keys, in as many requests as the limits of a node demand.
+//!
+//! The requests go one after the other. Each key succeeds or fails by itself, and is repeated by the rule of
+//! `retry.rs`. If a whole request fails, the keys after it are not sent.
+
+use std::collections::HashMap;
+
+use ringmaster_shared::{
+    api::data::{BATCH_MAX, BatchGetRequest, BatchPut, BatchPutRequest},
+    json_text::JsonText,
+};
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    Client, Context, Entry, Error, ErrorCode, Result,
+    keys::found,
+    retry::Effect,
+    value::{Written, to_json},
+};
+
+/// A quarter of the largest body that a node accepts, so that a request ends well before its deadline.
+const REQUEST_BYTES: usize = 4 * 1024 * 1024;
+
+/// What became of one key of a batch.
+#[derive(Debug, Clone)]
+pub enum KeyAnswer {
+    /// The response that a request for this key alone would have had.
+    Answered(Result<JsonText>),
+    /// The request with this key failed as a whole.
+    RequestFailed(Error),
+    /// An earlier request failed with this error.
+    NotSent(Error),
+}
+
+impl KeyAnswer {
+    fn parse<T: DeserializeOwned>(self) -> Result<T> {
+        match self {
+            Self::Answered(text) => serde_json::from_str(text?.as_str()).map_err(|why| {
+                Error::invalid_response("a node", 200, format!("unexpected answer: {why}"))
+            }),
+            Self::RequestFailed(error) => Err(error),
+            Self::NotSent(error) => Err(error.without_effect()),
+        }
+    }
+}
+
+impl Client {
+    /// Reads any number of keys. The results are in their order, each as from [`Self::get`].
+    ///
+    /// A batch is no snapshot: each key is read by itself.
+    pub async fn get_many<T: DeserializeOwned>(
+        &self,
+        keys: impl IntoIterator<Item: AsRef<str>>,
+    ) -> Vec<Result<Option<Entry<T>>>> {
+        let keys: Vec<String> = keys
+            .into_iter()
+            .map(|key| key.as_ref().to_owned())
+            .collect();
+        let answers = self.read_batch(&keys).await;
+        let entry = |(key, answer): (&String, KeyAnswer)| {
+            found(answer.parse())?
+                .map(|versions| versions.into_typed(key))
+                .transpose()
+        };
+        keys.iter().zip(answers).map(entry).collect()
+    }
+
+    /// Writes any number of keys and values. The results are in their order, each as from [`Self::put`].
+    ///
+    /// A batch is no transaction: each write succeeds or fails by itself.
+    pub async fn put_many(
+        &self,
+        entries: impl IntoIterator<Item = (impl AsRef<str>, impl Serialize)>,
+    ) -> Vec<Result<Context>> {
+        let (mut puts, mut invalid) = (Vec::new(), Vec::new());
+        for (key, value) in entries {
+            let key = key.as_ref().to_owned();
+            let put = to_json(&key, &value).map(|value| {
+                puts.push(BatchPut {
+                    key,
+                    value,
+                    context: None,
+                });
+            });
+            invalid.push(put.err());
+        }
+        let mut answers = self.write_batch(&puts).await.into_iter();
+        let results = invalid.into_iter().filter_map(|invalid| match invalid {
+            Some(error) => Some(Err(error)),
+            None => Some(answers.next()?.parse().map(|Written { context }| context)),
+        });
+        results.collect()
+    }
+
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub async fn read_batch(&self, keys: &[String]) -> Vec<KeyAnswer> {
+        let send =
+            |part: Vec<usize>| self.read_part(part.iter().map(|&at| keys[at].clone()).collect());
+        let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
+        self.in_parts(keys.iter().map(String::len).collect(), send, may_repeat)
+            .await
+    }
+
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub async fn write_batch(&self, entries: &[BatchPut]) -> Vec<KeyAnswer> {
+        let send = |part: Vec<usize>| async move {
+            let entries = part.iter().map(|&at| entries[at].clone()).collect();
+            let request = &BatchPutRequest { entries };
+            self.write(|node| node.put_batch(request)).await
+        };
+        // a repeated write must not supersede a later one of its key
+        let last: HashMap<&str, usize> = entries
+            .iter()
+            .map(|entry| entry.key.as_str())
+            .zip(0..)
+            .collect();
+        let may_repeat = |at: usize, error: &Error| {
+            Effect::Writes.may_repeat_after(error) && last[entries[at].key.as_str()] == at
+        };
+        let sizes = entries
+            .iter()
+            .map(|entry| entry.key.len() + entry.value.as_str().len());
+        self.in_parts(sizes.collect(), send, may_repeat).await
+    }
+
+    /// Reads the keys of one request. Those for which its response had no room are read in smaller ones.
+    async fn read_part(&self, keys: Vec<String>) -> Result<Vec<Result<JsonText>>> {
+        let has_no_room =
+            |result: &Result<JsonText>| result.as_ref().is_err_and(|e| e.is(ErrorCode::TooLarge));
+        let request = &BatchGetRequest { keys };
+        let mut results = self.read(|node| node.get_batch(request)).await?;
+        let mut left: Vec<usize> = (0..results.len())
+            .filter(|&at| has_no_room(&results[at]))
+            .collect();
+        let mut room = results.len() - left.len();
+        while let Some(&first) = left.first() {
+            if room == 0 {
+                // too large for any batch
+                results[first] = self.read(|node| node.get(&request.keys[first])).await;
+                left.remove(0);
+                room = 1;
+                continue;
+            }
+            let part = &left[..room.min(left.len())];
+            let smaller = &BatchGetRequest {
+                keys: part.iter().map(|&at| request.keys[at].clone()).collect(),
+            };
+            for (&at, result) in part
+                .iter()
+                .zip(self.read(|node| node.get_batch(smaller)).await?)
+            {
+                results[at] = result;
+            }
+            let before = left.len();
+            left.retain(|&at| has_no_room(&results[at]));
+            room = before - left.len();
+        }
+        Ok(results)
+    }
+
+    /// `sizes` has the bytes of each key; `send` gets the positions of the keys of one request.
+    async fn in_parts<F>(
+        &self,
+        sizes: Vec<usize>,
+        send: impl Fn(Vec<usize>) -> F,
+        may_repeat: impl Fn(usize, &Error) -> bool,
+    ) -> Vec<KeyAnswer>
+    where
+        F: Future<Output = Result<Vec<Result<JsonText>>>>,
+    {
+        let mut answers: Vec<Option<KeyAnswer>> = vec![None; sizes.len()];
+        let mut left: Vec<usize> = (0..sizes.len()).collect();
+        let mut backoff = None;
+        'attempts: loop {
+            let (mut again, mut why) = (Vec::new(), String::new());
+            for part in split(&left, &sizes) {
+                let results = match send(part.clone()).await {
+                    Ok(results) => results,
+                    Err(error) => {
+                        for at in part {
+                            answers[at] = Some(KeyAnswer::RequestFailed(error.clone()));
+                        }
+                        for answer in &mut answers {
+                            answer.get_or_insert_with(|| KeyAnswer::NotSent(error.clone()));
+                        }
+                        break 'attempts;
+                    }
+                };
+                for (at, result) in part.into_iter().zip(results) {
+                    if let Some(error) = result.as_ref().err().filter(|error| may_repeat(at, error))
+                    {
+                        again.push(at);
+                        error.why().clone_into(&mut why);
+                    }
+                    answers[at] = Some(KeyAnswer::Answered(result));
+                }
+            }
+            // the time for retries begins after the first pass, however long that took
+            let backoff = backoff.get_or_insert_with(|| self.retry.begin());
+            if again.is_empty() || backoff.is_exhausted() {
+                break;
+            }
+            backoff.pause_after(&why).await;
+            left = again;
+        }
+        answers.into_iter().flatten().collect()
+    }
+}
+
+/// The positions of the keys of each request.
+fn split(positions: &[usize], sizes: &[usize]) -> Vec<Vec<usize>> {
+    let mut parts: Vec<Vec<usize>> = Vec::new();
+    let mut bytes = 0;
+    for &at in positions {
+        bytes += sizes[at];
+        match parts.last_mut() {
+            Some(part) if part.len() < BATCH_MAX && bytes <= REQUEST_BYTES => part.push(at),
+            _ => {
+                parts.push(vec![at]);
+                bytes = sizes[at];
+            }
+        }
+    }
+    parts
+}

@@ -1,0 +1,129 @@
+//! The client: the nodes of one cluster, the connections to them, and the settings of its requests.
+
+use std::{sync::Arc, time::Duration};
+
+use crate::{
+    Consistency, Result,
+    endpoint::Endpoints,
+    http::{Access, Names, Transport},
+    node::Node,
+    race::HEDGE_MS,
+    retry::Retry,
+};
+
+/// Reads and writes the keys of one cluster, through whichever node responds.
+///
+/// Clones are cheap, and share their connections. Requests need a tokio runtime.
+#[derive(Debug, Clone)]
+pub struct Client {
+    transport: Arc<Transport>,
+    pub(crate) endpoints: Arc<Endpoints>,
+    pub(crate) timeout: Duration,
+    pub(crate) hedge_ms: u64,
+    pub(crate) retry: Retry,
+    consistency: Consistency,
+    procedure: Option<Arc<str>>,
+}
+
+impl Client {
+    pub(crate) fn of(transport: Transport, endpoints: &[String], timeout: Duration) -> Self {
+        Self {
+            transport: Arc::new(transport),
+            endpoints: Arc::new(Endpoints::new(endpoints)),
+            timeout,
+            hedge_ms: HEDGE_MS,
+            retry: Retry::new(Duration::ZERO),
+            consistency: Consistency::Quorum,
+            procedure: None,
+        }
+    }
+
+    /// A clone whose reads and writes wait for this many replicas; by default a quorum.
+    #[must_use]
+    pub fn with_consistency(&self, consistency: Consistency) -> Self {
+        Self {
+            consistency,
+            ..self.clone()
+        }
+    }
+
+    /// A clone with another [timeout](crate::ClientBuilder::timeout).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self {
+            timeout,
+            ..self.clone()
+        }
+    }
+
+    /// The endpoints as `host:port`, in the order in which they were given.
+    pub fn endpoints(&self) -> &[String] {
+        self.endpoints.all()
+    }
+}
+
+/// See [`crate::admin`].
+#[doc(hidden)]
+impl Client {
+    /// A client that repeats nothing, for endpoints that are `host:port` already.
+    pub fn with_access(
+        endpoints: &[String],
+        access: &Access,
+        names: Names,
+        timeout: Duration,
+    ) -> Result<Self> {
+        let transport = Transport::new(access.clone(), None, names)?;
+        Ok(Self::of(transport, endpoints, timeout))
+    }
+
+    pub fn access(&self) -> &Access {
+        self.transport.access()
+    }
+
+    /// The routes of the node at `host:port`, which need not be an endpoint.
+    pub fn node<'a>(&'a self, address: &'a str) -> Node<'a> {
+        Node {
+            transport: &self.transport,
+            address,
+            timeout: self.timeout,
+            consistency: self.consistency,
+            procedure: self.procedure.as_deref(),
+        }
+    }
+
+    /// A clone for other nodes with the same certificates and tokens.
+    #[must_use]
+    pub fn with_endpoints(&self, endpoints: &[String]) -> Self {
+        let endpoints = Arc::new(Endpoints::new(endpoints));
+        Self {
+            endpoints,
+            ..self.clone()
+        }
+    }
+
+    #[must_use]
+    pub fn with_retry(&self, retry: Retry) -> Self {
+        Self {
+            retry,
+            ..self.clone()
+        }
+    }
+
+    /// A clone whose reads ask the next node only after the one before has failed.
+    #[must_use]
+    pub fn without_hedging(&self) -> Self {
+        Self {
+            hedge_ms: u64::MAX,
+            ..self.clone()
+        }
+    }
+
+    /// A clone whose orders carry the ID of a procedure.
+    #[must_use]
+    pub fn in_procedure(&self, id: &str) -> Self {
+        Self {
+            procedure: Some(id.into()),
+            ..self.clone()
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! Why a request failed, and whether anything may be stored.
+
+use std::fmt;
+
+use ringmaster_shared::error::{ErrorBody, ErrorCode};
+use serde_json::Value;
+
+/// Why a node that did not refuse the connection is unreachable.
+pub const NO_ANSWER: &str = "no answer in time";
+/// Named by the error for an empty list of endpoints.
+const NO_ENDPOINT: &str = "(none)";
+
+/// The result of a request.
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// A failed request. After a write, look at its [`outcome`](Self::outcome).
+#[derive(Debug, Clone, PartialEq)]
+pub struct Error(Box<Inner>);
+
+#[derive(Debug, Clone, PartialEq)]
+struct Inner {
+    kind: ErrorKind,
+    outcome: Outcome,
+    endpoint: String,
+    why: String,
+    status: Option<u16>,
+    body: Option<ErrorBody>,
+    is_timeout: bool,
+}
+
+/// Where a request failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A setting or an argument cannot be used. Nothing was sent.
+    InvalidInput,
+    /// No node responded.
+    Unreachable,
+    /// A node responded with an error; see [`Error::code`].
+    Refused,
+    /// The response is not that of a node, for example the error page of a proxy.
+    InvalidResponse,
+    /// The node's version lacks what the request needs.
+    Unsupported,
+    /// The stored value does not have the requested type.
+    WrongType,
+}
+
+/// What a failed request has done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// Nothing is stored, and nothing will be. The request can be sent again.
+    NotStored,
+    /// The write is stored, but as a sibling of a concurrent write. Read the key.
+    Stored,
+    /// The write may be stored, or may still be stored later. Read the key before you write it again.
+    Unknown,
+}
+
+impl Error {
+    /// Where the request failed.
+    pub fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// Whether anything may be stored.
+    pub fn outcome(&self) -> Outcome {
+        self.0.outcome
+    }
+
+    /// The node's error code, if a node refused the request.
+    pub fn code(&self) -> Option<ErrorCode> {
+        self.body().map(|body| body.code)
+    }
+
+    /// Whether a node refused the request with this code.
+    pub fn is(&self, code: ErrorCode) -> bool {
+        self.code() == Some(code)
+    }
+
+    /// The HTTP status, if there was a response.
+    pub fn status(&self) -> Option<u16> {
+        self.0.status
+    }
+
+    /// The `details` of the node's error, as the API reference lists them; otherwise `null`.
+    pub fn details(&self) -> &Value {
+        self.body().map_or(&Value::Null, |body| &body.details)
+    }
+
+    /// Whether a node accepted the connection, or may have, and did not respond in time.
+    pub fn is_timeout(&self) -> bool {
+        self.0.is_timeout
+    }
+
+    /// Whether the cause may pass: a node is down or busy, or too few replicas are reachable.
+    ///
+    /// That does not make it safe to repeat a write; [`Self::outcome`] decides that.
+    pub fn is_temporary(&self) -> bool {
+        match (self.kind(), self.status()) {
+            (ErrorKind::Unreachable, _) | (ErrorKind::InvalidResponse, Some(500..)) => true,
+            (ErrorKind::Refused, Some(408 | 429 | 500..)) => !self.is(ErrorCode::ReadOnly),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn new(
+        kind: ErrorKind,
+        outcome: Outcome,
+        endpoint: &str,
+        why: impl Into<String>,
+    ) -> Self {
+        Self(Box::new(Inner {
+            kind,
+            outcome,
+            endpoint: endpoint.to_owned(),
+            why: why.into(),
+            status: None,
+            body: None,
+            is_timeout: false,
+        }))
+    }
+
+    pub(crate) fn invalid(why: impl Into<String>) -> Self {
+        Self::new(ErrorKind::InvalidInput, Outcome::NotStored, "", why)
+    }
+
+    pub(crate) fn timeout(endpoint: &str, outcome: Outcome) -> Self {
+        let mut error = Self::new(ErrorKind::Unreachable, outcome, endpoint, NO_ANSWER);
+        error.0.is_timeout = true;
+        error
+    }
+
+    pub(crate) fn invalid_response(endpoint: &str, status: u16, why: impl Into<String>) -> Self {
+        // a proxy refused it; other statuses may come from a node behind the proxy
+        let outcome = match status {
+            400..=499 => Outcome::NotStored,
+            _ => Outcome::Unknown,
+        };
+        let mut error = Self::new(ErrorKind::InvalidResponse, outcome, endpoint, why);
+        error.0.status = Some(status);
+        error
+    }
+
+    /// A response whose status is no success.
+    pub(crate) fn of_response(endpoint: &str, status: u16, body: &[u8]) -> Self {
+        let mut error = Self::invalid_response(endpoint, status, format!("answered HTTP {status}"));
+        if let Ok(body) = serde_json::from_slice::<ErrorBody>(body) {
+            let outcome = if body.code == ErrorCode::Internal {
+                Outcome::Unknown
+            } else {
+                Outcome::NotStored
+            };
+            error = Self::new(ErrorKind::Refused, outcome, endpoint, &body.error);
+            (error.0.status, error.0.body) = (Some(status), Some(body));
+        }
+        // also beside a code that only a later release knows
+        let body: Value = serde_json::from_slice(body).unwrap_or_default();
+        error.0.outcome = match body["details"]["outcome"].as_str() {
+            None => error.0.outcome,
+            Some("none") => Outcome::NotStored,
+            Some("stored") => Outcome::Stored,
+            Some(_) => Outcome::Unknown,
+        };
+        error
+    }
+
+    /// Adds advice that only the client can give.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.0.why = format!("{}; {advice}", self.0.why);
+        if let Some(body) = &mut self.0.body {
+            body.error.clone_from(&self.0.why);
+        }
+        self
+    }
+
+    /// The same error, where it failed a read or came before the write was sent.
+    pub(crate) fn without_effect(mut self) -> Self {
+        self.0.outcome = Outcome::NotStored;
+        self
+    }
+}
+
+/// See [`crate::admin`].
+#[doc(hidden)]
+impl Error {
+    /// The reason without the endpoint, for lists that show it separately.
+    pub fn why(&self) -> &str {
+        &self.0.why
+    }
+
+    /// Of an error that names one node.
+    pub fn endpoint(&self) -> &str {
+        &self.0.endpoint
+    }
+
+    pub fn body(&self) -> Option<&ErrorBody> {
+        self.0.body.as_ref()
+    }
+
+    pub fn is_unreachable(&self) -> bool {
+        self.kind() == ErrorKind::Unreachable
+    }
+
+    pub fn is_unsupported(&self) -> bool {
+        self.kind() == ErrorKind::Unsupported
+    }
+
+    /// The request certainly did not reach a node.
+    pub fn was_not_sent(&self) -> bool {
+        self.is_unreachable() && self.outcome() == Outcome::NotStored
+    }
+
+    /// The request had no effect, and another node may serve it: this one was not reached, does not serve, or does
+    /// not reach a quorum.
+    pub fn may_try_next_node(&self) -> bool {
+        let is_of_this_node = self.is_unreachable()
+            || self.is(ErrorCode::NotServing)
+            || self.is(ErrorCode::QuorumNotMet);
+        is_of_this_node && self.outcome() == Outcome::NotStored
+    }
+
+    /// Keeps the newer failure, except that a refusal is more informative than a closed port. Of several
+    /// endpoints that do not answer, all are named.
+    pub fn keep_more_informative(&mut self, mut newer: Self) {
+        let old = self.endpoint();
+        if self.is_unreachable()
+            && newer.is_unreachable()
+            && old != NO_ENDPOINT
+            && old != newer.endpoint()
+        {
+            newer.0.endpoint = format!("{old}, {}", newer.endpoint());
+        }
+        if self.is_unreachable() || !newer.is_unreachable() {
+            *self = newer;
+        }
+    }
+
+    pub fn no_endpoint() -> Self {
+        Self::new(
+            ErrorKind::Unreachable,
+            Outcome::NotStored,
+            NO_ENDPOINT,
+            "no endpoint was given",
+        )
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (endpoint, why) = (self.endpoint(), self.why());
+        match self.kind() {
+            ErrorKind::Unreachable => write!(f, "{endpoint} does not answer: {why}"),
+            ErrorKind::InvalidResponse => {
+                write!(f, "{endpoint} answers, but not as a ringd node: {why}")
+            }
+            ErrorKind::Refused | ErrorKind::Unsupported => write!(f, "{endpoint}: {why}"),
+            ErrorKind::InvalidInput | ErrorKind::WrongType => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for Error {}

@@ -1,0 +1,177 @@
+//! Chooses the node for a request.
+//!
+//! - Reads are hedged: the next endpoint is asked as soon as the one before fails or is silent for a moment. The first
+//!   good response counts.
+//! - A write must reach only one node. It goes to an endpoint that has just responded, and to another one only if the
+//!   first certainly did nothing.
+//!
+//! Both begin at the endpoint that responded last. `retry.rs` says when a whole round is repeated.
+
+use std::{ops::ControlFlow, time::Duration};
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    Client, Error, Outcome, Result,
+    node::Node,
+    race::{Race, RaceStep},
+    retry::Effect,
+};
+
+/// A node that has been silent for longer gets a health check before a write.
+const FRESH: Duration = Duration::from_secs(1);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// See [`crate::admin`].
+#[doc(hidden)]
+impl Client {
+    /// Sends a request that changes nothing. A node's error is a response too, unless another node may do better.
+    pub async fn read<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.retry
+            .run(Effect::Reads, || self.read_once(&request))
+            .await
+    }
+
+    /// Sends a request that changes something, so that at most one node carries it out.
+    pub async fn write<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.retry
+            .run(Effect::Writes, || self.write_once(&request))
+            .await
+    }
+
+    /// A hedged read, in the given order of the endpoints, until `accept` breaks. `None` if no endpoint is left.
+    pub async fn read_until<'a, T, R, F>(
+        &'a self,
+        request: impl Fn(Node<'a>) -> F,
+        accept: impl FnMut(&'a str, Result<T>) -> ControlFlow<R>,
+    ) -> Option<R>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let order = self.endpoints().iter().map(String::as_str).collect();
+        self.hedged(order, self.timeout, request, accept).await
+    }
+
+    async fn read_once<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut last = Error::no_endpoint();
+        let accept = |address, response: Result<T>| match self.note(address, response) {
+            Err(error) if error.is_unreachable() || error.may_try_next_node() => {
+                last.keep_more_informative(error);
+                ControlFlow::Continue(())
+            }
+            response => ControlFlow::Break(response),
+        };
+        let order = self.endpoints.in_order();
+        let response = self.hedged(order, self.timeout, request, accept).await;
+        response.unwrap_or(Err(last))
+    }
+
+    async fn write_once<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let mut last = Error::no_endpoint();
+        let mut left = self.endpoints.in_order();
+        while !left.is_empty() {
+            let address = match self.responding(&left).await {
+                Ok(address) => address,
+                Err(error) => {
+                    last.keep_more_informative(error);
+                    break;
+                }
+            };
+            match self.note(address, request(self.node(address)).await) {
+                Err(error) if error.may_try_next_node() => last.keep_more_informative(error),
+                response => return response,
+            }
+            left.retain(|other| *other != address);
+        }
+        Err(last)
+    }
+
+    /// The first endpoint that responds. A write to a silent one would have an unknown outcome.
+    async fn responding<'a>(&'a self, order: &[&'a str]) -> Result<&'a str> {
+        if self.endpoints.has_responded_within(order[0], FRESH) {
+            return Ok(order[0]);
+        }
+        let mut last = Error::no_endpoint();
+        let accept = |address, response: Result<()>| match response {
+            Err(error) if error.is_unreachable() => {
+                last.keep_more_informative(error);
+                ControlFlow::Continue(())
+            }
+            _ => ControlFlow::Break(address),
+        };
+        let timeout = HEALTH_TIMEOUT.min(self.timeout);
+        let found = self
+            .hedged(order.to_vec(), timeout, Node::health, accept)
+            .await;
+        found.ok_or_else(|| last.without_effect())
+    }
+
+    /// Remembers where the next request begins.
+    fn note<T>(&self, address: &str, response: Result<T>) -> Result<T> {
+        match &response {
+            Err(error) if error.is_temporary() => self.endpoints.failed(address),
+            _ => self.endpoints.responded(address),
+        }
+        response
+    }
+
+    async fn hedged<'a, T, R, F>(
+        &'a self,
+        order: Vec<&'a str>,
+        timeout: Duration,
+        request: impl Fn(Node<'a>) -> F,
+        mut accept: impl FnMut(&'a str, Result<T>) -> ControlFlow<R>,
+    ) -> Option<R>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let began = Instant::now();
+        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let mut race = Race::new(order, 0, ms(timeout)).hedging_after(self.hedge_ms);
+        let mut next_id = 0;
+        let mut running = FuturesUnordered::new();
+        loop {
+            for step in race.advance(ms(began.elapsed()), &mut next_id) {
+                match step {
+                    RaceStep::Start { id, address } => {
+                        let response = request(self.node(address));
+                        running.push(async move { (id, response.await) });
+                    }
+                    RaceStep::TimedOut { address, .. } => {
+                        let silence = Error::timeout(address, Outcome::Unknown);
+                        if let ControlFlow::Break(found) = accept(address, Err(silence)) {
+                            return Some(found);
+                        }
+                    }
+                    RaceStep::Exhausted => return None,
+                }
+            }
+            // a timeout without end must not overflow the clock
+            let due = Duration::from_millis(race.deadline_ms().min(u32::MAX.into()));
+            tokio::select! {
+                Some((id, response)) = running.next() => {
+                    // a try that has timed out was judged already
+                    if let Some(address) = race.lost(id)
+                        && let ControlFlow::Break(found) = accept(address, response)
+                    {
+                        return Some(found);
+                    }
+                }
+                () = sleep_until(began + due) => {}
+            }
+        }
+    }
+}

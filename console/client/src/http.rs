@@ -1,0 +1,254 @@
+//! One request to one node. Each has a deadline, and each response a size limit.
+
+use std::{error::Error as StdError, path::PathBuf, time::Duration};
+
+use http_body_util::{BodyExt, LengthLimitError, Limited};
+use hyper::{
+    Method,
+    body::{Body, Bytes},
+    header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
+};
+use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode};
+use tokio::time::timeout;
+
+use crate::{
+    Error, ErrorKind, Outcome, Result,
+    connection::{self, CONNECT_TIMEOUT, ConnectError, Stream, innermost, is_timeout},
+    literal_path,
+    tls::Tls,
+    token::Token,
+};
+
+/// Far more than a batch or a key with all its siblings.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Idle connections kept for each node.
+const IDLE_MAX: usize = 64;
+/// Less than the 15 s after which a node may close them: a request must not meet a closing connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How the nodes of one cluster are reached. The default is without TLS.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Access {
+    /// The only CA to trust. Its presence means TLS.
+    pub ca_file: Option<PathBuf>,
+    /// TLS also without a CA file: the CAs of the system are trusted.
+    pub https: bool,
+    /// A token is never sent without TLS.
+    pub token_file: Option<PathBuf>,
+}
+
+impl Access {
+    pub fn uses_tls(&self) -> bool {
+        self.https || self.ca_file.is_some()
+    }
+}
+
+/// What messages call the program and its settings.
+#[derive(Debug, Clone, Copy)]
+pub struct Names {
+    pub program: &'static str,
+    pub ca_file: &'static str,
+    pub token_file: &'static str,
+}
+
+#[derive(Debug)]
+pub struct Request {
+    pub method: Method,
+    pub path: String,
+    pub headers: Vec<(&'static str, String)>,
+    pub body: Bytes,
+}
+
+/// A response with a status of success.
+#[derive(Debug)]
+pub struct Response {
+    pub status: u16,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+}
+
+/// The connections to all nodes.
+#[derive(Debug)]
+pub struct Transport {
+    http: reqwest::Client,
+    tls: Option<Tls>,
+    token: Option<Token>,
+    access: Access,
+    names: Names,
+}
+
+impl Transport {
+    /// Reads the files. Without `token`, the one in the file of `access` is used.
+    pub fn new(access: Access, token: Option<Token>, names: Names) -> Result<Self> {
+        let file = access.token_file.as_deref().filter(|_| token.is_none());
+        if (token.is_some() || file.is_some()) && !access.uses_tls() {
+            let place = file.map_or_else(String::new, |file| format!(" in {}", file.display()));
+            return Err(Error::invalid(format!(
+                "the token{place} is not sent without TLS: name the CA with {}, or write https:// before the endpoint",
+                names.ca_file
+            )));
+        }
+        let token = file.map(Token::from_file).transpose()?.or(token);
+        let unusable = |error: anyhow::Error| Error::invalid(format!("{error:#}"));
+        let tls = access
+            .uses_tls()
+            .then(|| Tls::new(access.ca_file.as_deref(), names.ca_file));
+        let tls = tls.transpose().map_err(unusable)?;
+        let config = tls
+            .as_ref()
+            .map_or_else(Tls::unused, |tls| Ok(tls.config()));
+        let http = reqwest::Client::builder()
+            // Proxies from the environment are not meant for cluster traffic.
+            .no_proxy()
+            // `retry.rs` alone decides what is sent again
+            .retry(reqwest::retry::never())
+            .tcp_nodelay(true)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_MAX)
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .tls_backend_preconfigured(config.map_err(unusable)?)
+            .build()
+            .map_err(|error| unusable(error.into()))?;
+        Ok(Self {
+            http,
+            tls,
+            token,
+            access,
+            names,
+        })
+    }
+
+    pub fn access(&self) -> &Access {
+        &self.access
+    }
+
+    pub async fn connect(&self, address: &str) -> Result<Box<dyn Stream>, ConnectError> {
+        connection::connect(address, self.tls.as_ref()).await
+    }
+
+    /// The headers of every request.
+    pub fn headers(&self) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        headers.insert(HEADER_CONSOLE, HeaderValue::from_static("1"));
+        headers.extend(
+            self.token
+                .as_ref()
+                .map(|token| (AUTHORIZATION, token.header())),
+        );
+        headers
+    }
+
+    /// A request whose token was refused had no effect, and is sent again if the token's file has a new one.
+    pub async fn send(
+        &self,
+        address: &str,
+        request: &Request,
+        deadline: Duration,
+    ) -> Result<Response> {
+        let send = |headers| async move {
+            let response = timeout(deadline, self.exchange(address, request, headers)).await;
+            response.unwrap_or_else(|_| Err(Error::timeout(address, Outcome::Unknown)))
+        };
+        let headers = self.headers();
+        let used = headers.get(AUTHORIZATION).cloned();
+        let mut response = send(headers).await?;
+        if response.status == ErrorCode::NotAuthenticated.http_status()
+            && let Some((token, used)) = self.token.as_ref().zip(used)
+            && token.replace(&used)
+        {
+            response = send(self.headers()).await?;
+        }
+        if (200..300).contains(&response.status) {
+            return Ok(response);
+        }
+        let error = Error::of_response(address, response.status, &response.body);
+        let Names {
+            program,
+            ca_file,
+            token_file,
+        } = self.names;
+        Err(match error.code() {
+            Some(ErrorCode::NotAllowed) if self.tls.is_none() => {
+                error.with_advice(&format!("give that CA to {program} with {ca_file}"))
+            }
+            Some(ErrorCode::NotAuthenticated) if self.token.is_none() => {
+                error.with_advice(&format!("{program} reads it from {token_file}"))
+            }
+            _ => error,
+        })
+    }
+
+    async fn exchange(
+        &self,
+        address: &str,
+        request: &Request,
+        headers: HeaderMap,
+    ) -> Result<Response> {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let agent = format!("{}/{}", self.names.program, env!("CARGO_PKG_VERSION"));
+        let mut built = hyper::Request::builder()
+            .method(&request.method)
+            .uri(format!("{scheme}://{address}{}", request.path))
+            .header(USER_AGENT, agent);
+        for (name, value) in &request.headers {
+            let value = HeaderValue::from_str(value);
+            let value = value.map_err(|_| {
+                Error::invalid(format!("the header {name} cannot have control characters"))
+            })?;
+            built = built.header(*name, value);
+        }
+        let not_sent =
+            |error: &(dyn StdError + 'static)| unreachable(address, error, Outcome::NotStored);
+        let mut built = built.body(request.body.clone()).map_err(|e| not_sent(&e))?;
+        built.headers_mut().extend(headers);
+        if literal_path::is_needed(built.uri().path()) {
+            let stream = self
+                .connect(address)
+                .await
+                .map_err(|e| not_sent(e.as_ref()))?;
+            let response = literal_path::send(address, stream, built).await;
+            let response = response.map_err(|e| unreachable(address, &e, Outcome::Unknown))?;
+            return collect(address, response).await;
+        }
+        let built = reqwest::Request::try_from(built).map_err(|e| not_sent(&e))?;
+        let response = self.http.execute(built).await.map_err(|e| {
+            if !e.is_connect() {
+                return unreachable(address, &e, Outcome::Unknown);
+            }
+            match self.tls.as_ref().and_then(|tls| tls.explain(address, &e)) {
+                Some(why) => Error::new(ErrorKind::Unreachable, Outcome::NotStored, address, why),
+                None => not_sent(&e),
+            }
+        })?;
+        collect(address, hyper::Response::<reqwest::Body>::from(response)).await
+    }
+}
+
+fn unreachable(address: &str, error: &(dyn StdError + 'static), outcome: Outcome) -> Error {
+    if is_timeout(error) {
+        return Error::timeout(address, outcome);
+    }
+    Error::new(ErrorKind::Unreachable, outcome, address, innermost(error))
+}
+
+/// Reads a whole response.
+async fn collect<B>(address: &str, response: hyper::Response<B>) -> Result<Response>
+where
+    B: Body<Data = Bytes, Error: Into<ConnectError>>,
+{
+    let (head, body) = response.into_parts();
+    let status = head.status.as_u16();
+    match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
+        Ok(body) => Ok(Response {
+            status,
+            headers: head.headers,
+            body: body.to_bytes(),
+        }),
+        Err(e) if e.is::<LengthLimitError>() => Err(Error::invalid_response(
+            address,
+            status,
+            "the answer is too large",
+        )),
+        Err(e) => Err(unreachable(address, e.as_ref(), Outcome::Unknown)),
+    }
+}

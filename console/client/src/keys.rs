@@ -1,0 +1,154 @@
+//! Reads and writes of one key.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    Client, Context, Entry, ErrorCode, Outcome, Result,
+    node::{Condition, Mutation},
+    value::{Content, Versions, Written, to_json},
+};
+
+/// After a lost race for a key. They are short, because the winner is done already.
+const UPDATE_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
+
+impl Client {
+    /// Reads a JSON value; `None` if the key has none.
+    pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<Entry<T>>> {
+        let versions = found(self.read(|node| node.get(key)).await)?;
+        versions
+            .map(|versions| versions.into_typed(key))
+            .transpose()
+    }
+
+    /// Reads a value as bytes; of a JSON value, its text.
+    pub async fn get_bytes(&self, key: &str) -> Result<Option<Entry<Vec<u8>>>> {
+        let bytes =
+            |value, raw: Option<bool>| Ok(Content::of(value, raw.unwrap_or(true)).into_bytes());
+        let versions = found(self.read(|node| node.get(key)).await)?;
+        versions
+            .map(|versions| versions.into_entry(bytes))
+            .transpose()
+    }
+
+    /// Writes a value as JSON. Unless the [`Write`] gets a context, it supersedes all versions of the key.
+    pub fn put(&self, key: &str, value: &(impl Serialize + ?Sized)) -> Write<'_> {
+        Write::new(self, key, to_json(key, value).map(Mutation::put))
+    }
+
+    /// Writes bytes as they are.
+    pub fn put_bytes(&self, key: &str, bytes: impl Into<Vec<u8>>) -> Write<'_> {
+        Write::new(self, key, Ok(Mutation::put(Content::Raw(bytes.into()))))
+    }
+
+    /// Deletes a key. That succeeds also if it has no value.
+    pub fn delete(&self, key: &str) -> Write<'_> {
+        Write::new(self, key, Ok(Mutation::delete()))
+    }
+
+    /// Replaces the value of a key by `change` of it, atomically, and returns the new value.
+    ///
+    /// The client reads the key, and writes it on the condition that it is unchanged. If another write came first, it
+    /// begins again, so `change` may run several times. After [`retry_for`](crate::ClientBuilder::retry_for) it fails
+    /// with [`ErrorCode::PreconditionFailed`].
+    ///
+    /// The change is stored at most once. If the key has siblings, `change` gets the newest value, and its result
+    /// supersedes them all.
+    pub async fn update<T>(&self, key: &str, mut change: impl FnMut(Option<T>) -> T) -> Result<T>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        let (first, longest) = UPDATE_PAUSES;
+        let mut backoff = self.retry.clone().pausing(first, longest).begin();
+        loop {
+            let (old, context) = self
+                .get(key)
+                .await?
+                .map(|entry| (entry.value, entry.context))
+                .unzip();
+            let new = change(old);
+            let write = match &context {
+                Some(context) => self.put(key, &new).if_match(context),
+                None => self.put(key, &new).if_absent(),
+            };
+            match write.await {
+                Err(error)
+                    if error.is(ErrorCode::PreconditionFailed)
+                        && error.outcome() == Outcome::NotStored
+                        && !backoff.is_exhausted() =>
+                {
+                    backoff.pause().await;
+                }
+                written => return written.map(|_| new),
+            }
+        }
+    }
+}
+
+/// Turns the response for a key without a value into `None`.
+pub(crate) fn found(response: Result<Versions>) -> Result<Option<Versions>> {
+    match response {
+        Ok(versions) => Ok(Some(versions)),
+        Err(error) if error.is(ErrorCode::KeyNotFound) => Ok(None),
+        Err(error) => Err(error.without_effect()),
+    }
+}
+
+/// A put or a delete. Await it to send it; it returns the context of the new version.
+///
+/// If it fails, [`Error::outcome`](crate::Error::outcome) says whether it may be stored. So may a write whose future
+/// is dropped.
+#[derive(Debug)]
+#[must_use = "a write is sent only when it is awaited"]
+pub struct Write<'a> {
+    client: &'a Client,
+    key: String,
+    mutation: Result<Mutation>,
+}
+
+impl<'a> Write<'a> {
+    fn new(client: &'a Client, key: &str, mutation: Result<Mutation>) -> Self {
+        Self {
+            client,
+            key: key.to_owned(),
+            mutation,
+        }
+    }
+
+    /// Writes only if the key is unchanged since the read or write that returned `context`.
+    ///
+    /// Otherwise the write fails with [`ErrorCode::PreconditionFailed`].
+    pub fn if_match(self, context: &Context) -> Self {
+        self.map(|write| write.with_condition(Some(Condition::Match(context.to_string()))))
+    }
+
+    /// Writes only if the key has no value. Otherwise the write fails with [`ErrorCode::PreconditionFailed`].
+    pub fn if_absent(self) -> Self {
+        self.map(|write| write.with_condition(Some(Condition::Absent)))
+    }
+
+    /// Supersedes only the versions that `context` has seen. Versions written since then stay as siblings.
+    pub fn context(self, context: &Context) -> Self {
+        self.map(|write| write.with_context(Some(context.to_string())))
+    }
+
+    fn map(mut self, change: impl FnOnce(Mutation) -> Mutation) -> Self {
+        self.mutation = self.mutation.map(change);
+        self
+    }
+}
+
+impl<'a> IntoFuture for Write<'a> {
+    type Output = Result<Context>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let (key, mutation) = (&self.key, &self.mutation?);
+            let written: Written = self.client.write(|node| node.write(key, mutation)).await?;
+            Ok(written.context)
+        })
+    }
+}

@@ -1,0 +1,49 @@
+#![doc = include_str!("../README.md")]
+
+mod batch;
+mod builder;
+mod client;
+mod connection;
+mod endpoint;
+mod error;
+mod failover;
+mod http;
+mod keys;
+mod list;
+mod literal_path;
+mod node;
+mod race;
+mod retry;
+mod tls;
+mod token;
+mod value;
+
+pub use builder::ClientBuilder;
+pub use client::Client;
+pub use error::{Error, ErrorKind, Outcome, Result};
+pub use keys::Write;
+pub use list::Keys;
+pub use ringmaster_shared::{api::data::Consistency, error::ErrorCode};
+pub use value::{Context, Entry};
+
+/// What the console needs beyond keys and values: each route of each node, and the parts of failover.
+///
+/// This module and the hidden methods follow the console. They are not part of the crate's promise of compatibility.
+#[doc(hidden)]
+pub mod admin {
+    pub use crate::{
+        batch::KeyAnswer,
+        connection::{ConnectError, Stream, innermost, reason},
+        endpoint::parse as parse_endpoint,
+        error::NO_ANSWER,
+        http::{Access, Names},
+        node::{
+            Condition, EventMark, Mutation, Node, ObservationScope, Order, PAGE_MAX,
+            PATIENT_TIMEOUT,
+        },
+        race::{HEDGE_MS, Race, RaceStep, TryId},
+        retry::{Backoff, Retry},
+        tls::{NODE_NAME, provider},
+        value::{Content, Versions, blank_context},
+    };
+}

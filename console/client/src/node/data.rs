@@ -1,0 +1,206 @@
+//! The routes that read and write keys. Where the caller chooses the type of a response, it may be a part of the
+//! documented one, or its text.
+
+use hyper::{
+    Method,
+    header::{ACCEPT, CONTENT_TYPE},
+};
+use ringmaster_shared::{
+    api::{
+        HEADER_SIBLINGS,
+        data::{
+            BatchGetRequest, BatchPutRequest, BatchResponse, BatchResult, DeleteRequest,
+            ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
+        },
+        feature::Feature,
+    },
+    json_text::JsonText,
+};
+use serde::de::DeserializeOwned;
+
+use super::{Node, PATIENT_TIMEOUT, encode, get, json};
+use crate::{
+    Consistency, Error, Result,
+    http::Request,
+    value::{Content, Versions},
+};
+
+/// The most keys that a node lists in one page.
+pub const PAGE_MAX: u64 = 1000;
+const RAW: &str = "application/octet-stream";
+
+/// The condition of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Condition {
+    /// The key is unchanged since the read that returned this context.
+    Match(String),
+    /// The key has no value.
+    Absent,
+}
+
+/// A put or a delete.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Mutation {
+    /// `None` deletes the key.
+    pub value: Option<Content>,
+    /// The versions that it supersedes; without a context, all.
+    pub context: Option<String>,
+    pub condition: Option<Condition>,
+}
+
+impl Mutation {
+    pub fn put(value: impl Into<Content>) -> Self {
+        Self {
+            value: Some(value.into()),
+            ..Self::default()
+        }
+    }
+
+    pub fn delete() -> Self {
+        Self::default()
+    }
+
+    #[must_use]
+    pub fn with_context(self, context: Option<String>) -> Self {
+        Self { context, ..self }
+    }
+
+    #[must_use]
+    pub fn with_condition(self, condition: Option<Condition>) -> Self {
+        Self { condition, ..self }
+    }
+}
+
+impl Node<'_> {
+    /// The response is a `ReadResponse`.
+    pub async fn get<T: DeserializeOwned>(self, key: &str) -> Result<T> {
+        self.call(get(key_path(key) + self.query())).await
+    }
+
+    /// The newest value as it is stored, and the number of siblings.
+    pub async fn content(self, key: &str) -> Result<(Content, usize)> {
+        let mut request = get(key_path(key) + self.query());
+        request.headers.push((ACCEPT.as_str(), RAW.to_owned()));
+        let response = self.send(&request).await?;
+        let header = |name: &str| response.headers.get(name).and_then(|v| v.to_str().ok());
+        if header(CONTENT_TYPE.as_str()) == Some(RAW) {
+            let siblings = header(HEADER_SIBLINGS).and_then(|n| n.parse().ok());
+            return Ok((Content::Raw(response.body.into()), siblings.unwrap_or(1)));
+        }
+        let read: Versions = self.parse(&response)?;
+        let siblings = read.siblings.map_or(1, |siblings| siblings.len());
+        Ok((Content::Json(read.value), siblings))
+    }
+
+    /// The response is a `WriteResponse`.
+    pub async fn write<T: DeserializeOwned>(self, key: &str, mutation: &Mutation) -> Result<T> {
+        let path = key_path(key) + self.query();
+        let Mutation {
+            value,
+            context,
+            condition,
+        } = mutation.clone();
+        let mut request = match value {
+            None => json(Method::DELETE, &path, &DeleteRequest { context })?,
+            Some(Content::Json(value)) => json(Method::PUT, &path, &PutRequest { value, context })?,
+            Some(Content::Raw(bytes)) => {
+                let mut headers = vec![(CONTENT_TYPE.as_str(), RAW.to_owned())];
+                headers.extend(context.map(|context| ("x-ring-context", context)));
+                Request {
+                    method: Method::PUT,
+                    path,
+                    headers,
+                    body: bytes.into(),
+                }
+            }
+        };
+        request
+            .headers
+            .extend(condition.map(|condition| match condition {
+                Condition::Match(context) => ("if-match", format!("\"{context}\"")),
+                Condition::Absent => ("if-none-match", "*".to_owned()),
+            }));
+        self.call(request).await
+    }
+
+    /// For each key, the response that [`Self::get`] would have had.
+    pub async fn get_batch(self, request: &BatchGetRequest) -> Result<Vec<Result<JsonText>>> {
+        let path = format!("/api/v1/batch/get{}", self.query());
+        self.results(self.post(&path, request).await?, request.keys.len())
+    }
+
+    /// For each entry, the response that [`Self::write`] would have had.
+    pub async fn put_batch(self, request: &BatchPutRequest) -> Result<Vec<Result<JsonText>>> {
+        let path = format!("/api/v1/batch/put{}", self.query());
+        self.results(self.post(&path, request).await?, request.entries.len())
+    }
+
+    fn results(self, response: BatchResponse, keys: usize) -> Result<Vec<Result<JsonText>>> {
+        let count = response.results.len();
+        if count != keys {
+            return Err(Error::invalid_response(
+                self.address,
+                200,
+                format!("{count} results for {keys} keys"),
+            ));
+        }
+        let result = |BatchResult { status, answer, .. }| match status {
+            200..=299 => Ok(answer),
+            _ => Err(Error::of_response(
+                self.address,
+                status,
+                answer.as_str().as_bytes(),
+            )),
+        };
+        Ok(response.results.into_iter().map(result).collect())
+    }
+
+    /// A page of the keys with a prefix.
+    pub async fn keys(
+        self,
+        prefix: &str,
+        limit: u64,
+        cursor: Option<&str>,
+    ) -> Result<ListResponse> {
+        let cursor =
+            cursor.map_or_else(String::new, |cursor| format!("&cursor={}", encode(cursor)));
+        let path = format!(
+            "/api/v1/data?prefix={}&limit={limit}{cursor}",
+            encode(prefix)
+        );
+        self.with_timeout(PATIENT_TIMEOUT.max(self.timeout))
+            .call(get(path))
+            .await
+    }
+
+    /// A page of the records of a partition.
+    pub async fn records(self, partition: u16, after: Option<&str>) -> Result<RecordsResponse> {
+        let after = after.map_or_else(String::new, |after| format!("&after={}", encode(after)));
+        let response = self
+            .call(get(format!("/api/v1/records?partition={partition}{after}")))
+            .await;
+        self.using(Feature::RECORDS, response).await
+    }
+
+    /// The state of each replica of a key.
+    pub async fn replicas(self, key: &str) -> Result<ReplicasResponse> {
+        self.call(get(key_path(key) + "/replicas")).await
+    }
+
+    fn query(self) -> &'static str {
+        match self.consistency {
+            Consistency::One => "?consistency=one",
+            Consistency::Quorum => "",
+            Consistency::All => "?consistency=all",
+        }
+    }
+}
+
+fn key_path(key: &str) -> String {
+    let encoded = match key {
+        // unencoded they would be path navigation
+        "." | ".." => key.replace('.', "%2E"),
+        _ => encode(key),
+    };
+    format!("/api/v1/data/{encoded}")
+}

@@ -1,0 +1,181 @@
+//! Values, their siblings and their contexts.
+
+use std::fmt;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use ringmaster_shared::{
+    context,
+    id::ClusterId,
+    json_text::{JsonText, present},
+    key::Key,
+    version::VersionVector,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use crate::{Error, ErrorKind, Outcome, Result};
+
+/// What a read found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Entry<T> {
+    /// The newest value.
+    pub value: T,
+    /// The other versions that were written concurrently; usually none. `None` is a concurrent delete.
+    pub siblings: Vec<Option<T>>,
+    /// Names these versions for a later write.
+    pub context: Context,
+}
+
+/// The versions of one key that a read or a write has seen. It is valid at every node, and for that key only.
+///
+/// Its text can be stored or passed to another program, and is the key's `ETag` without the quotes.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Context(String);
+
+impl Context {
+    /// The text, as the REST API has it.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for Context {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl fmt::Display for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// The context of a read that found nothing: a write with it supersedes no version.
+pub fn blank_context(cluster: &ClusterId, key: &str) -> String {
+    let encode = |key| context::encode(cluster, &key, &VersionVector::default());
+    Key::new(key).map(encode).unwrap_or_default()
+}
+
+/// A value as it is stored.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Content {
+    Json(JsonText),
+    Raw(Vec<u8>),
+}
+
+impl From<JsonText> for Content {
+    fn from(text: JsonText) -> Self {
+        Self::Json(text)
+    }
+}
+
+impl Content {
+    /// Of a value in a response. There, `{"base64": …}` stands for bytes if `is_raw`.
+    pub fn of(value: JsonText, is_raw: bool) -> Self {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Base64 {
+            base64: String,
+        }
+        let may_be_bytes = is_raw && value.as_str().starts_with(r#"{"base64":"#);
+        let encoded = may_be_bytes.then(|| serde_json::from_str::<Base64>(value.as_str()).ok());
+        let bytes = encoded
+            .flatten()
+            .and_then(|encoded| STANDARD.decode(encoded.base64).ok());
+        bytes.map_or(Self::Json(value), Self::Raw)
+    }
+
+    /// Its size.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Json(text) => text.as_str().len(),
+            Self::Raw(bytes) => bytes.len(),
+        }
+    }
+
+    /// Of JSON, its text.
+    pub fn into_bytes(self) -> Vec<u8> {
+        match self {
+            Self::Json(text) => text.as_str().into(),
+            Self::Raw(bytes) => bytes,
+        }
+    }
+}
+
+/// The part of a `ReadResponse` that holds the values.
+#[derive(Debug, Deserialize)]
+pub struct Versions {
+    pub value: JsonText,
+    /// Nodes of 0.1.0 do not say it.
+    #[serde(default)]
+    raw: Option<bool>,
+    /// All versions, if there are several.
+    #[serde(default)]
+    pub siblings: Option<Vec<Version>>,
+    pub context: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub struct Version {
+    /// Absent for a delete.
+    #[serde(default, deserialize_with = "present")]
+    pub value: Option<JsonText>,
+    #[serde(default)]
+    pub raw: Option<bool>,
+}
+
+impl Versions {
+    /// All versions, the newest value first, and their context.
+    pub fn into_parts(self) -> (Vec<Version>, String) {
+        let only = || {
+            vec![Version {
+                value: Some(self.value),
+                raw: self.raw,
+            }]
+        };
+        (self.siblings.unwrap_or_else(only), self.context)
+    }
+
+    pub(crate) fn into_entry<T>(
+        self,
+        decode: impl Fn(JsonText, Option<bool>) -> Result<T>,
+    ) -> Result<Entry<T>> {
+        let others = self.siblings.into_iter().flatten().skip(1);
+        let siblings =
+            others.map(|Version { value, raw }| value.map(|value| decode(value, raw)).transpose());
+        Ok(Entry {
+            value: decode(self.value, self.raw)?,
+            siblings: siblings.collect::<Result<_>>()?,
+            context: Context(self.context),
+        })
+    }
+
+    pub(crate) fn into_typed<T: DeserializeOwned>(self, key: &str) -> Result<Entry<T>> {
+        self.into_entry(|value, _| {
+            serde_json::from_str(value.as_str()).map_err(|why| {
+                let why = format!(
+                    "the value of {key:?} is no {}: {why}",
+                    std::any::type_name::<T>()
+                );
+                Error::new(ErrorKind::WrongType, Outcome::NotStored, "", why)
+            })
+        })
+    }
+}
+
+/// The part of a `WriteResponse` that a program needs.
+#[derive(Deserialize)]
+pub struct Written {
+    pub context: Context,
+}
+
+pub fn to_json(key: &str, value: &(impl Serialize + ?Sized)) -> Result<JsonText> {
+    let text = serde_json::to_string(value).and_then(|text| serde_json::from_str(&text));
+    text.map_err(|why| {
+        Error::invalid(format!(
+            "the value for {key:?} cannot be written as JSON: {why}"
+        ))
+    })
+}

@@ -1,0 +1,34 @@
+//! The client against scripted nodes on real sockets. `tests/client.rs` of the workspace runs it against real ones.
+
+mod batches;
+mod errors;
+mod failover;
+mod features;
+mod keys;
+
+use std::time::Duration;
+
+use fake_node::{Reply, ok};
+use ringmaster_client::Client;
+use serde_json::{Value, json};
+
+/// A client that asks each node at most once.
+fn client(endpoints: &[&str]) -> Client {
+    let builder = Client::builder(endpoints).retry_for(Duration::ZERO);
+    builder.build().expect("a client")
+}
+
+/// A client that repeats for longer than any test runs.
+fn patient(endpoints: &[&str]) -> Client {
+    let hour = Duration::from_secs(3600);
+    let builder = Client::builder(endpoints).retry_for(hour).timeout(hour);
+    builder.build().expect("a client")
+}
+
+fn read(value: &Value) -> Reply {
+    ok(&json!({"value": value, "context": "read"}))
+}
+
+fn written() -> Reply {
+    ok(&json!({"context": "written"}))
+}

@@ -1,0 +1,59 @@
+//! Reads and writes many keys, through any node.
+//!
+//! - A request that fails is repeated, at the next node, until [`PATIENCE`] has passed. So the end of one node
+//!   is not noticed.
+//! - Few requests are in flight, none is hedged, and a busy node is left alone for a moment: clients come first.
+
+mod reading;
+mod restoring;
+
+use std::time::Duration;
+
+use anyhow::Context;
+use ringmaster_client::{
+    Client,
+    admin::{Node, PATIENT_TIMEOUT, Retry},
+};
+use ringmaster_shared::id::ClusterId;
+
+pub use reading::{Extent, Found, Page};
+pub use restoring::{Saved, Tally, is_same};
+
+/// Requests in flight.
+pub const AT_ONCE: usize = 4;
+/// How long a request is repeated, and after one has timed out, each further one.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE_AFTERWARDS: Duration = Duration::from_secs(1);
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// A cluster whose keys are read or written. Clones share what they learn.
+#[derive(Debug, Clone)]
+pub struct Cluster {
+    /// For writes, which are repeated only after the key was read again.
+    client: Client,
+    /// For reads.
+    patient: Client,
+    retry: Retry,
+}
+
+impl Cluster {
+    /// `report` gets the reason for a long wait.
+    pub fn new(client: &Client, report: fn(&str)) -> Self {
+        let client = client.with_timeout(PATIENT_TIMEOUT);
+        let retry = Retry::new(PATIENCE)
+            .pausing(PAUSE_MIN, PAUSE_MAX)
+            .once_exhausted(PATIENCE_AFTERWARDS)
+            .reporting(report);
+        Self {
+            patient: client.without_hedging().with_retry(retry.clone()),
+            client,
+            retry,
+        }
+    }
+
+    pub async fn id(&self) -> anyhow::Result<ClusterId> {
+        let id = self.client.read(Node::status).await?.cluster.cluster_id;
+        ClusterId::new(&id).context("the node is in no cluster")
+    }
+}

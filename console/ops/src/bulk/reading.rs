@@ -1,0 +1,325 @@
+//! Reads all keys of a cluster, or those with a prefix.
+//!
+//! Two ways lead there. A whole cluster is read partition by partition, in the order in which nodes store it. Keys
+//! with a prefix are listed and then read in batches, and so is the rest of a cluster once a node answers
+//! that lacks the route for partitions.
+
+use std::collections::VecDeque;
+
+use anyhow::{Context, anyhow};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ringmaster_client::{
+    Error as ClientError,
+    admin::{Content, KeyAnswer, Versions},
+};
+use ringmaster_shared::{
+    api::data::{BATCH_MAX, RecordView, RecordsResponse},
+    error::ErrorCode,
+    key::{Key, PARTITION_COUNT_DEFAULT},
+};
+use tokio::sync::mpsc;
+
+use super::{AT_ONCE, Cluster};
+use crate::archive::{Entry, distinct};
+
+/// What is read.
+#[derive(Debug, Clone, Default)]
+pub struct Extent {
+    pub prefix: String,
+    /// Leave out what cannot be read, and say so, instead of failing.
+    pub incomplete: bool,
+}
+
+/// Entries on their way, or why some are missing.
+#[derive(Debug, Default)]
+pub struct Page {
+    pub entries: Vec<Entry>,
+    pub missing: Vec<String>,
+    /// The share of the work that is done, if it is known.
+    pub done: Option<f64>,
+}
+
+/// A key as the cluster has it.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Found {
+    /// With the context of the read.
+    Values(Vec<Content>, String),
+    /// Absent. Deleted keys have a context.
+    Nothing(Option<String>),
+    /// No replica can read it.
+    Unreadable(String),
+}
+
+impl Cluster {
+    /// Sends all entries to `out`, until its receiver is gone.
+    pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
+        if extent.prefix.is_empty() && self.has_partitions().await? {
+            self.by_partition(&extent, &out).await
+        } else {
+            self.by_key(&extent, |_| true, &out).await
+        }
+    }
+
+    /// Whether the node that answers can be read by partition.
+    async fn has_partitions(&self) -> anyhow::Result<bool> {
+        match self.records(0, None).await {
+            Err(error) if error.is_unsupported() => Ok(false),
+            Err(error) if error.is_unreachable() => Err(error.into()),
+            // an error of this partition is handled when it is read
+            _ => Ok(true),
+        }
+    }
+
+    /// Reads some partitions ahead.
+    async fn by_partition(&self, extent: &Extent, out: &mpsc::Sender<Page>) -> anyhow::Result<()> {
+        let count = PARTITION_COUNT_DEFAULT;
+        let mut rest = 0..count;
+        let mut ahead = VecDeque::new();
+        loop {
+            while ahead.len() < AT_ONCE
+                && let Some(partition) = rest.next()
+            {
+                let (pages, received) = mpsc::channel(1);
+                let cluster = self.clone();
+                let read = async move { cluster.partition(partition, pages).await };
+                ahead.push_back((partition, received, tokio::spawn(read)));
+            }
+            let Some((partition, mut received, read)) = ahead.pop_front() else {
+                return Ok(());
+            };
+            let mut last = None;
+            while let Some(entries) = received.recv().await {
+                // a page may be empty
+                last = entries
+                    .last()
+                    .map(|entry: &Entry| entry.key.clone())
+                    .or(last);
+                let page = Page {
+                    entries,
+                    done: Some(f64::from(partition) / f64::from(count)),
+                    ..Page::default()
+                };
+                if out.send(page).await.is_err() {
+                    return Ok(());
+                }
+            }
+            let rest = |key: &Key| {
+                key.partition(count) == partition
+                    && last.as_deref().is_none_or(|last| key.as_str() > last)
+            };
+            match read.await? {
+                // during an upgrade, the next node may run an earlier release
+                Err(error) if error.is_unsupported() => {
+                    let unread = |key: &Key| rest(key) || key.partition(count) > partition;
+                    return self.by_key(extent, unread, out).await;
+                }
+                Err(error) if extent.incomplete => {
+                    // perhaps only some of its keys cannot be read
+                    if self.by_key(extent, rest, out).await.is_err() {
+                        let missing = vec![format!("partition {partition}: {error}")];
+                        let page = Page {
+                            missing,
+                            ..Page::default()
+                        };
+                        // without a receiver the next page ends the loop
+                        let _ = out.send(page).await;
+                    }
+                }
+                read => read.with_context(|| format!("cannot read partition {partition}"))?,
+            }
+        }
+    }
+
+    async fn partition(
+        &self,
+        partition: u16,
+        out: mpsc::Sender<Vec<Entry>>,
+    ) -> Result<(), ClientError> {
+        let mut after: Option<String> = None;
+        loop {
+            let page = self.records(partition, after.as_deref()).await?;
+            let entries = page.records.into_iter().map(entry).collect();
+            if out.send(entries).await.is_err() || page.after.is_none() {
+                return Ok(());
+            }
+            after = page.after;
+        }
+    }
+
+    /// A page of a partition, from whichever node answers.
+    async fn records(
+        &self,
+        partition: u16,
+        after: Option<&str>,
+    ) -> Result<RecordsResponse, ClientError> {
+        self.patient
+            .read(|node| node.records(partition, after))
+            .await
+    }
+
+    /// Lists the keys and reads them in batches.
+    async fn by_key(
+        &self,
+        extent: &Extent,
+        wanted: impl Fn(&Key) -> bool,
+        out: &mpsc::Sender<Page>,
+    ) -> anyhow::Result<()> {
+        let keys = self.keys(&extent.prefix).try_filter_map(|keys| {
+            let keys = keys.into_iter();
+            let keys: Vec<String> = keys
+                .filter(|key| Key::new(key).is_ok_and(|key| wanted(&key)))
+                .collect();
+            std::future::ready(Ok((!keys.is_empty()).then_some(keys)))
+        });
+        let batches = keys.map_ok(|keys| {
+            let batches: Vec<Vec<String>> =
+                keys.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
+            stream::iter(batches).map(Ok)
+        });
+        let reads = batches.try_flatten().map_ok(|keys| async move {
+            let found = self.get(&keys).await?;
+            anyhow::Ok(keys.into_iter().zip(found))
+        });
+        let mut reads = std::pin::pin!(reads.try_buffered(AT_ONCE));
+        while let Some(found) = reads.try_next().await? {
+            let mut page = Page::default();
+            for (key, found) in found {
+                match found {
+                    Found::Values(values, _) => page.entries.push(Entry { key, values }),
+                    // deleted since it was listed
+                    Found::Nothing(_) => {}
+                    Found::Unreadable(why) if extent.incomplete => {
+                        page.missing.push(format!("{key:?}: {why}"));
+                    }
+                    Found::Unreadable(why) => return Err(anyhow!("cannot read {key:?}: {why}")),
+                }
+            }
+            if out.send(page).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys with a prefix, page by page.
+    pub fn keys(&self, prefix: &str) -> impl stream::Stream<Item = anyhow::Result<Vec<String>>> {
+        self.patient.pages(prefix, None).err_into()
+    }
+
+    /// The results are in the order of the keys.
+    pub async fn get(&self, keys: &[String]) -> anyhow::Result<Vec<Found>> {
+        let mut found = Vec::with_capacity(keys.len());
+        for (key, answer) in keys.iter().zip(self.patient.read_batch(keys).await) {
+            found.push(match answer {
+                KeyAnswer::Answered(Ok(read)) => {
+                    self.values(key, serde_json::from_str(read.as_str())?)
+                        .await?
+                }
+                KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => {
+                    Found::Nothing(error.details()["context"].as_str().map(str::to_owned))
+                }
+                KeyAnswer::Answered(Err(error)) => Found::Unreadable(error.why().to_owned()),
+                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => {
+                    return Err(error.into());
+                }
+            });
+        }
+        Ok(found)
+    }
+
+    /// Nodes of 0.1.0 do not say whether `{"base64": …}` stands for bytes. For the newest value, its
+    /// content type does.
+    async fn values(&self, key: &str, read: Versions) -> anyhow::Result<Found> {
+        let (versions, context) = read.into_parts();
+        let mut values = Vec::new();
+        for version in versions {
+            let Some(text) = version.value else { continue };
+            values.push(match (Content::of(text, version.raw != Some(false)), version.raw) {
+                (Content::Raw(_), None) if values.is_empty() => self.patient.read(|node| node.content(key)).await?.0,
+                (Content::Raw(_), None) => {
+                    let why = "a sibling may be raw bytes or JSON, which this node does not tell; resolve the siblings";
+                    return Ok(Found::Unreadable(why.to_owned()));
+                }
+                (value, _) => value,
+            });
+        }
+        Ok(Found::Values(distinct(values), context))
+    }
+}
+
+fn entry(record: RecordView) -> Entry {
+    let values = record.values.into_iter();
+    Entry {
+        key: record.key,
+        values: distinct(values.map(|v| Content::of(v.value, v.raw)).collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, Reply, document, ok, refused};
+    use ringmaster_shared::api::feature::DOCUMENT_PATH;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The first node dies in the middle of a partition, and the second one lacks the route.
+    #[tokio::test]
+    async fn a_read_by_partition_continues_by_key_without_gap_or_repetition() {
+        const LAST: u16 = 100;
+        let partition = |key: &str| {
+            Key::new(key)
+                .expect("a key")
+                .partition(PARTITION_COUNT_DEFAULT)
+        };
+        let keys: Vec<String> = (0..900).map(|n| format!("k{n:03}")).collect();
+        assert!(keys.iter().filter(|key| partition(key) == LAST).count() > 1);
+        let all = keys.clone();
+        let new = FakeNode::start(move |request, _| {
+            let asked = request
+                .rsplit_once("partition=")
+                .and_then(|(_, n)| n.parse::<u16>().ok());
+            let Some(asked) = asked else {
+                return Reply::Dies;
+            };
+            let mut page: Vec<_> = all.iter().filter(|key| partition(key) == asked).collect();
+            let after = (asked == LAST).then(|| page[0]);
+            page.retain(|key| after.is_none_or(|after| *key == after));
+            let records = page
+                .iter()
+                .map(|key| json!({"key": key, "values": [{"value": 1}]}));
+            ok(&json!({"records": records.collect::<Vec<_>>(), "after": after}))
+        })
+        .await;
+        let all = keys.clone();
+        let old = FakeNode::start(move |request, body| {
+            if request.ends_with(DOCUMENT_PATH) {
+                document(&[])
+            } else if request.starts_with("GET /api/v1/data?") {
+                ok(&json!({"keys": all}))
+            } else if let Some(keys) = body["keys"].as_array() {
+                let result =
+                    |key: &Value| json!({"key": key, "status": 200, "answer": {"value": 1, "context": "c"}});
+                let results: Vec<_> = keys.iter().map(result).collect();
+                ok(&json!({"succeeded": results.len(), "failed": 0, "results": results}))
+            } else {
+                refused(ErrorCode::NotFound, "unknown path")
+            }
+        })
+        .await;
+        let endpoints = [new.address.clone(), old.address.clone()];
+        let cluster = Cluster::new(&crate::fixture::client(&endpoints), |_| {});
+        let (out, mut pages) = mpsc::channel(1000);
+        cluster
+            .read_all(Extent::default(), out)
+            .await
+            .expect("read");
+        let mut read = Vec::new();
+        while let Some(page) = pages.recv().await {
+            read.extend(page.entries.into_iter().map(|entry| entry.key));
+        }
+        assert_ne!(read, keys, "some come in the order of partitions");
+        read.sort();
+        assert_eq!(read, keys);
+    }
+}

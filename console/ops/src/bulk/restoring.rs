@@ -1,0 +1,482 @@
+//! Writes the entries of a backup or an import into a cluster.
+//!
+//! Each key is read first, written with the context of that read, and read again. If a client wrote the key in
+//! between, both values are siblings, and the client's replaces the restored one. A restore that was interrupted
+//! continues where it ended.
+
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher},
+};
+
+use anyhow::{anyhow, bail};
+use ringmaster_client::{
+    Error as ClientError,
+    admin::{Content, Mutation, blank_context},
+};
+use ringmaster_shared::{
+    api::data::{BatchPut, BatchPutRequest},
+    error::ErrorCode,
+    id::ClusterId,
+    key::Key,
+};
+use serde::de::IgnoredAny;
+
+use super::{Cluster, reading::Found};
+use crate::archive::Entry;
+
+/// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
+#[derive(Debug, Default)]
+pub struct Saved(HashMap<u64, u64>);
+
+impl Saved {
+    pub fn add(&mut self, key: &str, context: &str) {
+        self.0.insert(hash(key), hash(context));
+    }
+
+    fn has(&self, key: &str, context: &str) -> bool {
+        self.0.get(&hash(key)) == Some(&hash(context))
+    }
+}
+
+fn hash(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    text.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// The outcome of writing some entries.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub struct Tally {
+    pub equal: u64,
+    /// Written, because the key was absent.
+    pub added: u64,
+    /// Written in place of a saved value.
+    pub replaced: u64,
+    /// Only the cluster had it, and it was saved.
+    pub deleted: u64,
+    /// Left alone: the key has another value.
+    pub kept: u64,
+    /// Left alone: a client has changed the key since its value was saved.
+    pub changed: u64,
+    /// Refused by the cluster, with the reason.
+    pub refused: Vec<String>,
+}
+
+impl Tally {
+    /// An entry that the cluster has. `tried` is `None` if it had it before.
+    fn count(&mut self, tried: Option<&Tried>) {
+        match tried {
+            None => self.equal += 1,
+            Some(Tried { yields: true, .. }) => self.changed += 1,
+            Some(Tried { replaces, .. }) if *replaces => self.replaced += 1,
+            Some(_) => self.added += 1,
+        }
+    }
+}
+
+impl std::ops::AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.equal += other.equal;
+        self.added += other.added;
+        self.replaced += other.replaced;
+        self.deleted += other.deleted;
+        self.kept += other.kept;
+        self.changed += other.changed;
+        self.refused.extend(other.refused);
+    }
+}
+
+/// Whether these are the same siblings, in any order.
+pub fn is_same(some: &[Content], others: &[Content]) -> bool {
+    some.len() == others.len() && some.iter().all(|value| others.contains(value))
+}
+
+/// The outcome of the writes of one entry.
+enum Written {
+    Done,
+    /// Perhaps not stored: read the key again.
+    Unsure(String),
+    Refused(String),
+}
+
+/// What happened to a key that was written.
+#[derive(Debug, Default, Clone, Copy)]
+struct Tried {
+    /// It had another value before.
+    replaces: bool,
+    /// A client wrote it at the same moment, and the last write repeats the client's value.
+    yields: bool,
+    /// The last write was acknowledged.
+    is_stored: bool,
+}
+
+/// An entry to write, with the context of the read.
+struct Write {
+    entry: Entry,
+    context: String,
+}
+
+impl Cluster {
+    /// Reads the current values of some entries, in their order.
+    pub async fn current(&self, entries: &[Entry]) -> anyhow::Result<Vec<Found>> {
+        let keys: Vec<String> = entries.iter().map(|entry| entry.key.clone()).collect();
+        self.get(&keys).await
+    }
+
+    /// Writes the entries whose keys are absent, and those that replace a saved version.
+    pub async fn settle(
+        &self,
+        id: &ClusterId,
+        mut entries: Vec<Entry>,
+        saved: &Saved,
+    ) -> anyhow::Result<Tally> {
+        let mut tally = Tally::default();
+        entries.retain(|entry| match Key::new(&entry.key) {
+            Ok(_) => true,
+            Err(why) => {
+                tally.refused.push(format!("{:?}: {why}", entry.key));
+                false
+            }
+        });
+        // keys whose write may have been stored
+        let mut tried: HashMap<String, Tried> = HashMap::new();
+        let mut backoff = self.retry.begin();
+        while !entries.is_empty() {
+            let found = self.current(&entries).await?;
+            let mut writes = Vec::new();
+            for (mut entry, found) in entries.into_iter().zip(found) {
+                let before = tried.get(&entry.key);
+                let is_ours = |value: &Content| entry.values.contains(value);
+                let (context, now) = match (found, before) {
+                    (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
+                    (Found::Values(found, _), _) if is_same(&found, &entry.values) => {
+                        tally.count(before);
+                        continue;
+                    }
+                    (Found::Values(found, context), Some(before))
+                        if found.iter().any(is_ours) && !found.iter().all(is_ours) =>
+                    {
+                        let theirs = found.into_iter().filter(|value| !is_ours(value)).collect();
+                        entry.values = theirs;
+                        let yields = Tried {
+                            yields: true,
+                            ..*before
+                        };
+                        (context, yields)
+                    }
+                    (
+                        _,
+                        Some(Tried {
+                            is_stored: true, ..
+                        }),
+                    ) => {
+                        tally.changed += 1;
+                        continue;
+                    }
+                    // unchanged, also by an earlier attempt
+                    (Found::Values(_, context), _) if saved.has(&entry.key, &context) => {
+                        let replaces = Tried {
+                            replaces: true,
+                            ..Tried::default()
+                        };
+                        (context, replaces)
+                    }
+                    // An earlier attempt stored a part of the siblings. Replaced by all of them, the newest one
+                    // stays the newest.
+                    (Found::Values(found, context), Some(before)) if found.iter().all(is_ours) => {
+                        (context, *before)
+                    }
+                    (Found::Values(..), _) => {
+                        tally.kept += 1;
+                        continue;
+                    }
+                    (Found::Nothing(context), _) => {
+                        let context = context.unwrap_or_else(|| blank_context(id, &entry.key));
+                        (context, before.copied().unwrap_or_default())
+                    }
+                };
+                let now = Tried {
+                    is_stored: false,
+                    ..now
+                };
+                tried.insert(entry.key.clone(), now);
+                writes.push(Write { entry, context });
+            }
+            entries = Vec::new();
+            let mut unsure = None;
+            for (write, written) in self.write(writes).await? {
+                let key = &write.entry.key;
+                match written {
+                    // read again: a client may have written it as well
+                    Written::Done => {
+                        if let Some(tried) = tried.get_mut(key) {
+                            tried.is_stored = true;
+                        }
+                        entries.push(write.entry);
+                    }
+                    Written::Refused(why) => tally.refused.push(format!("{key:?}: {why}")),
+                    Written::Unsure(why) if backoff.is_exhausted() => {
+                        bail!("cannot write {key:?}: {why}")
+                    }
+                    Written::Unsure(why) => {
+                        unsure = Some(why);
+                        entries.push(write.entry);
+                    }
+                }
+            }
+            if let Some(why) = unsure {
+                backoff.pause_after(&why).await;
+            }
+        }
+        Ok(tally)
+    }
+
+    /// Deletes a key in exactly the version that was saved; returns whether it was.
+    pub async fn delete_saved(&self, key: &str, saved: &Saved) -> anyhow::Result<bool> {
+        let mut backoff = self.retry.begin();
+        loop {
+            let found = self.get(&[key.to_owned()]).await?;
+            let context = match found.into_iter().next() {
+                Some(Found::Values(_, context)) if saved.has(key, &context) => Some(context),
+                Some(Found::Nothing(_)) => return Ok(true),
+                _ => return Ok(false),
+            };
+            match self
+                .send(key, &Mutation::delete().with_context(context))
+                .await?
+            {
+                Written::Done => return Ok(true),
+                Written::Refused(why) => bail!("cannot delete {key:?}: {why}"),
+                Written::Unsure(why) if backoff.is_exhausted() => {
+                    bail!("cannot delete {key:?}: {why}")
+                }
+                Written::Unsure(why) => backoff.pause_after(&why).await,
+            }
+        }
+    }
+
+    /// Those with only JSON in one request, the others one by one.
+    async fn write(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
+        let is_json = |write: &Write| {
+            let mut values = write.entry.values.iter();
+            values.all(|value| matches!(value, Content::Json(_)))
+        };
+        let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_json);
+        let mut written = self.write_batch(json).await?;
+        for write in others {
+            let outcome = self.write_one(&write).await?;
+            written.push((write, outcome));
+        }
+        Ok(written)
+    }
+
+    async fn write_batch(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
+        if writes.is_empty() {
+            return Ok(Vec::new());
+        }
+        let request = BatchPutRequest {
+            entries: writes.iter().flat_map(puts).collect(),
+        };
+        let mut results = match self.client.write(|node| node.put_batch(&request)).await {
+            Ok(results) => results.into_iter(),
+            Err(error) => {
+                let why = error.to_string();
+                if let Written::Refused(why) = outcome(&error)? {
+                    bail!(why);
+                }
+                let unsure = |write| (write, Written::Unsure(why.clone()));
+                return Ok(writes.into_iter().map(unsure).collect());
+            }
+        };
+        let outcomes = writes.into_iter().map(|write| {
+            let mut whole = Written::Done;
+            for result in results.by_ref().take(write.entry.values.len()) {
+                if let Err(error) = result
+                    && !matches!(whole, Written::Refused(_))
+                {
+                    whole = outcome(&error)?;
+                }
+            }
+            Ok((write, whole))
+        });
+        outcomes.collect()
+    }
+
+    /// The oldest value first.
+    async fn write_one(&self, write: &Write) -> anyhow::Result<Written> {
+        for value in write.entry.values.iter().rev() {
+            let put = Mutation::put(value.clone()).with_context(Some(write.context.clone()));
+            match self.send(&write.entry.key, &put).await? {
+                Written::Done => {}
+                other => return Ok(other),
+            }
+        }
+        Ok(Written::Done)
+    }
+
+    async fn send(&self, key: &str, mutation: &Mutation) -> anyhow::Result<Written> {
+        let written = self
+            .client
+            .write(|node| node.write::<IgnoredAny>(key, mutation))
+            .await;
+        written.map_or_else(|error| outcome(&error), |_| Ok(Written::Done))
+    }
+}
+
+/// The writes of one entry, the oldest value first. All have the same context, so they stay siblings.
+fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
+    let values = write.entry.values.iter().rev();
+    values.filter_map(|value| match value {
+        Content::Json(value) => Some(BatchPut {
+            key: write.entry.key.clone(),
+            value: value.clone(),
+            context: Some(write.context.clone()),
+        }),
+        Content::Raw(_) => None,
+    })
+}
+
+/// An error if no other key would fare better.
+fn outcome(error: &ClientError) -> anyhow::Result<Written> {
+    let why = error.why().to_owned();
+    match error.code() {
+        None => Ok(Written::Unsure(error.to_string())),
+        Some(ErrorCode::ReadOnly | ErrorCode::NotAuthenticated | ErrorCode::NotAllowed) => {
+            Err(anyhow!(why))
+        }
+        Some(_) if error.is_temporary() => Ok(Written::Unsure(why)),
+        Some(_) => Ok(Written::Refused(why)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use fake_node::{FakeNode, ok};
+    use ringmaster_shared::json_text::JsonText;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Writes "new" and its sibling "old" into a fake cluster. `put` answers the n-th write, and `get` reads after
+    /// n writes. Returns the entries of each write.
+    async fn settle(
+        saved: &Saved,
+        put: impl Fn(usize) -> Value + Send + 'static,
+        get: impl Fn(usize) -> Value + Send + 'static,
+    ) -> (Tally, Vec<Value>) {
+        let written = Arc::new(Mutex::new(Vec::new()));
+        let log = written.clone();
+        let node = FakeNode::start(move |request, body| {
+            let mut writes = log.lock().expect("no panic");
+            let results = if request.ends_with("/put") {
+                writes.push(body["entries"].clone());
+                put(writes.len())
+            } else {
+                json!([get(writes.len())])
+            };
+            ok(&json!({"results": results, "succeeded": 1, "failed": 1}))
+        })
+        .await;
+        let client = crate::fixture::client(std::slice::from_ref(&node.address));
+        let cluster = Cluster::new(&client, |_| {});
+        let value = |text: &str| Content::Json(JsonText::string(text));
+        let entry = Entry {
+            key: "k".to_owned(),
+            values: vec![value("new"), value("old")],
+        };
+        let id = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
+        let tally = cluster.settle(&id, vec![entry], saved).await;
+        let writes = written.lock().expect("no panic").clone();
+        (tally.expect("written"), writes)
+    }
+
+    fn stored() -> Value {
+        json!({"key": "k", "status": 200, "answer": {}})
+    }
+
+    fn late() -> Value {
+        let answer = json!({"error": "late", "code": "DEADLINE_EXCEEDED", "details": {"outcome": "unknown"}});
+        json!({"key": "k", "status": 504, "answer": answer})
+    }
+
+    /// The write of both siblings after a read of [`found`], the newest last.
+    fn both() -> Value {
+        json!([
+            {"key": "k", "value": "old", "context": "c"},
+            {"key": "k", "value": "new", "context": "c"},
+        ])
+    }
+
+    fn found(values: &[&str]) -> Value {
+        let siblings: Vec<Value> = values.iter().map(|value| json!({"value": value})).collect();
+        let answer = json!({"value": values[0], "siblings": siblings, "context": "c"});
+        json!({"key": "k", "status": 200, "answer": answer})
+    }
+
+    fn absent() -> Value {
+        let answer = json!({"error": "key not found", "code": "KEY_NOT_FOUND"});
+        json!({"key": "k", "status": 404, "answer": answer})
+    }
+
+    #[tokio::test]
+    async fn a_repeated_write_replaces_the_siblings_that_were_stored() {
+        let put = |write| match write {
+            // the older value is stored, the newer one is not
+            1 => json!([stored(), late()]),
+            _ => json!([stored(), stored()]),
+        };
+        let get = |writes| match writes {
+            0 => absent(),
+            1 => found(&["old"]),
+            _ => found(&["new", "old"]),
+        };
+        let (tally, writes) = settle(&Saved::default(), put, get).await;
+        assert_eq!((tally.added, tally.kept), (1, 0), "{tally:?}");
+        assert_eq!(writes[1..], [both()]);
+    }
+
+    /// The cluster has "old" from before, which the write replaces.
+    #[tokio::test]
+    async fn all_siblings_are_written_again_if_nothing_was_stored() {
+        let put = |write| match write {
+            1 => json!([late(), late()]),
+            _ => json!([stored(), stored()]),
+        };
+        let mut saved = Saved::default();
+        saved.add("k", "c");
+        let get = |writes| match writes {
+            2 => found(&["new", "old"]),
+            _ => found(&["old"]),
+        };
+        let (tally, writes) = settle(&saved, put, get).await;
+        assert_eq!(tally.replaced, 1, "{tally:?}");
+        assert_eq!(writes, [both(), both()]);
+    }
+
+    #[tokio::test]
+    async fn what_a_client_writes_at_the_same_moment_replaces_the_restored_value() {
+        let put = |write| match write {
+            1 => json!([stored(), stored()]),
+            _ => json!([stored()]),
+        };
+        let get = |writes| match writes {
+            0 => absent(),
+            1 => found(&["new", "client", "old"]),
+            _ => found(&["client"]),
+        };
+        let (tally, writes) = settle(&Saved::default(), put, get).await;
+        assert_eq!((tally.added, tally.changed), (0, 1), "{tally:?}");
+        let client = json!([{"key": "k", "value": "client", "context": "c"}]);
+        assert_eq!(writes[1..], [client]);
+    }
+
+    #[tokio::test]
+    async fn a_key_that_a_client_deletes_stays_deleted() {
+        let put = |_| json!([stored(), stored()]);
+        let (tally, writes) = settle(&Saved::default(), put, |_| absent()).await;
+        assert_eq!((tally.changed, writes.len()), (1, 1), "{tally:?}");
+    }
+}

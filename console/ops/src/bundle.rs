@@ -1,0 +1,178 @@
+//! A bundle: what all nodes of a cluster answered at one moment, in a file for a colleague.
+//!
+//! It has the answers of the nodes, not the state of a console. To open it, the console applies them as if they came
+//! from a connection, with the clock of that moment. So the screens need no code for files.
+
+mod file;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use ringmaster_shared::{
+    api::{
+        history::HistoryResponse,
+        log::{LogLevel, LogResponse},
+        membership::ObservationsResponse,
+        ring::ClusterResponse,
+    },
+    event::Event,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    cluster::{Arrival, Cluster, NodeReport, Report},
+    doctor::{Finding, diagnose, verdict::Verdict},
+    link::LinkView,
+};
+
+/// Increased when consoles that know only the previous format could not read a file.
+const FORMAT: u32 = 1;
+/// Nothing gets stale while the clock stands still.
+const INTERVAL_MS: u64 = 60_000;
+
+/// The findings come first, for readers without the console.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Bundle {
+    format: u32,
+    /// Version of the console that wrote it.
+    written_by: String,
+    pub time: Timestamp,
+    pub cluster_id: String,
+    /// Follows from the answers, as the findings do.
+    #[serde(skip_deserializing)]
+    pub verdict: Option<Verdict>,
+    #[serde(skip_deserializing)]
+    pub findings: Vec<Finding>,
+    endpoints: Vec<String>,
+    /// Address of the node whose view the screens show.
+    viewer: String,
+    nodes: Vec<NodeAnswers>,
+    /// Once a second, oldest first: only time shows which nodes are slow.
+    looks: Vec<Look>,
+}
+
+/// The answers of a node, named like the routes.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeAnswers {
+    pub address: String,
+    /// Why it did not answer a route.
+    pub missing: BTreeMap<String, String>,
+    pub cluster: Option<ClusterResponse>,
+    /// Only of the viewer, which asks all members.
+    pub observations: Option<ObservationsResponse>,
+    pub events: Vec<Event>,
+    pub history: Option<HistoryResponse>,
+    pub log: Option<LogResponse>,
+    pub metrics: Option<String>,
+}
+
+/// One status request to each node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Look {
+    /// Since the first one.
+    pub ms: u32,
+    pub time: Timestamp,
+    pub answers: Vec<NodeReport>,
+}
+
+impl Bundle {
+    /// `viewer` is the address of one of the nodes. There is at least one look.
+    pub fn new(
+        endpoints: &[String],
+        viewer: String,
+        mut nodes: Vec<NodeAnswers>,
+        looks: Vec<Look>,
+    ) -> Self {
+        for log in nodes.iter_mut().filter_map(|node| node.log.as_mut()) {
+            // the others may show requests
+            log.lines.retain(|line| line.level <= LogLevel::Info);
+        }
+        let mut bundle = Self {
+            format: FORMAT,
+            written_by: env!("CARGO_PKG_VERSION").to_owned(),
+            time: looks.last().map_or(Timestamp::UNIX_EPOCH, |look| look.time),
+            cluster_id: String::new(),
+            verdict: None,
+            findings: Vec::new(),
+            endpoints: endpoints.to_vec(),
+            viewer,
+            nodes,
+            looks,
+        };
+        let (cluster, Arrival { now_ms, utc }) = bundle.replay();
+        let status = cluster.status.as_ref().map(|s| &s.value.cluster);
+        bundle.cluster_id = status.map_or(String::new(), |s| s.cluster_id.clone());
+        bundle.findings = diagnose(&cluster, &bundle.link(), now_ms, utc);
+        bundle.verdict = Verdict::of(&cluster, &bundle.findings, now_ms);
+        bundle
+    }
+
+    /// The nodes that do not answer, with the reason.
+    pub fn silent(&self) -> BTreeMap<String, String> {
+        let answers = self.looks.last().into_iter().flat_map(|look| &look.answers);
+        let silent = answers.filter_map(|answer| {
+            let why = answer.result.as_ref().err()?.clone();
+            Some((answer.address.clone(), why))
+        });
+        silent.collect()
+    }
+
+    /// The knowledge of a console that watched the cluster, and the moment of the last look.
+    pub fn replay(&self) -> (Cluster, Arrival) {
+        let mut cluster = Cluster::default();
+        let mut at = Arrival {
+            now_ms: 0,
+            utc: self.time,
+        };
+        for node in &self.nodes {
+            cluster.apply(Report::Events(node.events.clone()), at);
+        }
+        let viewer = self.nodes.iter().find(|node| node.address == self.viewer);
+        let picture = viewer.and_then(|node| node.cluster.as_ref());
+        for look in &self.looks {
+            at = Arrival {
+                now_ms: look.ms.into(),
+                utc: look.time,
+            };
+            if let Some(picture) = picture {
+                let report = Report::ClusterState {
+                    picture: Box::new(picture.clone()),
+                    interval_ms: INTERVAL_MS,
+                };
+                cluster.apply(report, at);
+            }
+            for answer in &look.answers {
+                let report = NodeReport {
+                    interval_ms: INTERVAL_MS,
+                    ..answer.clone()
+                };
+                cluster.apply(Report::Node(Box::new(report)), at);
+            }
+            cluster.sample(at);
+        }
+        if let Some(observations) = viewer.and_then(|node| node.observations.clone()) {
+            let report = Report::Observations {
+                observations: Box::new(observations),
+                interval_ms: INTERVAL_MS,
+            };
+            cluster.apply(report, at);
+        }
+        for history in self.nodes.iter().filter_map(|node| node.history.clone()) {
+            cluster.apply(Report::History(Box::new(history)), at);
+        }
+        for log in self.nodes.iter().filter_map(|node| node.log.clone()) {
+            cluster.apply(Report::Log(log.node_id.clone(), Ok(log)), at);
+        }
+        (cluster, at)
+    }
+
+    /// The connection of a console that shows this bundle.
+    pub fn link(&self) -> LinkView {
+        LinkView {
+            is_file: true,
+            ..LinkView::without_feed(self.viewer.clone(), &self.endpoints)
+        }
+    }
+}

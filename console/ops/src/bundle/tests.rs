@@ -1,0 +1,73 @@
+//! What a bundle keeps, and which files are refused.
+
+use ringmaster_shared::api::log::LogLine;
+
+use super::*;
+use crate::fixture::{
+    self,
+    bundle::{answers, bundle_of, looks},
+};
+
+#[test]
+fn a_slow_node_is_named() {
+    let cluster = fixture::healthy().cluster;
+    let mut looks = looks(&cluster);
+    for look in &mut looks[1..] {
+        look.answers[2].rtt_ms = 620;
+    }
+    let nodes = answers(&cluster);
+    let viewer = nodes[0].address.clone();
+    let bundle = Bundle::new(&[], viewer, nodes, looks);
+    let titles: Vec<&str> = bundle.findings.iter().map(|f| f.title.as_str()).collect();
+    assert!(
+        titles
+            .iter()
+            .any(|t| t.starts_with("node-3 is much slower")),
+        "{titles:?}"
+    );
+}
+
+#[test]
+fn lines_that_may_show_requests_are_left_out() {
+    let cluster = fixture::healthy().cluster;
+    let mut nodes = answers(&cluster);
+    let line = |level| LogLine {
+        number: 1,
+        timestamp: fixture::utc(),
+        level,
+        text: format!("{level:?}"),
+    };
+    nodes[0].log = Some(LogResponse {
+        node_id: fixture::id("node-1"),
+        generation: 1,
+        lines: [
+            LogLevel::Error,
+            LogLevel::Info,
+            LogLevel::Debug,
+            LogLevel::Trace,
+        ]
+        .map(line)
+        .into(),
+    });
+    let viewer = nodes[0].address.clone();
+    let bundle = Bundle::new(&[], viewer, nodes, looks(&cluster));
+    let lines = &bundle.nodes[0].log.as_ref().expect("kept").lines;
+    let left: Vec<&str> = lines.iter().map(|line| line.text.as_str()).collect();
+    assert_eq!(left, ["Error", "Info"]);
+}
+
+#[test]
+fn a_damaged_file_is_refused() {
+    let file = bundle_of(&fixture::one_dead().cluster)
+        .encode()
+        .expect("a file");
+    for length in [3, 20, file.len() / 2, file.len() - 1] {
+        let why = Bundle::decode(&file[..length]).expect_err("cut off");
+        assert!(why.to_string().contains("cut off"), "{length}: {why:#}");
+    }
+    for at in (20..file.len()).step_by(file.len() / 7) {
+        let mut file = file.clone();
+        file[at] ^= 0x10;
+        assert!(Bundle::decode(&*file).is_err(), "byte {at}");
+    }
+}

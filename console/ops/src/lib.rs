@@ -1,0 +1,22 @@
+//! What an operator does with a cluster, written once for the verbs and the dashboard.
+//!
+//! Nothing here parses arguments, draws, prints or chooses an exit code. Decisions are pure functions of what the nodes
+//! answered; runners send requests through [`ringmaster_client`] and report their progress as values.
+
+pub mod archive;
+pub mod bulk;
+pub mod bundle;
+pub mod certificate;
+pub mod change;
+pub mod cluster;
+pub mod connect;
+pub mod doctor;
+#[cfg(any(test, feature = "fixtures"))]
+pub mod fixture;
+pub mod format;
+pub mod link;
+pub mod merge;
+pub mod order;
+pub mod procedure;
+pub mod progress;
+pub mod reports;

@@ -1,0 +1,479 @@
+//! Runs the [`Link`] state machine: opens feeds, polls, requests the status of every node, and passes
+//! the data to the console. It owns all network tasks of the link, which end with it.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    time::{Duration, Instant},
+};
+
+use ringmaster_client::{
+    Client,
+    admin::{EventMark, ObservationScope},
+};
+use ringmaster_shared::{
+    api::{
+        health::StatusResponse,
+        membership::MembersResponse,
+        ring::{ClusterResponse, RingResponse},
+    },
+    feed::{Frame, FrameBody},
+    id::Epoch,
+    load_history::STEP_S,
+};
+use tokio::{
+    sync::mpsc,
+    task::{AbortHandle, JoinSet},
+    time::{MissedTickBehavior, interval, sleep},
+};
+
+use super::{
+    FrameKind, Input, LARGE_FROM, Link, LinkView, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
+    seen::{NewEvents, TaskReport},
+    websocket,
+};
+use crate::cluster::{NodeReport, Report, sees_only_itself};
+
+/// Queued reports of network tasks.
+const SEEN_QUEUE: usize = 256;
+/// Queued commands of the console.
+const COMMAND_QUEUE: usize = 8;
+/// Interval of status requests to a node, in a cluster of up to [`NODES_AT_FULL_PACE`].
+const ASK_INTERVAL_MS: u64 = 2_000;
+/// How often the console looks which requests are due.
+const ASK_TICK_MS: u64 = ASK_INTERVAL_MS / 4;
+/// In larger clusters the interval grows, so that the load stays the same.
+const NODES_AT_FULL_PACE: u64 = 20;
+
+/// What the link passes to its owner.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Update {
+    Link(Box<LinkView>),
+    Report(Report),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkCommand {
+    RetryNow,
+}
+
+/// The console's handle of the link. Dropping it ends the link.
+#[derive(Debug)]
+pub struct LinkHandle {
+    commands: mpsc::Sender<LinkCommand>,
+}
+
+impl LinkHandle {
+    /// Never blocks; if the queue is full, a retry is already pending.
+    pub fn retry_now(&self) {
+        let _ = self.commands.try_send(LinkCommand::RetryNow);
+    }
+}
+
+/// Starts the link. `epoch` is the zero of the console's clock.
+pub fn spawn<M: From<Update> + Send + 'static>(
+    endpoints: &[String],
+    client: &Client,
+    epoch: Instant,
+    out: mpsc::Sender<M>,
+) -> LinkHandle {
+    let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
+    let (seen_tx, seen_rx) = mpsc::channel(SEEN_QUEUE);
+    let driver = Driver {
+        link: Link::new(endpoints, epoch.elapsed().as_millis() as u64),
+        client: client.with_timeout(Duration::from_millis(POLL_TIMEOUT_MS)),
+        epoch,
+        out,
+        seen: seen_tx,
+        feeds: HashMap::new(),
+        tasks: JoinSet::new(),
+        asking: HashSet::new(),
+        asked_ms: BTreeMap::new(),
+        without_gap: HashSet::new(),
+        event_marks: BTreeMap::new(),
+        shown: None,
+        table_of: None,
+        fetching_table: false,
+    };
+    tokio::spawn(driver.run(orders, seen_rx));
+    LinkHandle { commands }
+}
+
+struct Driver<M> {
+    link: Link,
+    client: Client,
+    epoch: Instant,
+    out: mpsc::Sender<M>,
+    seen: mpsc::Sender<TaskReport>,
+    feeds: HashMap<TryId, AbortHandle>,
+    /// All tasks of the link; aborted when the driver is dropped.
+    tasks: JoinSet<()>,
+    /// Addresses with a running status request.
+    asking: HashSet<String>,
+    /// Time of the last status request to each address.
+    asked_ms: BTreeMap<String, u64>,
+    /// Addresses of nodes whose load in the last hour the console has without a gap.
+    without_gap: HashSet<String>,
+    /// Where to continue with the events of the node at each address.
+    event_marks: BTreeMap<String, EventMark>,
+    shown: Option<LinkView>,
+    /// Epoch and digest of the ring whose table the console has.
+    table_of: Option<(Epoch, String)>,
+    fetching_table: bool,
+}
+
+/// The console has ended.
+struct Gone;
+
+impl<M: From<Update>> Driver<M> {
+    async fn run(
+        mut self,
+        mut orders: mpsc::Receiver<LinkCommand>,
+        mut seen: mpsc::Receiver<TaskReport>,
+    ) {
+        let mut asks = interval(Duration::from_millis(ASK_TICK_MS));
+        asks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let wait = self.link.deadline_ms().saturating_sub(self.now_ms());
+            let step = tokio::select! {
+                order = orders.recv() => match order {
+                    Some(LinkCommand::RetryNow) => self.input(Input::RetryNow).await,
+                    None => return,
+                },
+                Some(report) = seen.recv() => self.take(report).await,
+                _ = asks.tick() => {
+                    self.ask_nodes();
+                    Ok(())
+                }
+                () = sleep(Duration::from_millis(wait.min(60_000))) => self.input(Input::Tick).await,
+                Some(_) = self.tasks.join_next() => Ok(()),
+            };
+            if step.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.epoch.elapsed().as_millis() as u64
+    }
+
+    /// Passes an input to the state machine, runs its outputs, and reports a changed view.
+    async fn input(&mut self, input: Input) -> Result<(), Gone> {
+        let now_ms = self.now_ms();
+        let outputs = self.link.handle(input, now_ms, rand::random());
+        for output in outputs {
+            match output {
+                Output::OpenFeed { id, address } => {
+                    let feed = websocket::run(id, address, self.client.clone(), self.seen.clone());
+                    self.feeds.insert(id, self.tasks.spawn(feed));
+                }
+                Output::CloseFeed { id } => {
+                    if let Some(feed) = self.feeds.remove(&id) {
+                        feed.abort();
+                    }
+                }
+                Output::Poll { id, address } => self.poll(id, address),
+            }
+        }
+        let view = LinkView {
+            access: self.client.access().clone(),
+            ..self.link.view()
+        };
+        if self.shown.as_ref() != Some(&view) {
+            self.shown = Some(view.clone());
+            self.send(Update::Link(Box::new(view))).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&self, msg: Update) -> Result<(), Gone> {
+        self.out.send(msg.into()).await.map_err(|_| Gone)
+    }
+
+    async fn take(&mut self, seen: TaskReport) -> Result<(), Gone> {
+        match seen {
+            TaskReport::Frame { id, frame } => self.frame(id, frame).await,
+            TaskReport::Pong { id, rtt_ms } => self.input(Input::Pong { id, rtt_ms }).await,
+            TaskReport::FeedEnded { id, reason } => {
+                self.feeds.remove(&id);
+                self.input(Input::FeedEnded { id, reason }).await
+            }
+            TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await,
+            TaskReport::Asked { report, events } => self.asked(*report, events).await,
+            TaskReport::Observed(report) => self.send(Update::Report(report)).await,
+            TaskReport::History { address, history } => {
+                self.without_gap.insert(address);
+                let Some(history) = history else {
+                    return Ok(());
+                };
+                self.send(Update::Report(Report::History(history))).await
+            }
+            TaskReport::Table(ring) => {
+                self.fetching_table = false;
+                let Some(ring) = ring else {
+                    return Ok(());
+                };
+                self.table_of = Some((ring.epoch, ring.digest.clone()));
+                self.send(Update::Report(Report::Ring(ring))).await
+            }
+        }
+    }
+
+    async fn frame(&mut self, id: TryId, frame: Box<Frame>) -> Result<(), Gone> {
+        let seq = frame.seq;
+        let kind = match frame.body {
+            FrameBody::Snapshot(_) => FrameKind::Snapshot { seq },
+            _ => FrameKind::Other { seq },
+        };
+        let alone = status_of(&frame).map(sees_only_itself);
+        let addresses = members_of(&frame).map(member_addresses);
+        self.input(Input::Frame { id, kind, alone }).await?;
+        if !self.link.is_live(id) {
+            return Ok(());
+        }
+        // a node that sees only itself knows the other members from the ring
+        let members = if self.link.is_isolated() {
+            ring_of(&frame).map(ring_members)
+        } else {
+            addresses.map(Input::Members)
+        };
+        if let Some(members) = members {
+            self.input(members).await?;
+        }
+        if let Some(ring) = ring_of(&frame) {
+            self.fetch_table_if_missing(ring);
+        }
+        self.send(Update::Report(Report::Frame(frame))).await
+    }
+
+    fn poll(&mut self, id: TryId, address: String) {
+        let (client, seen) = (self.client.clone(), self.seen.clone());
+        self.tasks.spawn(async move {
+            let asked = Instant::now();
+            let result = client.node(&address).cluster().await;
+            let result = result.map(Box::new).map_err(|e| e.why().to_owned());
+            let rtt_ms = asked.elapsed().as_millis() as u64;
+            let _ = seen.send(TaskReport::Polled { id, rtt_ms, result }).await;
+        });
+    }
+
+    async fn polled(
+        &mut self,
+        id: TryId,
+        rtt_ms: u64,
+        result: Result<Box<ClusterResponse>, String>,
+    ) -> Result<(), Gone> {
+        // Too late: another answer won, or the feed is back.
+        if !self.link.is_polling(id) {
+            return Ok(());
+        }
+        match result {
+            Ok(picture) => {
+                let alone = sees_only_itself(&picture.status);
+                let accepted = self.link.accepts_answer(id, alone);
+                let answered = Input::PollAnswered { id, rtt_ms, alone };
+                self.input(answered).await?;
+                if !accepted {
+                    return Ok(());
+                }
+                let members = if alone {
+                    ring_members(&picture.ring)
+                } else {
+                    Input::Members(member_addresses(&picture.members))
+                };
+                self.input(members).await?;
+                let interval_ms = POLL_INTERVAL_MS;
+                let report = Report::ClusterState {
+                    picture,
+                    interval_ms,
+                };
+                self.send(Update::Report(report)).await
+            }
+            Err(reason) => self.input(Input::PollFailed { id, reason }).await,
+        }
+    }
+
+    /// Requests the status of every node that is due, and the membership views from the connected one.
+    fn ask_nodes(&mut self) {
+        let addresses = self.link.addresses();
+        let now_ms = self.now_ms();
+        let interval_ms = ask_interval_ms(addresses.len());
+        self.asked_ms.retain(|a, _| addresses.contains(a));
+        self.event_marks.retain(|a, _| addresses.contains(a));
+        self.without_gap.retain(|a| addresses.contains(a));
+        let current = self.link.endpoint().map(str::to_owned);
+        let observed = if addresses.len() < LARGE_FROM {
+            ObservationScope::All
+        } else {
+            ObservationScope::Trouble
+        };
+        for address in addresses {
+            let last = self.asked_ms.get(&address);
+            let is_first = last.is_none();
+            let late_ms = last.map_or(0, |at| now_ms.saturating_sub(at + interval_ms));
+            if late_ms > STEP_S * 1000 {
+                // this program was suspended
+                self.without_gap.remove(&address);
+            }
+            let due = last.is_none_or(|at| now_ms >= at + interval_ms);
+            if !due || !self.asking.insert(address.clone()) {
+                continue;
+            }
+            // a node whose pauses are in step with the requests would seem fast
+            let shift = rand::random_range(0..=interval_ms / 2);
+            let asked_ms = (now_ms + interval_ms / 4).saturating_sub(shift);
+            self.asked_ms.insert(address.clone(), asked_ms);
+            let delay = if is_first {
+                0
+            } else {
+                rand::random_range(0..ASK_TICK_MS)
+            };
+            let mark = self.event_marks.get(&address).copied().unwrap_or_default();
+            let observe = (current.as_ref() == Some(&address)).then_some(observed);
+            let wanted = Wanted {
+                mark,
+                observe,
+                history: !self.without_gap.contains(&address),
+            };
+            let (client, seen) = (self.client.clone(), self.seen.clone());
+            self.tasks.spawn(async move {
+                sleep(Duration::from_millis(delay)).await;
+                ask(client, address, wanted, interval_ms, seen).await;
+            });
+        }
+    }
+
+    async fn asked(&mut self, report: NodeReport, events: Option<NewEvents>) -> Result<(), Gone> {
+        let address = report.address.clone();
+        self.asking.remove(&address);
+        let result = report.result.as_ref().map(|_| ()).map_err(Clone::clone);
+        if result.is_err() {
+            self.without_gap.remove(&address);
+        }
+        if let Some(NewEvents { events, mark }) = events {
+            self.event_marks.insert(address.clone(), mark);
+            if !events.is_empty() {
+                self.send(Update::Report(Report::Events(events))).await?;
+            }
+        }
+        self.send(Update::Report(Report::Node(Box::new(report))))
+            .await?;
+        self.input(Input::Asked { address, result }).await
+    }
+
+    /// Fetches the ring's table once, because the feed's first snapshot omits it.
+    fn fetch_table_if_missing(&mut self, ring: &RingResponse) {
+        let stamp = (ring.epoch, ring.digest.clone());
+        if !ring.table.is_empty() || ring.ring.partitions == 0 {
+            self.table_of = Some(stamp);
+            return;
+        }
+        let Some(address) = self.link.endpoint().map(str::to_owned) else {
+            return;
+        };
+        if self.table_of.as_ref() == Some(&stamp) || self.fetching_table {
+            return;
+        }
+        self.fetching_table = true;
+        let (client, seen) = (self.client.clone(), self.seen.clone());
+        self.tasks.spawn(async move {
+            let ring = client.node(&address).ring().await.ok().map(Box::new);
+            let _ = seen.send(TaskReport::Table(ring)).await;
+        });
+    }
+}
+
+/// What to request with the status of a node.
+struct Wanted {
+    /// Events after this one.
+    mark: EventMark,
+    /// The membership views.
+    observe: Option<ObservationScope>,
+    /// Its load in the last hour.
+    history: bool,
+}
+
+/// Requests a node's status and what else is wanted.
+async fn ask(
+    client: Client,
+    address: String,
+    wanted: Wanted,
+    interval_ms: u64,
+    seen: mpsc::Sender<TaskReport>,
+) {
+    let asked = Instant::now();
+    let result = client.node(&address).status().await;
+    let result = result.map_err(|e| e.why().to_owned());
+    let rtt_ms = asked.elapsed().as_millis() as u64;
+    let mut events = None;
+    if let Ok(status) = &result {
+        let new = client
+            .node(&address)
+            .events(status.node.generation, wanted.mark)
+            .await;
+        events = new.ok().map(|(events, mark)| NewEvents { events, mark });
+        if let Some(which) = wanted.observe
+            && let Ok(observations) = client.node(&address).observations(which).await
+        {
+            let report = Report::Observations {
+                observations: Box::new(observations),
+                interval_ms,
+            };
+            let _ = seen.send(TaskReport::Observed(report)).await;
+        }
+    }
+    let has_answered = result.is_ok();
+    let report = Box::new(NodeReport {
+        address: address.clone(),
+        result,
+        rtt_ms,
+        interval_ms,
+    });
+    let _ = seen.send(TaskReport::Asked { report, events }).await;
+    // only now the console knows the node for sure
+    if has_answered && wanted.history {
+        let history = match client.node(&address).history().await {
+            Ok(history) => Some(Box::new(history)),
+            Err(error) if error.is_unsupported() => None,
+            Err(_) => return,
+        };
+        let _ = seen.send(TaskReport::History { address, history }).await;
+    }
+}
+
+fn ask_interval_ms(nodes: usize) -> u64 {
+    ASK_INTERVAL_MS * (nodes as u64).div_ceil(NODES_AT_FULL_PACE).max(1)
+}
+
+fn member_addresses(members: &MembersResponse) -> Vec<String> {
+    let addresses = members.cluster_members.values();
+    addresses.map(|m| m.address.clone()).collect()
+}
+
+fn ring_members(ring: &RingResponse) -> Input {
+    Input::RingMembers(ring.nodes.iter().map(|n| n.address.clone()).collect())
+}
+
+fn ring_of(frame: &Frame) -> Option<&RingResponse> {
+    match &frame.body {
+        FrameBody::Snapshot(s) => Some(&s.ring),
+        FrameBody::Delta(d) => d.ring.as_ref(),
+        _ => None,
+    }
+}
+
+fn status_of(frame: &Frame) -> Option<&StatusResponse> {
+    match &frame.body {
+        FrameBody::Snapshot(s) => Some(&s.status),
+        FrameBody::Delta(d) => d.status.as_ref(),
+        _ => None,
+    }
+}
+
+fn members_of(frame: &Frame) -> Option<&MembersResponse> {
+    match &frame.body {
+        FrameBody::Snapshot(s) => Some(&s.members),
+        FrameBody::Delta(d) => d.members.as_ref(),
+        _ => None,
+    }
+}

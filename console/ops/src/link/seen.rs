@@ -1,0 +1,55 @@
+//! Reports of the network tasks to the driver.
+
+use ringmaster_client::admin::EventMark;
+use ringmaster_shared::{
+    api::{
+        history::HistoryResponse,
+        ring::{ClusterResponse, RingResponse},
+    },
+    event::Event,
+    feed::Frame,
+};
+
+use super::TryId;
+use crate::cluster::{NodeReport, Report};
+
+#[derive(Debug)]
+pub(super) enum TaskReport {
+    Frame {
+        id: TryId,
+        frame: Box<Frame>,
+    },
+    Pong {
+        id: TryId,
+        rtt_ms: u64,
+    },
+    FeedEnded {
+        id: TryId,
+        reason: String,
+    },
+    Polled {
+        id: TryId,
+        rtt_ms: u64,
+        result: Result<Box<ClusterResponse>, String>,
+    },
+    /// The result of a direct status request.
+    Asked {
+        report: Box<NodeReport>,
+        events: Option<NewEvents>,
+    },
+    Observed(Report),
+    /// The load of a node in the last hour; older nodes have none.
+    History {
+        address: String,
+        history: Option<Box<HistoryResponse>>,
+    },
+    /// The ring with its table, if it could be fetched.
+    Table(Option<Box<RingResponse>>),
+}
+
+/// Events since the last request.
+#[derive(Debug)]
+pub(super) struct NewEvents {
+    pub(super) events: Vec<Event>,
+    pub(super) mark: EventMark,
+}

@@ -1,0 +1,284 @@
+//! Merges one cluster into another after a split brain. The nodes of the losing cluster are ordered,
+//! one after the other, to push their data into the other cluster and to join it.
+//!
+//! The daemon does the work and loses no data. A node is done when it serves in the other cluster.
+//! `ringmaster adopt` merges the nodes that it is given, and the dashboard whole clusters.
+
+pub mod order;
+mod runner;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, Error as ClientError, admin::Node};
+use ringmaster_shared::{
+    api::{health::StatusResponse, membership::MembersResponse, ring::RingNode},
+    id::NodeId,
+};
+use serde::Serialize;
+
+use crate::procedure::Refusal;
+pub use runner::run;
+
+/// The clusters to merge, each by some of its nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sides {
+    /// Nodes of the cluster that is merged into the other, `host:port`.
+    pub losing: Vec<String>,
+    /// Nodes of the cluster that remains.
+    pub into: Vec<String>,
+}
+
+/// One node of the losing cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Step {
+    pub node_id: NodeId,
+    pub endpoint: String,
+    /// The cluster it belongs to now.
+    pub cluster_id: String,
+    /// `pending`, `already_there`, `adopted` or `failed`.
+    pub state: &'static str,
+    pub message: String,
+}
+
+impl Step {
+    pub fn is_pending(&self) -> bool {
+        self.state == "pending"
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Plan {
+    /// The cluster that remains.
+    pub into_cluster: String,
+    pub steps: Vec<Step>,
+    /// Members of the losing cluster that are not merged: data that only they have stays there.
+    pub left_out: Vec<String>,
+}
+
+/// The state of both clusters.
+#[derive(Debug, Clone)]
+pub struct Survey {
+    /// The remaining cluster and its members.
+    into: MembersResponse,
+    /// Whether the remaining cluster refuses nodes without certificates.
+    requires_tls: bool,
+    losing: Vec<Losing>,
+}
+
+/// A node of a losing cluster, as it describes itself.
+#[derive(Debug, Clone)]
+struct Losing {
+    endpoint: String,
+    status: StatusResponse,
+    members: MembersResponse,
+    ring: Vec<RingNode>,
+}
+
+impl Survey {
+    /// Members of the losing clusters that were not asked, with their newest addresses.
+    ///
+    /// Gossip alone is not enough: a lone survivor that has restarted knows the others only from the
+    /// ring.
+    fn unasked(&self) -> BTreeMap<&NodeId, &str> {
+        let into = &self.into.cluster_id;
+        let left = || {
+            self.losing
+                .iter()
+                .filter(move |n| n.status.cluster.cluster_id != *into)
+        };
+        let ring = left().flat_map(|n| &n.ring);
+        let ring = ring.map(|n| (&n.id, n.address.as_str()));
+        let heard = left().flat_map(|n| n.members.cluster_members.values());
+        let heard = heard.map(|m| (&m.node_id, m.address.as_str()));
+        let mut all: BTreeMap<&NodeId, &str> = ring.chain(heard).collect();
+        all.retain(|id, _| !self.losing.iter().any(|n| n.status.node.id == **id));
+        all
+    }
+
+    fn belongs_to_losing(&self, status: &StatusResponse) -> bool {
+        let id = &status.cluster.cluster_id;
+        let mut losing = self.losing.iter().map(|n| &n.status.cluster.cluster_id);
+        *id != self.into.cluster_id && losing.any(|known| known == id)
+    }
+}
+
+async fn ask(client: &Client, endpoint: &str) -> Result<Losing, ClientError> {
+    Ok(Losing {
+        endpoint: endpoint.to_owned(),
+        status: client.node(endpoint).status().await?,
+        members: client.node(endpoint).members().await?,
+        ring: client.node(endpoint).ring().await?.nodes,
+    })
+}
+
+/// How each cluster is reached. A token of one is never sent to the other.
+#[derive(Clone)]
+pub struct Clients {
+    pub losing: Client,
+    pub into: Client,
+}
+
+impl From<Client> for Clients {
+    fn from(both: Client) -> Self {
+        Self {
+            losing: both.clone(),
+            into: both,
+        }
+    }
+}
+
+/// Asks the named nodes. Every one must answer: a merge that stops half-way is worse than none.
+pub async fn survey(clients: &Clients, sides: &Sides) -> Result<Survey, ClientError> {
+    let client = clients.into.with_endpoints(&sides.into);
+    let into = client.read(Node::members).await;
+    let status = client.read(Node::status).await;
+    let access = status.ok().and_then(|status: StatusResponse| status.access);
+    let losing = sides.losing.iter();
+    let losing = join_all(losing.map(|endpoint| ask(&clients.losing, endpoint))).await;
+    Ok(Survey {
+        into: into?,
+        requires_tls: access.is_some_and(|access| access.enforced),
+        losing: losing.into_iter().collect::<Result<_, _>>()?,
+    })
+}
+
+/// Like [`survey`], with all members of the losing clusters that answer.
+pub async fn survey_whole(clients: &Clients, sides: &Sides) -> Result<Survey, ClientError> {
+    let client = &clients.losing;
+    let mut survey = survey(clients, sides).await?;
+    let mut silent: BTreeSet<NodeId> = BTreeSet::new();
+    loop {
+        let unasked = survey.unasked().into_iter();
+        let unasked = unasked.filter(|(id, _)| !silent.contains(*id));
+        let answers = join_all(
+            unasked.map(|(id, address)| async move { (id.clone(), ask(client, address).await) }),
+        );
+        let answers = answers.await;
+        if answers.is_empty() {
+            return Ok(survey);
+        }
+        for (id, answer) in answers {
+            match answer {
+                // another node may use its address
+                Ok(node) if node.status.node.id == id && survey.belongs_to_losing(&node.status) => {
+                    survey.losing.push(node);
+                }
+                _ => {
+                    silent.insert(id);
+                }
+            }
+        }
+    }
+}
+
+/// The nodes to merge, in the order in which they were named.
+pub fn plan(survey: &Survey) -> Result<Plan, Refusal> {
+    let into = &survey.into.cluster_id;
+    if into.is_empty() {
+        return Err(Refusal(format!(
+            "{} belongs to no cluster yet; name a node of the cluster that remains",
+            survey.into.current_node
+        )));
+    }
+    let mut steps: Vec<Step> = Vec::new();
+    for Losing {
+        endpoint,
+        status,
+        members,
+        ..
+    } in &survey.losing
+    {
+        let id = &status.node.id;
+        if steps.iter().any(|s| &s.node_id == id) {
+            continue;
+        }
+        let own = &status.cluster.cluster_id;
+        if own != into
+            && let Some(twin) = survey.into.cluster_members.get(id)
+            && twin.status.is_reachable()
+        {
+            let address = &twin.address;
+            // without the endpoint, a command could reach the twin
+            let mut others = members.cluster_members.values();
+            let way = match others.find(|m| m.node_id != *id && m.status.is_reachable()) {
+                Some(other) => format!(
+                    "remove it from the losing cluster first: ringmaster --endpoint {} leave {id}",
+                    other.address
+                ),
+                None => format!(
+                    "save its keys with ringmaster --endpoint {endpoint} backup, and restore them into the remaining \
+                     cluster"
+                ),
+            };
+            return Err(Refusal(format!(
+                "{id} is also the ID of a live member of the remaining cluster, at {address}; {way}"
+            )));
+        }
+        let has_tls = status.access.as_ref().is_some_and(|access| access.tls);
+        if own != into && survey.requires_tls && !has_tls {
+            return Err(Refusal(format!(
+                "the remaining cluster requires TLS, and {id} has no certificates; give it the files of a new \
+                 node of that cluster, and restart it"
+            )));
+        }
+        steps.push(Step {
+            node_id: id.clone(),
+            endpoint: endpoint.clone(),
+            cluster_id: own.clone(),
+            state: if own == into {
+                "already_there"
+            } else {
+                "pending"
+            },
+            message: String::new(),
+        });
+    }
+    let left_out = survey.unasked().into_iter();
+    Ok(Plan {
+        into_cluster: into.clone(),
+        steps,
+        left_out: left_out
+            .map(|(id, address)| format!("{id} ({address})"))
+            .collect(),
+    })
+}
+
+/// What happens to the keys that both clusters know.
+pub const ON_BOTH_SIDES: [&str; 2] = [
+    "keys written in both clusters keep both values as siblings",
+    "a delete in one hides an older value of the other; reads still name it",
+];
+
+impl Plan {
+    /// The plan in sentences, one a line.
+    pub fn lines(&self) -> Vec<String> {
+        let mut lines = vec![format!("merge into cluster {}", self.into_cluster)];
+        for (n, step) in self.steps.iter().enumerate() {
+            let what = if step.is_pending() {
+                format!("leaves cluster {}, pushes its data, joins", step.cluster_id)
+            } else {
+                "already belongs to it".to_owned()
+            };
+            lines.push(format!(
+                "  {}. {} at {} {what}",
+                n + 1,
+                step.node_id,
+                step.endpoint
+            ));
+        }
+        let kept = if self.left_out.is_empty() {
+            "no data is lost"
+        } else {
+            "no data of these nodes is lost"
+        };
+        lines.extend(ON_BOTH_SIDES.map(|what| format!("  {what}")));
+        lines.push(format!("  {kept}"));
+        lines
+    }
+}
+
+#[cfg(any(test, feature = "fixtures"))]
+pub mod fixture;
+#[cfg(test)]
+mod tests;

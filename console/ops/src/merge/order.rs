@@ -1,0 +1,202 @@
+//! Merges one node: sends the order, and waits until the node serves in the other cluster.
+
+use std::time::Duration;
+
+use ringmaster_client::{
+    Client, Error as ClientError, Outcome,
+    admin::{Order, PATIENT_TIMEOUT},
+};
+use ringmaster_shared::{
+    api::{
+        admin::{AdoptOrder, OrderResponse},
+        health::StatusResponse,
+    },
+    id::Generation,
+    member::Lifecycle,
+};
+use tokio::time::{Instant, sleep};
+
+use super::Step;
+use crate::format::with_node_id;
+
+const POLL: Duration = Duration::from_millis(200);
+
+/// The same for all nodes of a merge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MergeOrder {
+    pub into_cluster: String,
+    /// Nodes of that cluster.
+    pub into: Vec<String>,
+    pub reason: Option<String>,
+    /// For each node.
+    pub timeout: Duration,
+}
+
+/// A report while a node merges.
+pub enum Note {
+    /// The node's answer to the order.
+    Answered(String),
+    /// What it waits for; repeated at each poll.
+    Waits(String),
+}
+
+/// Why a node did not merge.
+pub struct Failure(pub String, pub Cause);
+
+pub enum Cause {
+    /// A request failed, and had no effect.
+    Request(ClientError),
+    /// Another node answers at the address; it got no order.
+    OtherNode,
+    /// The node has, or may have, the order.
+    Incomplete,
+}
+
+/// Returns when the node serves in the other cluster.
+pub async fn merge_one(
+    client: &Client,
+    order: &MergeOrder,
+    step: &Step,
+    mut note: impl FnMut(Note),
+) -> Result<String, Failure> {
+    let began = Instant::now();
+    let before = current_generation(client, step).await?;
+    let answer = send(client, order, step).await?;
+    note(Note::Answered(with_node_id(&step.node_id, &answer.message)));
+    let deadline = began + order.timeout;
+    loop {
+        let status = client.node(&step.endpoint).status().await;
+        let why = match merge_state(&status, &order.into_cluster, step, before) {
+            MergeState::Merged => {
+                return Ok(format!(
+                    "is a member of cluster {}, after {:.1} s",
+                    order.into_cluster,
+                    began.elapsed().as_secs_f64()
+                ));
+            }
+            MergeState::Declined => return Err(Failure(declined(step), Cause::Incomplete)),
+            MergeState::Waiting(why) => why,
+        };
+        if Instant::now() >= deadline {
+            let waited = order.timeout.as_secs();
+            let next = what_next(&status, step);
+            let text = format!("timed out after {waited} s: {why}; {next}");
+            return Err(Failure(text, Cause::Incomplete));
+        }
+        note(Note::Waits(why));
+        sleep(POLL).await;
+    }
+}
+
+/// The generation of the process that will get the order. Read right before the order: a node that
+/// restarted since the plan was made must not look like one that declined it.
+async fn current_generation(client: &Client, step: &Step) -> Result<Generation, Failure> {
+    let status = client.node(&step.endpoint).status().await;
+    let status = status.map_err(|e| Failure(e.to_string(), Cause::Request(e)))?;
+    if status.node.id != step.node_id {
+        let text = format!(
+            "{} answers at its address now; no order was sent",
+            status.node.id
+        );
+        return Err(Failure(text, Cause::OtherNode));
+    }
+    Ok(status.node.generation)
+}
+
+async fn send(client: &Client, order: &MergeOrder, step: &Step) -> Result<OrderResponse, Failure> {
+    let reason = order.reason.as_deref().unwrap_or("split brain");
+    let body = AdoptOrder {
+        seeds: order.into.clone(),
+        reason: Some(reason.to_owned()),
+    };
+    let patient = client.with_timeout(PATIENT_TIMEOUT);
+    let answer = patient
+        .node(&step.endpoint)
+        .order(&Order::Adopt(body))
+        .await;
+    answer.map_err(|error: ClientError| {
+        let why = error.to_string();
+        match error.outcome() {
+            Outcome::NotStored => Failure(why, Cause::Request(error)),
+            Outcome::Stored | Outcome::Unknown => Failure(why, Cause::Incomplete),
+        }
+    })
+}
+
+/// The progress of a node that got the order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum MergeState {
+    /// It is a member of the remaining cluster. One that still recovers may need data of those that follow.
+    Merged,
+    /// Why it is not done yet.
+    Waiting(String),
+    /// It restarted and serves in its old cluster. It will not merge any more, because it contacts the
+    /// seeds before it serves.
+    Declined,
+}
+
+/// `before`: the generation of the process that accepted the order.
+fn merge_state(
+    status: &Result<StatusResponse, ClientError>,
+    into: &str,
+    step: &Step,
+    before: Generation,
+) -> MergeState {
+    let status = match status {
+        Ok(status) => status,
+        Err(error) => return MergeState::Waiting(error.why().to_owned()),
+    };
+    if status.node.id != step.node_id {
+        return MergeState::Waiting(format!("{} answers at its address", status.node.id));
+    }
+    let waits = status.node.waiting_for.as_ref();
+    let waits = waits.map_or(String::new(), |w| format!(", waiting for: {w}"));
+    let lifecycle = status.node.lifecycle;
+    let cluster = &status.cluster.cluster_id;
+    match lifecycle {
+        Lifecycle::Serving | Lifecycle::Recovering if cluster == into => MergeState::Merged,
+        Lifecycle::Serving | Lifecycle::Recovering
+            if *cluster == step.cluster_id && status.node.generation > before =>
+        {
+            MergeState::Declined
+        }
+        other if cluster == into => MergeState::Waiting(format!("it is {}{waits}", other.as_str())),
+        other => MergeState::Waiting(format!(
+            "it is not in the other cluster yet, but {}{waits}",
+            other.as_str()
+        )),
+    }
+}
+
+fn declined(step: &Step) -> String {
+    format!(
+        "it did not merge, and stays in cluster {} with all its data; its log has the reason \
+         (`SEED_REFUSED`; without such a line, it stopped before it had saved the order). Merge it \
+         again when it can reach the other cluster",
+        step.cluster_id
+    )
+}
+
+/// What happens to a node after the timeout. Only a node that has left its cluster is certain to
+/// continue.
+fn what_next(status: &Result<StatusResponse, ClientError>, step: &Step) -> String {
+    let endpoint = &step.endpoint;
+    match status {
+        Ok(status) if status.node.id != step.node_id => {
+            format!("find out where {} runs now", step.node_id)
+        }
+        Ok(status) if status.cluster.cluster_id != step.cluster_id => {
+            "it continues by itself".to_owned()
+        }
+        Ok(_) => format!(
+            "it has not left its cluster yet; check \
+             `ringmaster status --endpoint {endpoint}` and its log"
+        ),
+        Err(_) => "check its log, and start it if it is down: it then continues to merge, or logs \
+                   `SEED_REFUSED` if it stays in its cluster"
+            .to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

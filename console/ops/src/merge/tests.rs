@@ -1,0 +1,167 @@
+use std::time::Duration;
+
+use fake_node::{FakeNode, ok};
+use ringmaster_shared::{
+    api::{admin::OrderResponse, health::AccessStatus, membership::MemberInfo},
+    member::Lifecycle,
+};
+use tokio::{
+    sync::{mpsc, watch},
+    time::timeout,
+};
+
+use super::{
+    fixture::{remaining, states, survey_of},
+    *,
+};
+use crate::fixture::{self, id};
+
+#[test]
+fn each_node_is_asked_in_the_order_given() {
+    let plan = plan(&survey_of(&["x", "y"])).expect("a plan");
+    assert_eq!(states(&plan), ["pending", "pending"]);
+    assert_eq!(plan.into_cluster, fixture::CLUSTER);
+    assert!(plan.left_out.is_empty());
+    assert!(plan.lines()[1].contains("1. x at x:1 leaves"));
+}
+
+#[test]
+fn what_a_node_lacks_is_found_before_it_leaves_its_cluster() {
+    let mut case = survey_of(&["x"]);
+    case.requires_tls = true;
+    let refusal = plan(&case).expect_err("without certificates").0;
+    assert!(refusal.contains("x has no certificates"), "{refusal}");
+    case.losing[0].status.access = Some(AccessStatus {
+        tls: true,
+        ..AccessStatus::default()
+    });
+    assert_eq!(states(&plan(&case).expect("a plan")), ["pending"]);
+
+    for (losing, way) in [
+        (&["node-1", "x"][..], "--endpoint x:1 leave node-1"),
+        (&["node-1"], "--endpoint node-1:1 backup"),
+    ] {
+        let refusal = plan(&survey_of(losing)).expect_err("an ID in use").0;
+        assert!(refusal.contains(way), "{refusal}");
+    }
+}
+
+#[test]
+fn merged_nodes_are_skipped_and_unnamed_members_are_reported() {
+    let mut case = survey_of(&["x", "y"]);
+    case.losing[0].status.cluster.cluster_id = fixture::CLUSTER.to_owned();
+    assert_eq!(
+        states(&plan(&case).expect("a plan")),
+        ["already_there", "pending"]
+    );
+    let mut case = survey_of(&["x", "y"]);
+    case.losing.pop();
+    assert_eq!(plan(&case).expect("a plan").left_out, ["y (y:1)"]);
+}
+
+#[test]
+fn members_known_only_from_the_ring_are_reported_too() {
+    // after a restart, gossip knows no other node
+    let mut case = survey_of(&["x", "y"]);
+    case.losing.pop();
+    let heard = &mut case.losing[0].members.cluster_members;
+    heard.retain(|member, _| *member == id("x"));
+    let plan = plan(&case).expect("a plan");
+    assert_eq!(plan.left_out, ["y (y:0)"]);
+    let said = plan.lines().pop().expect("lines");
+    assert!(said.ends_with("no data of these nodes is lost"), "{said}");
+}
+
+#[test]
+fn an_id_that_is_live_in_both_clusters_is_refused() {
+    let why = plan(&survey_of(&["node-2"])).expect_err("refused").0;
+    assert!(why.contains("node-2 is also the ID"), "{why}");
+    let mut case = survey_of(&["node-2"]);
+    let twin = case.into.cluster_members.get_mut(&id("node-2"));
+    twin.expect("a member").status = ringmaster_shared::member::MemberStatus::Dead;
+    assert!(plan(&case).is_ok(), "this replaces the dead member");
+}
+
+/// Answers as `node` of a losing cluster, which lists `other` at its address.
+async fn answering(node: Losing, other: (&str, &str)) -> FakeNode {
+    let Losing {
+        status,
+        mut members,
+        ring,
+        ..
+    } = node;
+    let (name, address) = (id(other.0), other.1.to_owned());
+    let like = members.cluster_members[&status.node.id].clone();
+    let other = MemberInfo {
+        node_id: name.clone(),
+        address,
+        ..like
+    };
+    members.cluster_members.insert(name, other);
+    let mut whole = fixture::cluster(3).ring.expect("a ring").value;
+    whole.nodes = ring;
+    FakeNode::start(move |request, _| match request {
+        "GET /api/v1/status" => ok(&status),
+        "GET /api/v1/ring" => ok(&whole),
+        _ => ok(&members),
+    })
+    .await
+}
+
+#[tokio::test]
+async fn members_that_were_not_named_are_merged_unless_another_node_has_their_address() {
+    let clients = crate::fixture::client(&[]).into();
+    let stays = FakeNode::start(|_, _| ok(&remaining())).await;
+    let node = |name: &str| survey_of(&[name]).losing.remove(0);
+    let z = answering(node("z"), ("z", "z:1")).await;
+    for (listed, merged, left_out) in [("z", vec!["x", "z"], 0), ("y", vec!["x"], 1)] {
+        let x = answering(node("x"), (listed, &z.address)).await;
+        let sides = Sides {
+            losing: vec![x.address.clone()],
+            into: vec![stays.address.clone()],
+        };
+        let survey = survey_whole(&clients, &sides).await.expect("both answer");
+        let plan = plan(&survey).expect("a plan");
+        let names: Vec<&str> = plan.steps.iter().map(|s| s.node_id.as_str()).collect();
+        assert_eq!(names, merged);
+        assert_eq!(plan.left_out.len(), left_out, "{:?}", plan.left_out);
+    }
+}
+
+#[tokio::test]
+async fn a_cancel_gives_no_order_to_the_next_node() {
+    let node = survey_of(&["x"]).losing.remove(0);
+    let status = node.status.clone();
+    let x = FakeNode::start(move |request, _| match request {
+        "GET /api/v1/status" => ok(&status),
+        _ => ok(&OrderResponse {
+            node_id: id("x"),
+            accepted: true,
+            lifecycle: Lifecycle::Draining,
+            message: "restarts".to_owned(),
+        }),
+    })
+    .await;
+    let mut plan = plan(&survey_of(&["x", "y"])).expect("a plan");
+    plan.steps[0].endpoint.clone_from(&x.address);
+    let (cancel, cancelled) = watch::channel(false);
+    let (progress, mut reports) = mpsc::channel(100);
+    let client = crate::fixture::client(&[]);
+    let merge = tokio::spawn(run(client, plan, Vec::new(), progress, cancelled));
+    let ended = async {
+        loop {
+            let report = reports.recv().await.expect("an outcome");
+            if report.waiting_for.is_some() {
+                cancel.send_replace(true);
+            }
+            if let Some(end) = report.outcome {
+                return end.expect_err("cancelled");
+            }
+        }
+    };
+    let end = timeout(Duration::from_secs(30), ended).await;
+    let end = end.expect("the cancel ends it");
+    merge.await.expect("it ends");
+    let want = "x has its order and continues; the nodes after it got none";
+    assert!(end.contains(want), "{end}");
+}

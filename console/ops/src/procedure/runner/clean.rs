@@ -1,0 +1,254 @@
+//! Runs a clean restart: all nodes to standby, gossip state cleared, nodes started one by one.
+//!
+//! A restart that is taken over begins again with "stop all", whatever the state of the nodes: that is as
+//! clean, and simpler than to find out what was done.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use ringmaster_client::admin::Order;
+use ringmaster_client::{Error as ClientError, Outcome};
+use ringmaster_shared::{
+    api::admin::{StandbyOrder, StartOrder},
+    id::NodeId,
+    member::Lifecycle,
+};
+
+use super::{HOLD, HOLD_SECONDS, Runner, Stop};
+use crate::{
+    procedure::{
+        Gate,
+        clean::{self, gates},
+        gate_timeout::StandbyRenewal,
+        lease::Lease,
+        survey::{Survey, members, statuses},
+    },
+    progress::{Job, StepState, Target},
+};
+
+impl Runner {
+    pub(super) async fn clean(&mut self, endpoints: &[String]) -> Result<String, Stop> {
+        let began = Instant::now();
+        let mut survey = Survey::take_and_try(&self.client, endpoints).await?;
+        let plan = if let Job::Finish(taken) = self.job.clone() {
+            self.take_lease(&survey.in_order_of(&taken.nodes)).await?;
+            survey = self.wait_until_none_stops(endpoints).await?;
+            let own = self.lease.as_ref().map(Lease::id);
+            clean::plan(&survey, own.as_deref()).map_err(|r| Stop::Failed(r.0))?
+        } else {
+            let plan = clean::plan(&survey, None).map_err(|r| Stop::Failed(r.0))?;
+            self.take_lease(&plan.order).await?;
+            plan
+        };
+        self.lay_out_clean(&plan);
+        self.open(0).await?;
+        self.record.close(
+            StepState::Done,
+            format!(
+                "{} of {} answer, epoch {}",
+                plan.order.len(),
+                plan.order.len(),
+                plan.epoch
+            ),
+        );
+        let result = self.clean_steps(&plan).await;
+        if let Err(stop) = &result {
+            // reported before the nodes are started, which takes time
+            self.record.close(StepState::Failed, stop.sentence());
+            if !matches!(stop, Stop::TakenOver(_)) {
+                self.start_all(&survey).await;
+            }
+        }
+        result?;
+        Ok(format!(
+            "clean restart done in {:.1} s",
+            began.elapsed().as_secs_f64()
+        ))
+    }
+
+    /// The previous console may have ordered nodes to stop just before the takeover.
+    async fn wait_until_none_stops(&mut self, endpoints: &[String]) -> Result<Survey, Stop> {
+        let client = self.client.clone();
+        self.gate(&[], || async {
+            match Survey::take(&client, endpoints).await {
+                Ok(survey) => gates::none_stops(&survey),
+                Err(e) => Gate::Waiting(e.to_string()),
+            }
+        })
+        .await?;
+        Ok(Survey::take(&self.client, endpoints).await?)
+    }
+
+    fn lay_out_clean(&mut self, plan: &clean::Plan) {
+        let mut titles = vec![
+            "preflight".to_owned(),
+            "stop all".into(),
+            "clear gossip".into(),
+        ];
+        titles.push(format!("bootstrap {}", plan.bootstrap().id));
+        titles.extend(plan.order.iter().skip(1).map(|t| format!("start {}", t.id)));
+        titles.push("verify".into());
+        let nodes = plan.order.iter().map(|t| t.id.clone()).collect();
+        self.record.lay_out(nodes, titles);
+    }
+
+    async fn clean_steps(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+        let client = self.client.clone();
+        self.open(1).await?;
+        let orders = self.orders()?;
+        let order = Order::Standby(standby());
+        self.holds = StandbyRenewal::new(self.began.elapsed(), HOLD);
+        for target in &plan.order {
+            self.check()?;
+            // recorded first: the node may get the order although its answer is lost
+            self.sent.insert(target.id.clone());
+            self.record.writes_are_refused();
+            if let Err(error) = self.send_order(&orders, target, &order).await {
+                if error.outcome() == Outcome::NotStored {
+                    self.sent.remove(&target.id);
+                }
+                return Err(error.into());
+            }
+        }
+        // checked twice, in case a node is in standby only for a moment
+        let mut detail = String::new();
+        for _ in 0..2 {
+            detail = self
+                .gate(&plan.order, || async {
+                    gates::barrier(&plain(statuses(&client, &plan.order).await))
+                })
+                .await?;
+        }
+        let standing = plain(statuses(&client, &plan.order).await);
+        if let Some(why) = gates::forgot(plan, &standing) {
+            return Err(Stop::Failed(why));
+        }
+        self.record
+            .close(StepState::Done, format!("{detail}, checked twice"));
+
+        self.open(2).await?;
+        for target in &plan.order {
+            orders.node(&target.address).clear_gossip().await?;
+        }
+        self.record
+            .close(StepState::Done, format!("{} of {0}", plan.order.len()));
+
+        self.start_in_order(plan).await?;
+
+        self.open(plan.order.len() + 3).await?;
+        let detail = self
+            .gate(&[], || async {
+                gates::verified(plan, &plain(statuses(&client, &plan.order).await))
+            })
+            .await?;
+        for target in &plan.order {
+            self.pass_canary(target).await?;
+        }
+        self.remove_canary().await;
+        self.record.close(
+            StepState::Done,
+            format!("{detail}, canary through every node"),
+        );
+        Ok(())
+    }
+
+    async fn start_in_order(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+        let client = self.client.clone();
+        let bootstrap = plan.bootstrap();
+        let mut started: Vec<Target> = Vec::new();
+        for (n, target) in plan.order.iter().enumerate() {
+            self.open(n + 3).await?;
+            self.renew_holds(&plan.order[n..]).await;
+            let seeds = if n == 0 {
+                Vec::new()
+            } else {
+                vec![bootstrap.address.clone()]
+            };
+            self.order(target, &Order::Start(StartOrder { seeds: Some(seeds) }))
+                .await?;
+            started.push(target.clone());
+            let held = &plan.order[n + 1..];
+            let own = || async {
+                let status = statuses(&client, std::slice::from_ref(target)).await;
+                let own = plain(status).into_iter().next().map(|(_, s)| s);
+                own.unwrap_or_else(|| Err("no answer".into()))
+            };
+            let detail = if n == 0 {
+                self.gate(held, || async { gates::bootstrapped(plan, &own().await) })
+                    .await?
+            } else {
+                let ids: Vec<NodeId> = started.iter().map(|t| t.id.clone()).collect();
+                self.gate(held, || async {
+                    match gates::started(&target.id, &own().await) {
+                        Gate::Met(_) => {
+                            gates::agreed(&ids, &plain(members(&client, &started).await))
+                        }
+                        not_yet => not_yet,
+                    }
+                })
+                .await?
+            };
+            self.watch_writes(&started).await;
+            self.record.close(StepState::Done, detail);
+        }
+        Ok(())
+    }
+
+    /// Renews the hold time of nodes in standby that do not know leases, if it is due. Nodes that are still
+    /// stopping are left alone.
+    pub(super) async fn renew_holds(&mut self, waiting: &[Target]) {
+        let Some(lease) = &self.lease else { return };
+        let waiting = waiting.iter().filter(|t| lease.is_unknown_to(&t.id));
+        let waiting: Vec<Target> = waiting.cloned().collect();
+        if waiting.is_empty() || !self.holds.due(self.began.elapsed()) {
+            return;
+        }
+        let order = Order::Standby(standby());
+        let renewed = statuses(&self.client, &waiting).await.into_iter();
+        let held = renewed.filter_map(|(target, status)| {
+            (status.ok()?.node.lifecycle == Lifecycle::Standby).then_some(target)
+        });
+        let held: Vec<Target> = held.collect();
+        let failed = join_all(held.iter().map(|target| async {
+            let answer = self.client.node(&target.address).order(&order).await;
+            let why = answer.err()?;
+            Some(format!(
+                "{}: its standby was not extended: {why}",
+                target.id
+            ))
+        }));
+        for line in failed.await.into_iter().flatten() {
+            self.record.log(&line);
+        }
+    }
+
+    /// Stops the clock of refused writes as soon as a write succeeds.
+    async fn watch_writes(&mut self, started: &[Target]) {
+        if !self.record.are_writes_refused() {
+            return;
+        }
+        for target in started {
+            if self.canary.write(&self.client, target).await.is_ok() {
+                self.record.writes_pass();
+                return;
+            }
+        }
+    }
+}
+
+fn standby() -> StandbyOrder {
+    StandbyOrder {
+        hold_seconds: Some(HOLD_SECONDS),
+        reason: Some("clean restart".to_owned()),
+    }
+}
+
+/// Answers by node, with errors as text, for the pure gates.
+pub(super) fn plain<T>(
+    answers: Vec<(Target, Result<T, ClientError>)>,
+) -> Vec<(NodeId, Result<T, String>)> {
+    answers
+        .into_iter()
+        .map(|(t, r)| (t.id, r.map_err(|e| e.to_string())))
+        .collect()
+}

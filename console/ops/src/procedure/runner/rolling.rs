@@ -1,0 +1,122 @@
+//! Runs a rolling restart: one node after the other, each only when its gate permits, and the next only
+//! when it is back.
+
+use std::time::Instant;
+
+use futures_util::future::join_all;
+use ringmaster_client::admin::Order;
+use ringmaster_shared::api::admin::RestartOrder;
+
+use super::{Runner, Stop};
+use crate::{
+    procedure::{Gate, rolling, survey::Survey},
+    progress::{Job, StepState, Target},
+};
+
+impl Runner {
+    pub(super) async fn rolling(&mut self, endpoints: &[String]) -> Result<String, Stop> {
+        let began = Instant::now();
+        let survey = Survey::take_and_try(&self.client, endpoints).await?;
+        // after a takeover the node of the current step restarts again: it is unknown whether it did
+        let (order, done, detail) = if let Job::Finish(taken) = &self.job {
+            let order = survey.in_order_of(&taken.nodes);
+            let detail = format!("taken over from {}", taken.operator);
+            (order, taken.step.saturating_sub(1), detail)
+        } else {
+            let plan = rolling::plan(&survey, self.job == Job::Upgrade);
+            let plan = plan.map_err(|r| Stop::Failed(r.0))?;
+            let detail = format!("{} nodes answer and agree", survey.targets.len());
+            (plan.order, 0, detail)
+        };
+        self.take_lease(&order).await?;
+        let mut titles = vec!["preflight".to_owned()];
+        titles.extend(order.iter().map(|t| format!("restart {}", t.id)));
+        let nodes = order.iter().map(|t| t.id.clone()).collect();
+        self.record.lay_out(nodes, titles);
+        self.record.open(0);
+        self.test_restarts(order.get(done..).unwrap_or_default())
+            .await?;
+        self.record.close(StepState::Done, detail);
+        let everyone = survey.targets.iter();
+        let everyone: Vec<String> = everyone.map(|t| t.address.clone()).collect();
+        for (n, target) in order.iter().enumerate() {
+            if n < done {
+                self.record.open(n + 1);
+                let detail = "restarted before the take-over".to_owned();
+                self.record.close(StepState::Done, detail);
+                continue;
+            }
+            self.open(n + 1).await?;
+            self.roll(target, &everyone).await?;
+        }
+        self.remove_canary().await;
+        Ok(format!(
+            "rolling restart of {} nodes done in {:.1} s",
+            order.len().saturating_sub(done),
+            began.elapsed().as_secs_f64()
+        ))
+    }
+
+    /// Fails if a node could not start again, before any node restarts.
+    async fn test_restarts(&self, targets: &[Target]) -> Result<(), Stop> {
+        let orders = self.orders()?;
+        let test = Order::Restart(RestartOrder {
+            check_only: true,
+            ..RestartOrder::default()
+        });
+        let answers = join_all(
+            targets
+                .iter()
+                .map(|target| orders.node(&target.address).order(&test)),
+        );
+        for answer in answers.await {
+            match answer {
+                // if such a node does not return, the restart stops before the next one
+                Err(error) if error.is_unsupported() => {}
+                answer => drop(answer?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn roll(&mut self, target: &Target, everyone: &[String]) -> Result<(), Stop> {
+        let client = self.client.clone();
+        let fresh = || async { Survey::take(&client, everyone).await };
+        self.gate(&[], || async {
+            match fresh().await {
+                Ok(survey) => rolling::may_go(&survey, &target.id),
+                Err(e) => Gate::Waiting(e.to_string()),
+            }
+        })
+        .await?;
+        let before = self.client.node(&target.address).status().await?;
+        let order = RestartOrder {
+            reason: Some("rolling restart".to_owned()),
+            ..RestartOrder::default()
+        };
+        if let Some(lease) = &self.lease {
+            lease.restarts(&target.id);
+        }
+        let ordered = self.order(target, &Order::Restart(order)).await;
+        if let (Err(_), Some(lease)) = (&ordered, &self.lease) {
+            lease.stays();
+        }
+        ordered?;
+        let old = before.node.generation;
+        let detail = self
+            .gate(&[], || async {
+                match fresh().await {
+                    Ok(survey) => rolling::is_back(&survey, &target.id, old),
+                    Err(e) => Gate::Waiting(e.to_string()),
+                }
+            })
+            .await?;
+        if let Some(lease) = &self.lease {
+            lease.renew().await;
+        }
+        self.pass_canary(target).await?;
+        self.record
+            .close(StepState::Done, format!("{detail}, canary passed"));
+        Ok(())
+    }
+}

@@ -1,0 +1,264 @@
+use std::sync::{Arc, Mutex};
+
+use fake_node::{Reply, ok, refused};
+use ringmaster_shared::{
+    api::data::{ReadResponse, ReadResult},
+    error::ErrorCode,
+    member::Lifecycle,
+};
+use serde_json::Value;
+
+use super::*;
+use crate::procedure::fixture::{Fakes, accepted, id, status};
+
+fn runner(kind: ProcedureKind) -> (Runner, mpsc::Receiver<Progress>, watch::Sender<bool>) {
+    let (progress, reports) = mpsc::channel(10_000);
+    let (cancel, cancelled) = watch::channel(false);
+    let wires = RunnerChannels {
+        progress,
+        cancel: cancelled,
+    };
+    let client = crate::fixture::client(&[]);
+    (
+        Runner::new(client, Job::Begin(kind), wires),
+        reports,
+        cancel,
+    )
+}
+
+fn read_of(value: &Value) -> Reply {
+    ok(&ReadResponse {
+        key: canary::KEY.to_owned(),
+        value: value.into(),
+        raw: None,
+        siblings: None,
+        context: "c".to_owned(),
+        responsible_node: id("a"),
+        replication_nodes: vec![id("a")],
+        read_result: ReadResult {
+            nodes_responded: vec![id("a")],
+            quorum_achieved: true,
+            repaired: vec![],
+        },
+        timestamp: 0,
+    })
+}
+
+fn written() -> Reply {
+    ok(&serde_json::json!({
+        "key": canary::KEY, "context": "c", "responsible_node": "a", "replication_nodes": ["a"],
+        "replication_result": {"successful_nodes": ["a"], "failed_nodes": [], "quorum_achieved": true},
+        "timestamp": 0
+    }))
+}
+
+/// The canary key on one node. The first `stale` reads return an old value.
+#[derive(Default)]
+struct Kept {
+    value: Value,
+    stale: usize,
+    reads: usize,
+    deleted: usize,
+}
+
+async fn keeping(
+    kept: &Arc<Mutex<Kept>>,
+    on_read: impl Fn(usize) + Send + Sync + 'static,
+) -> Fakes {
+    let kept = kept.clone();
+    Fakes::start(&["a"], move |_, request, body| {
+        let mut kept = kept.lock().expect("unpoisoned");
+        match request.split_once(' ')? {
+            ("PUT", _) => {
+                kept.value = body["value"].clone();
+                Some(written())
+            }
+            ("DELETE", _) => {
+                kept.deleted += 1;
+                Some(written())
+            }
+            ("GET", path) if path.starts_with("/api/v1/data/") => {
+                kept.reads += 1;
+                on_read(kept.reads);
+                let old = kept.reads <= kept.stale;
+                Some(read_of(if old { &Value::Null } else { &kept.value }))
+            }
+            _ => None,
+        }
+    })
+    .await
+}
+
+#[tokio::test]
+async fn the_canary_passes_only_when_the_written_value_is_read() {
+    let kept = Arc::new(Mutex::new(Kept {
+        stale: 2,
+        ..Kept::default()
+    }));
+    let node = keeping(&kept, |_| {}).await;
+    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart);
+    let passed = runner.pass_canary(&node.target(0, "a")).await;
+    assert!(passed.is_ok(), "in the end");
+    assert_eq!(kept.lock().expect("unpoisoned").reads, 3);
+    assert_eq!(runner.progress().waiting_for, None, "it has passed");
+}
+
+#[tokio::test]
+async fn a_run_that_ends_early_deletes_its_canary() {
+    let kept = Arc::new(Mutex::new(Kept {
+        stale: usize::MAX,
+        ..Kept::default()
+    }));
+    let (mut runner, _reports, cancel) = runner(ProcedureKind::RollingRestart);
+    let node = keeping(&kept, move |reads| {
+        if reads == 2 {
+            let _ = cancel.send(true);
+        }
+    });
+    let node = node.await;
+    let stopped = runner.pass_canary(&node.target(0, "a")).await;
+    let Err(stop) = stopped else {
+        panic!("it never read what it wrote");
+    };
+    let end = runner.end(Err(stop)).await;
+    assert_eq!(
+        end.outcome,
+        Some(Err("cancelled by the operator".to_owned()))
+    );
+    assert_eq!(kept.lock().expect("unpoisoned").deleted, 1);
+    assert_eq!(end.log, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_canary_that_remains_is_logged() {
+    let node = Fakes::start(&["a"], |_, request, _| {
+        request.starts_with("PUT").then(written)
+    })
+    .await;
+    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart);
+    let target = node.target(0, "a");
+    let client = runner.client.clone();
+    runner.canary.write(&client, &target).await.expect("put");
+    let end = runner
+        .end(Err(Stop::Failed("for a reason".to_owned())))
+        .await;
+    assert_eq!(end.log.len(), 1, "{:?}", end.log);
+    assert!(
+        end.log[0].contains("ringmaster del ringmaster:canary"),
+        "{:?}",
+        end.log
+    );
+}
+
+/// `a` enters standby and starts, `b` refuses, `c` gets no order.
+#[tokio::test]
+async fn nodes_that_got_no_order_are_not_waited_for() {
+    let stands = Arc::new(Mutex::new(false));
+    let node_a = stands.clone();
+    let nodes = Fakes::start(&["a", "b", "c"], move |name, request, _| {
+        let mut stands = node_a.lock().expect("unpoisoned");
+        match (name, request) {
+            ("a", "POST /api/v1/admin/standby") => {
+                *stands = true;
+                Some(accepted("a", "holds"))
+            }
+            (_, "POST /api/v1/admin/standby") => Some(refused(ErrorCode::Conflict, "not now")),
+            ("a", "POST /api/v1/admin/start") => Some(accepted("a", "starts from memory")),
+            ("a", "GET /api/v1/status") if *stands => Some(ok(&status("a", Lifecycle::Standby, 5))),
+            _ => None,
+        }
+    })
+    .await;
+    let (runner, mut reports, _cancel) = runner(ProcedureKind::CleanRestart);
+    let end = runner.run(&nodes.endpoints()).await;
+    let why = end.outcome.expect("ended").expect_err("failed");
+    assert!(why.contains("not now"), "{why}");
+    let told = "starting every node in standby from the state on its disk";
+    assert_eq!(end.log, ["a: holds", told, "a: starts from memory"]);
+    // the step is reported as failed before the nodes are started
+    let mut seen = 0;
+    while let Ok(progress) = reports.try_recv() {
+        if progress.log.last().is_some_and(|line| line == told) {
+            seen += 1;
+            assert_eq!(progress.steps[1].state, StepState::Failed, "{progress:?}");
+        }
+    }
+    assert!(seen > 0, "the start of the nodes is reported");
+}
+
+#[tokio::test]
+async fn while_no_node_is_stopped_no_write_is_refused() {
+    let nodes = Fakes::start(&["a", "b", "c"], |_, request, _| {
+        (request == "POST /api/v1/admin/standby").then(|| {
+            // long enough to be counted
+            std::thread::sleep(Duration::from_millis(5));
+            refused(ErrorCode::Conflict, "not now")
+        })
+    })
+    .await;
+    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart);
+    let end = runner.run(&nodes.endpoints()).await;
+    assert!(end.outcome.is_some_and(|o| o.is_err()));
+    assert_eq!(
+        end.log,
+        ["no node was sent to standby: all continue as before"]
+    );
+    assert_eq!(end.writes_refused_ms, 0);
+}
+
+#[test]
+fn the_advice_for_a_node_without_an_order_depends_on_its_state() {
+    assert!(
+        back::left_to_itself(Some(Lifecycle::Draining)).starts_with("it starts by itself 10 s")
+    );
+    assert!(back::left_to_itself(Some(Lifecycle::Serving)).starts_with("it continues as before"));
+    assert!(back::left_to_itself(None).ends_with("if not, start it"));
+}
+
+/// The node grants the lease, but refuses to renew it once it is in standby; `holder` has taken it over.
+async fn losing_the_lease(holder: Option<&'static str>) -> (Progress, usize) {
+    let told = Arc::new(Mutex::new(false));
+    let starts = Arc::new(Mutex::new(0));
+    let (is_told, started) = (told.clone(), starts.clone());
+    let nodes = Fakes::start(&["a"], move |name, request, body| {
+        let mut told = is_told.lock().expect("unpoisoned");
+        match request {
+            "POST /api/v1/admin/procedure" if *told && body["action"] == "renew" => {
+                let details = holder.map_or(Value::Null, |by| serde_json::json!({"operator": by}));
+                let details = serde_json::json!({ "procedure": details });
+                Some(Reply::refusal(409, "CONFLICT", &details))
+            }
+            "POST /api/v1/admin/procedure" => Some(ok(&serde_json::json!({"node_id": name}))),
+            "POST /api/v1/admin/standby" => {
+                *told = true;
+                Some(accepted(name, "holds"))
+            }
+            "POST /api/v1/admin/start" => {
+                *started.lock().expect("unpoisoned") += 1;
+                Some(accepted(name, "starts from memory"))
+            }
+            "GET /api/v1/status" if *told => Some(ok(&status(name, Lifecycle::Standby, 5))),
+            _ => None,
+        }
+    })
+    .await;
+    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart);
+    let end = runner.run(&nodes.endpoints()).await;
+    let starts = *starts.lock().expect("unpoisoned");
+    (end, starts)
+}
+
+#[tokio::test]
+async fn after_a_takeover_no_order_is_given() {
+    let (end, starts) = losing_the_lease(Some("bob@desk")).await;
+    let why = end.outcome.expect("ended").expect_err("taken over");
+    assert!(why.starts_with("taken over by another operator"), "{why}");
+    assert_eq!(starts, 0, "it would break the other's barrier");
+}
+
+#[tokio::test]
+async fn an_expired_lease_ends_the_run_and_the_nodes_are_started() {
+    let (end, starts) = losing_the_lease(None).await;
+    assert!(end.outcome.is_some_and(|o| o.is_err()));
+    assert_eq!(starts, 1);
+}

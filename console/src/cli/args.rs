@@ -1,0 +1,518 @@
+//! The command line.
+
+mod backup;
+mod bundle;
+mod cert;
+mod cluster;
+mod common;
+pub mod completion;
+mod data;
+mod endpoint;
+mod operate;
+#[cfg(test)]
+mod reference;
+mod ring;
+mod token;
+
+use std::{ffi::OsString, path::PathBuf};
+
+use clap::{
+    Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum,
+    error::{ContextKind, ContextValue, ErrorKind},
+    parser::ValueSource,
+};
+use clap_complete::Shell;
+pub use ringmaster_ops::{link::ENDPOINTS_DEFAULT, progress::WAIT_SECONDS};
+use ringmaster_shared::id::NodeId;
+
+pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
+pub use bundle::{BundleArgs, OpenArgs};
+pub use cert::{CertArgs, CertVerb};
+pub use cluster::{AdoptArgs, KeyArgs, KeyringVerb, RefillArgs, RestartArgs};
+pub use common::Common;
+pub use data::{ConsistencyArg, DelArgs, GetArgs, LockArgs, PutArgs};
+pub use endpoint::{endpoint, take_https};
+pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
+pub use ring::{ApplyFlags, ChangeVerb, RingArgs, RingVerb};
+pub use token::{TokenArgs, TokenVerb};
+
+/// Operator's console of a ringd cluster.
+///
+/// Without a verb it opens the dashboard. It connects to the first endpoint that answers and sees the
+/// cluster, switches to another one if the connection is lost, and polls if there is no live feed. It
+/// learns further endpoints from the members. Press ? inside for the keys.
+#[derive(Debug, Clone, Parser)]
+#[command(
+    name = "ringmaster",
+    version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("RINGD_COMMIT"), ")"),
+    after_help = "Examples:\n  \
+        ringmaster wait --members 3 && ringmaster put greeting hello\n  \
+        ringmaster -e db-1:8081,db-2:8081 wait --quorum --timeout 30\n  \
+        ringmaster status --output json | jq .replication.quorum_available\n\n\
+        Exit codes:\n  \
+        0  success\n  \
+        1  the cluster is unhealthy, or the operation failed or has an unknown outcome\n  \
+        2  invalid command line\n  \
+        3  no endpoint answered, nothing was done\n  \
+        4  refused: a precondition does not hold, nothing was done\n  \
+        130  interrupted",
+    args_conflicts_with_subcommands = false
+)]
+pub struct Cli {
+    #[command(flatten)]
+    pub common: Common,
+    #[command(subcommand)]
+    pub verb: Option<Verb>,
+}
+
+impl Cli {
+    /// Parses the command line and the environment; exits if they are invalid.
+    pub fn read() -> Self {
+        let cli = Self::parsed().and_then(Self::checked);
+        cli.unwrap_or_else(|error| with_harmless_tips(error).exit())
+    }
+
+    fn parsed() -> Result<Self, clap::Error> {
+        let words = with_format_after_verb(std::env::args_os().collect());
+        let matches = Self::command().try_get_matches_from(words)?;
+        let mut cli = Self::from_arg_matches(&matches)?;
+        let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let refused = |why: String| Self::command().error(ErrorKind::ValueValidation, why);
+        match (is_flag("endpoints"), is_flag("cluster")) {
+            (true, true) => {
+                let why = "give either --endpoint or --cluster, not both".to_owned();
+                return Err(refused(why));
+            }
+            // a flag counts more than RINGMASTER_CLUSTER
+            (true, false) => cli.common.cluster = None,
+            (false, _) => {}
+        }
+        let is_dashboard = cli.verb.is_none();
+        let used = cli.common.use_cluster(is_dashboard, is_flag);
+        used.map_err(refused)?;
+        if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
+            let named = cli.common.take_named(&mut args.losing).map_err(refused)?;
+            args.losing_access = named;
+            let named = cli.common.take_named(&mut args.into).map_err(refused)?;
+            args.into_access = named;
+        }
+        Ok(cli)
+    }
+
+    /// Checks what a single argument cannot tell.
+    fn checked(self) -> Result<Self, clap::Error> {
+        if let Some(Verb::Batch(BatchVerb::Restart(args))) = &self.verb
+            && !(args.clean || args.rolling || args.finish || args.abort)
+        {
+            return Err(Self::command().error(ErrorKind::MissingRequiredArgument, HOW_TO_RESTART));
+        }
+        self.without_empty_endpoints()
+    }
+
+    /// A trailing comma is allowed.
+    fn without_empty_endpoints(mut self) -> Result<Self, clap::Error> {
+        self.common.endpoints.retain(|e| !e.is_empty());
+        if self.common.endpoints.is_empty() {
+            let why = "no endpoint is given by --endpoint or RINGMASTER_ENDPOINTS";
+            return Err(Self::command().error(ErrorKind::ValueValidation, why));
+        }
+        Ok(self)
+    }
+}
+
+/// Options with a value that may stand before the verb.
+const BEFORE_VERB: [&str; 7] = [
+    "-e",
+    "--endpoint",
+    "--ca-file",
+    "--cluster",
+    "--config",
+    "--color",
+    "--token-file",
+];
+
+/// Accepts `--output` before the verb, like the options of all verbs.
+fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
+    let mut format = Vec::new();
+    let mut at = 1;
+    while let Some(word) = words
+        .get(at)
+        .map(|word| word.to_string_lossy().into_owned())
+    {
+        if word == "-o" || word == "--output" {
+            let end = (at + 2).min(words.len());
+            format.extend(words.drain(at..end));
+        } else if word.starts_with("--output=") || word.starts_with("-o") {
+            format.push(words.remove(at));
+        } else if word.starts_with('-') {
+            at += if BEFORE_VERB.contains(&word.as_str()) {
+                2
+            } else {
+                1
+            };
+        } else {
+            words.splice(at + 1..=at, format);
+            return words;
+        }
+    }
+    words.extend(format);
+    words
+}
+
+const HOW_TO_RESTART: &str = "say how to restart:\n  \
+    --rolling  one node after the other, while the cluster serves\n  \
+    --clean    all nodes at once; reads and writes are refused for some seconds";
+
+/// The verbs that change nothing. Only these are offered after a typo.
+const HARMLESS: [&str; 19] = [
+    "status",
+    "members",
+    "ring",
+    "quorum",
+    "check",
+    "doctor",
+    "wait",
+    "get",
+    "list",
+    "events",
+    "bundle",
+    "open",
+    "backup",
+    "verify",
+    "export",
+    "help",
+    "demo",
+    "completions",
+    "man",
+];
+
+fn with_harmless_tips(mut error: clap::Error) -> clap::Error {
+    let tip = ContextKind::SuggestedSubcommand;
+    let names = match error.remove(tip) {
+        Some(ContextValue::Strings(names)) => names,
+        Some(ContextValue::String(name)) => vec![name],
+        _ => return error,
+    };
+    let names = names.into_iter();
+    let harmless: Vec<String> = names.filter(|n| HARMLESS.contains(&n.as_str())).collect();
+    if !harmless.is_empty() {
+        error.insert(tip, ContextValue::Strings(harmless));
+    }
+    error
+}
+
+#[derive(Debug, Clone, Subcommand)]
+pub enum Verb {
+    #[command(flatten)]
+    Batch(BatchVerb),
+    /// Create the certificates with which nodes use TLS
+    #[command(subcommand)]
+    Cert(CertVerb),
+    /// Create the tokens with which clients log in
+    #[command(subcommand)]
+    Token(TokenVerb),
+    /// Start a local cluster, open the console on it, and stop it on exit
+    Demo(DemoArgs),
+    /// Show the file of `ringmaster bundle` in the dashboard, without a connection
+    Open(OpenArgs),
+    /// Print the completions for a shell
+    Completions { shell: Shell },
+    /// Print the manual page, or write those of all verbs into a directory
+    Man {
+        #[arg(value_name = "DIR")]
+        dir: Option<PathBuf>,
+    },
+}
+
+/// Verbs that need no terminal. One without a text here has it at its arguments, which a text here would hide.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BatchVerb {
+    /// Health of the cluster, with the problems that its nodes report
+    Status(OutputArgs),
+    /// Members with their status and lifecycle
+    Members(OutputArgs),
+    /// Owners of the ring, or the replicas of a key; plan and apply ring changes
+    Ring(RingArgs),
+    /// Which partitions can be read and written, and what one more stopped node would change
+    Quorum(OutputArgs),
+    /// Check views, epochs, quorums and hints on every node; exit 1 if something is wrong
+    Check(OutputArgs),
+    /// Name the problems, their causes and what to do; exit 1 if there are any
+    Doctor(OutputArgs),
+    /// Events of all nodes, the latest last
+    Events(EventsArgs),
+    Bundle(BundleArgs),
+    /// Wait until the cluster is ready, for scripts
+    Wait(WaitArgs),
+    /// Read a key, or several at once
+    Get(GetArgs),
+    /// List the keys that begin with a prefix, in byte order
+    #[command(visible_alias = "ls")]
+    List(ListArgs),
+    /// Write a key, or many from a file
+    #[command(visible_alias = "set")]
+    Put(PutArgs),
+    /// Delete a key, or several
+    #[command(visible_aliases = ["rm", "delete"])]
+    Del(DelArgs),
+    Lock(LockArgs),
+    Backup(BackupArgs),
+    /// Read a backup and compare it with its checksums; exit 1 if it is damaged or too old
+    Verify(VerifyArgs),
+    Restore(RestoreArgs),
+    /// Print all keys and values, one JSON document per line
+    Export(ExportArgs),
+    Import(ImportArgs),
+    /// Restart all nodes, all at once or one after the other
+    Restart(RestartArgs),
+    /// Have nodes forward client requests to the others; they still serve as replicas
+    Drain(DrainArgs),
+    /// Have drained nodes accept client requests again
+    Resume(DrainArgs),
+    /// Restart nodes into standby, where they serve nothing
+    Standby(StandbyArgs),
+    /// End the standby of nodes
+    Start(StartArgs),
+    #[command(flatten)]
+    Change(ChangeVerb<ApplyFlags>),
+    /// Merge a cluster into another one after a split brain: its nodes push their data and join
+    Adopt(AdoptArgs),
+    /// Start to compare and repair the replicas on all members
+    Repair(OutputArgs),
+    /// Accept the loss when several replicas lost their data, so that they can recover
+    Refill(RefillArgs),
+    /// Manage the keys that encrypt gossip
+    #[command(subcommand, visible_alias = "keys")]
+    Keyring(KeyringVerb),
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    #[default]
+    Table,
+    Json,
+}
+
+#[derive(Debug, Clone, Default, Args)]
+pub struct OutputArgs {
+    /// Output format
+    #[arg(long, short = 'o', value_enum, ignore_case = true, default_value_t)]
+    pub output: Output,
+}
+
+/// Wait until the cluster is ready for reads and writes through every member that serves.
+///
+/// Without a condition it waits until every known member serves and every partition has a quorum. A
+/// new cluster does not know its later members yet: give their number with --members.
+#[derive(Debug, Clone, Args)]
+pub struct WaitArgs {
+    /// Wait until at least this many members serve and every partition has a quorum
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
+    pub members: Option<u16>,
+    /// Wait until every partition has a quorum, even if members are down
+    #[arg(long)]
+    pub quorum: bool,
+    /// How long to wait, seconds; then exit 1, or 3 if no endpoint answered
+    #[arg(long, value_name = "SECONDS", default_value_t = READY_SECONDS)]
+    pub timeout: u64,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Default timeout of `wait`, seconds.
+const READY_SECONDS: u64 = 60;
+
+#[derive(Debug, Clone, Args)]
+pub struct DemoArgs {
+    /// Nodes to start
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub nodes: u8,
+    /// Directory for the nodes' data; without it, a temporary one that is removed
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Load this backup, or the latest of these backups
+    #[arg(long, value_name = "DIR")]
+    pub from: Option<PathBuf>,
+    /// The daemon to start; without it, the ringd beside this program, else the one in PATH
+    #[arg(long, value_name = "FILE")]
+    pub ringd: Option<PathBuf>,
+    /// Print the endpoints and wait for Ctrl-C instead of opening the console
+    #[arg(long)]
+    pub no_console: bool,
+}
+
+fn node_id(text: &str) -> Result<NodeId, String> {
+    NodeId::new(text).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    fn parse(line: &str) -> Result<Cli, clap::Error> {
+        Cli::try_parse_from(line.split_whitespace()).and_then(Cli::checked)
+    }
+
+    #[test]
+    fn the_format_may_stand_before_the_verb() {
+        let moved = |line: &str| {
+            let words = line.split(' ').map(OsString::from).collect();
+            let words = with_format_after_verb(words);
+            let words: Vec<String> = words.iter().map(|w| w.to_string_lossy().into()).collect();
+            words.join(" ")
+        };
+        let cases = [
+            ("r -o json status", "r status -o json"),
+            (
+                "r -e a:1 --output=json get k",
+                "r -e a:1 get --output=json k",
+            ),
+            ("r --ascii -ojson get -- -o", "r --ascii get -ojson -- -o"),
+            ("r status -o json", "r status -o json"),
+            ("r -o json", "r -o json"),
+            ("r -e status", "r -e status"),
+            ("r", "r"),
+        ];
+        for (line, want) in cases {
+            assert_eq!(moved(line), want);
+        }
+    }
+
+    #[test]
+    fn the_definition_is_valid() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn a_typo_is_never_led_to_a_verb_that_changes_something() {
+        let told = |line: &str| with_harmless_tips(parse(line).expect_err(line)).to_string();
+        for line in [
+            "rmove node-1",
+            "leav node-1",
+            "adpt",
+            "dell k",
+            "putt k v",
+            "drian n",
+        ] {
+            let told = told(&format!("ringmaster {line}"));
+            assert!(!told.contains("similar"), "{told}");
+        }
+        assert!(told("ringmaster stats").contains("status"));
+        for verb in Cli::command().get_subcommands() {
+            let name = verb.get_name();
+            let changes = ["put", "del", "repair", "refill", "adopt", "keyring"];
+            assert!(!(changes.contains(&name) && HARMLESS.contains(&name)));
+        }
+        let restart = told("ringmaster restart");
+        assert!(
+            restart.contains("--rolling") && restart.contains("--clean"),
+            "{restart}"
+        );
+    }
+
+    #[test]
+    fn lines_are_parsed_or_refused() {
+        let cli = parse("ringmaster --endpoint a:1 --endpoint=b:2,c:3").expect("valid");
+        assert_eq!(cli.common.endpoints, ["a:1", "b:2", "c:3"]);
+        assert!(cli.verb.is_none() && !cli.common.read_only);
+        let cli = parse("ringmaster --endpoint a:1,b:2, --color NEVER").expect("valid");
+        assert_eq!(cli.common.endpoints, ["a:1", "b:2"]);
+        let cli = parse("ringmaster status --endpoint a:1 --output json").expect("valid");
+        assert_eq!(cli.common.endpoints, ["a:1"]);
+        assert_eq!(
+            parse("ringmaster").expect("valid").common.endpoints.len(),
+            3
+        );
+        for good in [
+            "ringmaster get k",
+            "ringmaster put k -5",
+            "ringmaster restart --clean --yes",
+            "ringmaster restart --rolling",
+            "ringmaster demo --no-console",
+            "ringmaster wait",
+            "ringmaster status -o JSON",
+            "ringmaster wait --members 3 --quorum --timeout 5 -o json",
+            "ringmaster get k l m",
+            "ringmaster get --batch keys.txt",
+            "ringmaster put --batch -",
+            "ringmaster put k v --if-absent",
+            "ringmaster put k - --raw",
+            "ringmaster get k --raw",
+            "ringmaster put k v --if-match AVq0w2kA",
+            "ringmaster ring user:42",
+            "ringmaster ring -- plan",
+            "ringmaster ring plan leave node-3 --output json",
+            "ringmaster ring plan join a b c",
+            "ringmaster ring plan cancel",
+            "ringmaster ring apply p1 --wait",
+            "ringmaster leave node-3",
+            "ringmaster replace node-3 node-4 --yes -e a:1",
+            "ringmaster rebalance --yes --timeout 5",
+            "ringmaster adopt --endpoints a:1,b:2 --into c:3 --yes",
+            "ringmaster repair",
+            "ringmaster refill node-1 --accept-loss --yes",
+            "ringmaster ls user: --limit 10",
+            "ringmaster rm k",
+            "ringmaster set k v",
+            "ringmaster keys list",
+            "ringmaster events -f",
+            "ringmaster bundle -o json",
+            "ringmaster open incident.json.gz",
+            "ringmaster start",
+            "ringmaster standby node-1 node-2 --yes",
+            "ringmaster cert create --dir certs node-1=10.0.0.1,db1 node-2",
+            "ringmaster completions bash",
+            "ringmaster backup /backup/ring --keep 14 --rate 20MiB",
+            "ringmaster verify /backup/ring --max-age 26h",
+            "ringmaster restore /backup/ring --prefix user: --overwrite --yes",
+            "ringmaster export user:",
+            "ringmaster import - --yes",
+        ] {
+            assert!(parse(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "ringmaster restart",
+            "ringmaster refill node-1 --yes",
+            "ringmaster restart --clean --rolling",
+            "ringmaster --color=pink",
+            "ringmaster frobnicate",
+            "ringmaster get",
+            "ringmaster demo --nodes 0",
+            "ringmaster wait --members 0",
+            "ringmaster put k",
+            "ringmaster put k v --batch f",
+            "ringmaster put --raw --batch f",
+            "ringmaster get k --raw -o json",
+            "ringmaster put k v --if-match a --if-absent",
+            "ringmaster put k v --if-match a,b",
+            "ringmaster get",
+            "ringmaster get k --batch f",
+            "ringmaster ring plan",
+            "ringmaster ring plan replace a",
+            "ringmaster ring plan join",
+            "ringmaster leave",
+            "ringmaster leave a/b",
+            "ringmaster ring apply",
+            "ringmaster adopt --into c:3",
+            "ringmaster adopt --endpoints a:1",
+            "ringmaster cert create node-1",
+            "ringmaster cert create --dir certs",
+            "ringmaster cert create --dir certs --days 0 node-1",
+            "ringmaster cert create --dir certs node-1=db:8081",
+            "ringmaster --endpoint nowhere",
+            "ringmaster open",
+            "ringmaster backup",
+            "ringmaster backup d --keep 0",
+            "ringmaster backup d --rate fast",
+            "ringmaster verify d --max-age 26",
+            "ringmaster --endpoint=",
+            "ringmaster --endpoint ,",
+            "ringmaster --endpoint a:1;b:2",
+        ] {
+            let error = parse(bad).expect_err(bad);
+            assert_eq!(error.exit_code(), 2, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Verbs that act on all nodes: restarts, merges, recovery after a loss, the keyring.
+
+use clap::{ArgGroup, Args, Subcommand};
+use ringmaster_client::admin::Access;
+use ringmaster_shared::id::NodeId;
+
+use super::{OutputArgs, WAIT_SECONDS, endpoint::endpoint_or_name, node_id};
+
+/// Keys are named by their fingerprints; key material is read from a file or standard input.
+#[derive(Debug, Clone, Subcommand)]
+pub enum KeyringVerb {
+    /// Show the keys of each node, and which one it encrypts with
+    List(OutputArgs),
+    /// Print a new random key, for a keyring file or for `keyring install`
+    Generate,
+    /// Install this key on every node, to decrypt gossip
+    Install {
+        /// File that holds the key in base64, - for standard input
+        #[arg(long, value_name = "PATH")]
+        key_file: String,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Encrypt gossip with this key on every node; all nodes must have it installed
+    Use(KeyArgs),
+    /// Remove this key from every node; no node may still encrypt with it
+    Remove(KeyArgs),
+}
+
+/// An installed key, by its fingerprint or its content.
+#[derive(Debug, Clone, Args)]
+pub struct KeyArgs {
+    /// Its fingerprint, as `keyring list` shows it
+    #[arg(value_name = "FINGERPRINT", required_unless_present = "key_file")]
+    pub fingerprint: Option<String>,
+    /// File that holds the key in base64, - for standard input
+    #[arg(long, value_name = "PATH", conflicts_with = "fingerprint")]
+    pub key_file: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct RefillArgs {
+    /// The node that reports `REFILL_BLOCKED` or `VOTES_FORGOTTEN` in its `status`
+    #[arg(value_name = "NODE", value_parser = node_id)]
+    pub node: NodeId,
+    /// Accept losing writes that existed only on the wiped replicas
+    #[arg(long, required = true)]
+    pub accept_loss: bool,
+    /// Do it; without this only the problem is shown
+    #[arg(long)]
+    pub yes: bool,
+    /// Reason for the log
+    #[arg(long)]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct AdoptArgs {
+    /// All nodes of the cluster that is merged into the other, host:port; or its name in the config file
+    #[arg(
+        long = "endpoints",
+        id = "losing",
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        value_parser = endpoint_or_name,
+        required = true
+    )]
+    pub losing: Vec<String>,
+    /// Nodes of the cluster that remains, host:port; or its name in the config file
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        value_delimiter = ',',
+        value_parser = endpoint_or_name,
+        required = true
+    )]
+    pub into: Vec<String>,
+    /// How the config file reaches a cluster that was given by its name.
+    #[arg(skip)]
+    pub losing_access: Option<Access>,
+    #[arg(skip)]
+    pub into_access: Option<Access>,
+    /// Do it, one node after the other; without this only the plan is shown
+    #[arg(long)]
+    pub yes: bool,
+    /// How long one node may take, seconds
+    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECONDS)]
+    pub timeout: u64,
+    /// Reason for the log
+    #[arg(long)]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+#[group(id = "restart")]
+#[command(group = ArgGroup::new("what").args(["clean", "rolling", "finish", "abort"]))]
+pub struct RestartArgs {
+    /// Put all nodes in standby, clear their gossip state, and start them again
+    #[arg(long)]
+    pub clean: bool,
+    /// One node at a time, only while every partition keeps its quorum
+    #[arg(long)]
+    pub rolling: bool,
+    /// With --rolling: only the nodes whose program file was replaced since they started
+    #[arg(long, requires = "rolling")]
+    pub outdated: bool,
+    /// Take over the restart that another console began, and continue it
+    #[arg(long)]
+    pub finish: bool,
+    /// Abort the restart that another console began; every node serves again
+    #[arg(long)]
+    pub abort: bool,
+    /// Do it; without this only the plan is shown
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}

@@ -1,0 +1,89 @@
+//! Verbs that list keys and events, and that operate single nodes.
+
+use clap::Args;
+use jiff::{SignedDuration, Span, SpanRelativeTo};
+use ringmaster_ops::order::HOLD_SECONDS;
+use ringmaster_shared::id::NodeId;
+
+use super::{OutputArgs, node_id};
+
+#[derive(Debug, Clone, Args)]
+pub struct ListArgs {
+    /// Only keys that begin with this
+    #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    pub prefix: String,
+    /// Print at most this many keys
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: Option<u64>,
+    /// Continue after the keys of an earlier call, with the cursor that it returned with --output json
+    #[arg(long, value_name = "CURSOR")]
+    pub cursor: Option<String>,
+    /// Only locks of `ringmaster lock`, with their holders
+    #[arg(long)]
+    pub locks: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct EventsArgs {
+    /// Continue with new events until interrupted; with --output json, one document per line
+    #[arg(long, short = 'f')]
+    pub follow: bool,
+    /// Begin with at most this many of the latest events [default: 100, or all with --since]
+    #[arg(long, value_name = "NUMBER")]
+    pub limit: Option<usize>,
+    /// Only events of this last stretch of time, such as 2h or "1d 6h"
+    #[arg(long, value_name = "TIME", value_parser = stretch)]
+    pub since: Option<SignedDuration>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct DrainArgs {
+    #[arg(required = true, value_name = "NODE", value_parser = node_id)]
+    pub nodes: Vec<NodeId>,
+    /// Reason for the log
+    #[arg(long)]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct StandbyArgs {
+    #[arg(required = true, value_name = "NODE", value_parser = node_id)]
+    pub nodes: Vec<NodeId>,
+    /// Start again after this time, seconds
+    #[arg(long, value_name = "SECONDS", default_value_t = HOLD_SECONDS)]
+    pub hold: u64,
+    /// Do it; without this only the effect is shown
+    #[arg(long)]
+    pub yes: bool,
+    /// Reason for the log
+    #[arg(long)]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct StartArgs {
+    /// Without a name: all nodes in standby
+    #[arg(value_name = "NODE", value_parser = node_id)]
+    pub nodes: Vec<NodeId>,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+pub(super) fn stretch(text: &str) -> Result<SignedDuration, String> {
+    let parsed = text.parse::<Span>().and_then(|span| {
+        let days = SpanRelativeTo::days_are_24_hours();
+        span.to_duration(days)
+    });
+    match parsed {
+        Ok(time) if time.is_positive() => Ok(time),
+        _ => Err("expected a number with a unit, such as 90s, 15m, 2h or 3d".to_owned()),
+    }
+}

@@ -1,0 +1,141 @@
+//! `ringmaster list`: the keys with a prefix, page by page; or the locks among them.
+
+use futures_util::StreamExt;
+use ringmaster_client::{
+    Client,
+    admin::{KeyAnswer, PAGE_MAX, PATIENT_TIMEOUT},
+};
+use ringmaster_shared::api::data::ReadResponse;
+
+use super::{
+    Output, explain,
+    lock::State,
+    print_json, print_lines, print_text,
+    table::{Align, Table},
+};
+use crate::{
+    cli::args::ListArgs,
+    exit::{self, Exit},
+    output::is_closed,
+};
+
+pub async fn run(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
+    if wanted.locks {
+        return locks(client, wanted).await;
+    }
+    let client = client.with_timeout(PATIENT_TIMEOUT);
+    let mut left = wanted.limit.unwrap_or(u64::MAX);
+    let mut cursor = wanted.cursor;
+    let mut all = Vec::new();
+    while left > 0 {
+        let page =
+            client.read(|node| node.keys(&wanted.prefix, left.min(PAGE_MAX), cursor.as_deref()));
+        let page = match page.await {
+            Ok(page) => page,
+            Err(error) => return Ok(explain(&error)),
+        };
+        left = left.saturating_sub(page.keys.len() as u64);
+        if wanted.output.output == Output::Json {
+            all.extend(page.keys);
+        } else {
+            for key in page.keys {
+                print_text(&(key + "\n"));
+            }
+        }
+        cursor = page.cursor;
+        if cursor.is_none() || is_closed() {
+            break;
+        }
+    }
+    if wanted.output.output == Output::Json {
+        print_json(&serde_json::json!({"keys": all, "cursor": cursor}))?;
+    }
+    Ok(exit::OK)
+}
+
+/// Lists at most `limit` locks. A lock may be released between the list of keys and its read.
+async fn locks(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
+    let client = client.with_timeout(PATIENT_TIMEOUT);
+    let limit = usize::try_from(wanted.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
+    let mut pages = client.pages(&wanted.prefix, wanted.cursor);
+    let mut found = Vec::new();
+    while found.len() < limit
+        && let Some(keys) = pages.next().await
+    {
+        let keys = match keys {
+            Ok(keys) => keys,
+            Err(error) => return Ok(explain(&error)),
+        };
+        for (key, answer) in keys.iter().zip(client.read_batch(&keys).await) {
+            let read: Option<ReadResponse> = match answer {
+                KeyAnswer::Answered(read) => read
+                    .ok()
+                    .and_then(|read| serde_json::from_str(read.as_str()).ok()),
+                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => {
+                    return Ok(explain(&error));
+                }
+            };
+            let lock = read.and_then(|read| State::of_read(read).other(&[]).cloned());
+            found.extend(lock.map(|lock| (key.clone(), lock)));
+        }
+    }
+    found.truncate(limit);
+    if wanted.output.output == Output::Json {
+        let locks = found.iter().map(|(key, lock)| {
+            serde_json::json!({
+                "key": key, "holder": lock.holder, "pid": lock.pid,
+                "command": lock.command, "since": lock.since,
+            })
+        });
+        print_json(&serde_json::json!({"locks": locks.collect::<Vec<_>>()}))?;
+        return Ok(exit::OK);
+    }
+    let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
+    let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
+    for (key, lock) in found {
+        let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
+        table.row([key, lock.holder, pid, since, lock.command]);
+    }
+    print_lines(table.lines());
+    Ok(exit::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use fake_node::{FakeNode, ok};
+    use serde_json::json;
+
+    use super::*;
+    use crate::cli::args::OutputArgs;
+
+    #[tokio::test]
+    async fn pages_are_read_to_the_end_or_the_limit() {
+        for (limit, requests) in [(None, 2), (Some(3), 2), (Some(2), 1)] {
+            let asked = Arc::new(Mutex::new(Vec::new()));
+            let log = Arc::clone(&asked);
+            let node = FakeNode::start(move |request, _| {
+                log.lock().expect("one thread").push(request.to_owned());
+                if request.contains("&cursor=c1") {
+                    return ok(&json!({"keys": ["a/3"]}));
+                }
+                ok(&json!({"keys": ["a/1", "a/2"], "cursor": "c1"}))
+            })
+            .await;
+            let wanted = ListArgs {
+                prefix: "a/".to_owned(),
+                limit,
+                cursor: None,
+                locks: false,
+                output: OutputArgs::default(),
+            };
+            let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
+            let exit = run(&client, wanted).await;
+            assert_eq!(exit.expect("listed"), exit::OK);
+            let asked = asked.lock().expect("one thread");
+            assert_eq!(asked.len(), requests, "{limit:?}: {asked:?}");
+            assert!(asked[0].contains("prefix=a%2F&limit="), "{asked:?}");
+        }
+    }
+}

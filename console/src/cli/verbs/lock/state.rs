@@ -1,0 +1,249 @@
+//! What the versions of a lock's key mean, and what a process may do about them. Pure.
+//!
+//! A cluster that holds no elections stores competing attempts as siblings, and one of their processes may be
+//! running its command. No context covers only the sibling of the process that lost. So that process adds a
+//! [`Release`] as one more sibling, and the last process to leave deletes them all.
+//!
+//! Two commands never run at once, because of these rules:
+//!
+//! - A process holds the lock only if its write got 200, or a quorum read shows no claim but its own.
+//! - A write replaces only versions among which no other process has a claim.
+//! - A process never holds the lock under an ID that it has begun to release.
+
+use std::{fmt, process, time::Duration};
+
+use jiff::Timestamp;
+use rand::Rng;
+use ringmaster_ops::{format::age, procedure::lease::operator};
+use ringmaster_shared::{
+    api::data::{ReadResponse, SiblingInfo},
+    json_text::JsonText,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The value of the key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lock {
+    /// `user@host` of the process.
+    pub holder: String,
+    /// Of this program; its command is a child.
+    pub pid: u32,
+    pub command: String,
+    pub since: Timestamp,
+    /// Distinguishes this holder from another one with the same name.
+    pub(super) id: String,
+}
+
+impl Lock {
+    pub(super) fn new(command: String) -> Self {
+        Self {
+            holder: operator(),
+            pid: process::id(),
+            command,
+            since: Timestamp::now(),
+            id: new_id(),
+        }
+    }
+}
+
+pub(super) fn new_id() -> String {
+    format!("{:016x}", rand::rng().random::<u64>())
+}
+
+impl fmt::Display for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        let held = Timestamp::now().duration_since(self.since);
+        // a clock may be wrong
+        let held = age(Duration::try_from(held).unwrap_or_default());
+        write!(f, "{} for {held}, process {}", self.holder, self.pid)
+    }
+}
+
+/// A sibling that ends the claims of the locks with these IDs.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Release {
+    pub released_locks: Vec<String>,
+}
+
+/// The key, as a quorum read has returned it.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct State {
+    pub(super) context: String,
+    /// The locks that are not released, the newest first.
+    pub(super) claims: Vec<Lock>,
+    /// A value that `lock` has not written. It counts as the claim of another process.
+    is_foreign: bool,
+    has_values: bool,
+}
+
+/// The next write of a process that wants to leave nothing behind.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Leave {
+    /// Delete exactly this version.
+    Delete,
+    /// Add a [`Release`].
+    Release,
+    /// Replace this version, on which an attempt can still win.
+    Cancel,
+    Done,
+}
+
+impl State {
+    pub fn of_read(read: ReadResponse) -> Self {
+        let values = read.siblings.map_or_else(|| vec![read.value], values);
+        Self::of(read.context, &values)
+    }
+
+    /// Of the `details` of a 404. A tombstone may be newer than the sibling of a holder.
+    pub(super) fn of_absent(context: String, details: &Value) -> Self {
+        let hidden = serde_json::from_str(&details["siblings"].to_string());
+        Self {
+            is_foreign: false,
+            ..Self::of(context, &values(hidden.unwrap_or_default()))
+        }
+    }
+
+    fn of(context: String, values: &[JsonText]) -> Self {
+        let mut state = Self {
+            context,
+            has_values: !values.is_empty(),
+            ..Self::default()
+        };
+        let mut released = Vec::new();
+        for value in values {
+            if let Ok(lock) = serde_json::from_str(value.as_str()) {
+                state.claims.push(lock);
+            } else if let Ok(Release { released_locks }) = serde_json::from_str(value.as_str()) {
+                released.extend(released_locks);
+            } else {
+                state.is_foreign = true;
+            }
+        }
+        state.claims.retain(|lock| !released.contains(&lock.id));
+        state
+    }
+
+    pub(super) fn is_free(&self) -> bool {
+        self.claims.is_empty() && !self.is_foreign
+    }
+
+    /// Whether the key has values, but only releases and what they have released.
+    pub(super) fn is_litter(&self) -> bool {
+        self.has_values && self.is_free()
+    }
+
+    pub(super) fn is_held_by(&self, id: &str) -> bool {
+        let is_only = !self.is_foreign && self.claims.iter().all(|lock| lock.id == id);
+        is_only && !self.claims.is_empty()
+    }
+
+    /// `own` are all IDs that a process has used.
+    pub(super) fn has_claim_of(&self, own: &[String]) -> bool {
+        self.claims.iter().any(|lock| own.contains(&lock.id))
+    }
+
+    /// The lock of another process. The oldest one, because later attempts have lost against it.
+    pub fn other(&self, own: &[String]) -> Option<&Lock> {
+        self.claims.iter().rfind(|lock| !own.contains(&lock.id))
+    }
+
+    pub(super) fn has_other_claim(&self, own: &[String]) -> bool {
+        self.is_foreign || self.other(own).is_some()
+    }
+
+    /// `is_open`: an attempt on this version can still win.
+    pub(super) fn leave(&self, own: &[String], is_open: bool) -> Leave {
+        match self.has_other_claim(own) {
+            true if self.has_claim_of(own) => Leave::Release,
+            false if self.has_values => Leave::Delete,
+            false if is_open => Leave::Cancel,
+            _ => Leave::Done,
+        }
+    }
+}
+
+fn values(siblings: Vec<SiblingInfo>) -> Vec<JsonText> {
+    let values = siblings.into_iter().filter_map(|sibling| sibling.value);
+    values.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn lock(id: &str) -> Value {
+        json!(Lock {
+            id: id.to_owned(),
+            ..Lock::new("true".to_owned())
+        })
+    }
+
+    fn release(id: &str) -> Value {
+        json!({ "released_locks": [id] })
+    }
+
+    #[test]
+    fn a_process_holds_and_deletes_only_without_claims_of_others() {
+        let own = ["old".to_owned(), "me".to_owned()];
+        for (values, is_free, is_held, leave) in [
+            (vec![], true, false, Leave::Done),
+            (vec![lock("me")], false, true, Leave::Delete),
+            (vec![lock("me"), lock("me")], false, true, Leave::Delete),
+            (vec![lock("me"), lock("old")], false, false, Leave::Delete),
+            (vec![lock("you")], false, false, Leave::Done),
+            (vec![json!(7)], false, false, Leave::Done),
+            (vec![lock("me"), json!(7)], false, false, Leave::Release),
+            (vec![lock("me"), lock("you")], false, false, Leave::Release),
+            (
+                vec![release("me"), lock("me"), lock("you")],
+                false,
+                false,
+                Leave::Done,
+            ),
+            (
+                vec![release("you"), lock("me"), lock("you")],
+                false,
+                true,
+                Leave::Delete,
+            ),
+            (
+                vec![release("you"), lock("you")],
+                true,
+                false,
+                Leave::Delete,
+            ),
+            (vec![release("you")], true, false, Leave::Delete),
+        ] {
+            let texts: Vec<JsonText> = values.iter().map(JsonText::from).collect();
+            let state = State::of(String::new(), &texts);
+            let found = (
+                state.is_free(),
+                state.is_held_by("me"),
+                state.leave(&own, false),
+            );
+            assert_eq!(found, (is_free, is_held, leave), "{values:?}");
+        }
+    }
+
+    #[test]
+    fn an_open_attempt_is_cancelled() {
+        assert_eq!(State::default().leave(&[], true), Leave::Cancel);
+    }
+
+    #[test]
+    fn a_tombstone_hides_other_values_but_no_lock() {
+        let behind_tombstone = |value: Value| {
+            let tombstone = json!({"written_at": Timestamp::now(), "node_id": "a"});
+            let mut sibling = tombstone.clone();
+            sibling["value"] = value;
+            State::of_absent(String::new(), &json!({"siblings": [tombstone, sibling]}))
+        };
+        assert!(behind_tombstone(lock("you")).is_held_by("you"));
+        assert!(behind_tombstone(json!(7)).is_free());
+        assert!(State::of_absent(String::new(), &json!({})).is_free());
+    }
+}

@@ -1,0 +1,209 @@
+//! `ringmaster drain`, `resume`, `standby` and `start`: orders to single nodes.
+//!
+//! Each order goes to the address at which the members know the node, and only if that node answers
+//! there.
+
+use futures_util::future::join_all;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    format,
+    order::{NodeOrder, OrderFailure, effect_on_clients},
+    procedure::survey::Survey,
+};
+use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use serde::Serialize;
+
+use super::{
+    Output, explain, print_json, print_lines,
+    table::{Align, Table},
+};
+use crate::{
+    exit::{self, Exit},
+    output::report,
+};
+
+/// Members of a cluster that needs all of them for a quorum.
+const SPARES_NONE: usize = 2;
+
+#[derive(Debug, Serialize)]
+struct NodeResult {
+    node_id: NodeId,
+    ok: bool,
+    message: String,
+    #[serde(skip)]
+    had_no_effect: bool,
+}
+
+/// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
+pub async fn run(
+    client: &Client,
+    endpoints: &[String],
+    (mut nodes, order): (Vec<NodeId>, NodeOrder),
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let survey = match Survey::take(client, endpoints).await {
+        Ok(survey) => survey,
+        Err(error) => return Ok(explain(&error)),
+    };
+    let members = || survey.targets.iter().zip(&survey.views);
+    if nodes.is_empty() {
+        let held = members().filter(|(_, view)| {
+            let lifecycle = view.as_ref().map(|v| v.status.node.lifecycle);
+            lifecycle == Ok(Lifecycle::Standby)
+        });
+        nodes = held.map(|(member, _)| member.id.clone()).collect();
+        if nodes.is_empty() {
+            let silent = members().filter(|(_, view)| view.is_err());
+            let silent: Vec<&NodeId> = silent.map(|(member, _)| &member.id).collect();
+            if silent.is_empty() {
+                report!("no node is in standby");
+                return Ok(exit::OK);
+            }
+            let silent = format::names(&silent);
+            report!("no node that answers is in standby; no answer from {silent}");
+            return Ok(exit::FAILED);
+        }
+    }
+    if matches!(order, NodeOrder::Drain { .. }) && !survey.can_spare(&nodes) {
+        let names = format::names(&nodes);
+        report!("refused: without {names}, no node would answer clients");
+        return Ok(exit::REFUSED);
+    }
+    let lost = survey.quorums_lost_without(&nodes);
+    // a smaller cluster can spare no node
+    if order.interrupts() && lost.partitions() > 0 && survey.targets.len() > SPARES_NONE {
+        let names = format::names(&nodes);
+        report!("refused: without {names}, {}", effect_on_clients(lost));
+        return Ok(exit::REFUSED);
+    }
+    let results = join_all(nodes.into_iter().map(|id| {
+        let member = members().find(|(member, _)| member.id == id);
+        let place = match member {
+            None => Err("is not a member of the ring".to_owned()),
+            Some((_, Err(why))) => Err(why.clone()),
+            Some((member, Ok(_))) => Ok(member.address.clone()),
+        };
+        let order = &order;
+        async move {
+            let done = match place {
+                Err(why) => Err(OrderFailure::refused(why)),
+                Ok(address) => order.send(client, &address).await,
+            };
+            NodeResult {
+                node_id: id,
+                ok: done.is_ok(),
+                had_no_effect: done.as_ref().is_err_and(|failure| failure.had_no_effect),
+                message: done.unwrap_or_else(|failure| failure.why),
+            }
+        }
+    }))
+    .await;
+    let ok = results.iter().all(|r| r.ok);
+    let nothing_done = results.iter().all(|r| r.had_no_effect);
+    if output == Output::Json {
+        print_json(&serde_json::json!({"ok": ok, "nodes": results}))?;
+    } else {
+        let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+        for result in results {
+            table.row([result.node_id.to_string(), result.message]);
+        }
+        print_lines(table.lines());
+    }
+    Ok(match (ok, nothing_done) {
+        (true, _) => exit::OK,
+        (false, true) => exit::REFUSED,
+        (false, false) => exit::FAILED,
+    })
+}
+
+/// What `standby` would do.
+pub async fn show(
+    client: &Client,
+    endpoints: &[String],
+    (nodes, order): (&[NodeId], &NodeOrder),
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let survey = match Survey::take(client, endpoints).await {
+        Ok(survey) => survey,
+        Err(error) => return Ok(explain(&error)),
+    };
+    let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
+    let mut effects: Vec<String> = effects.collect();
+    effects.push(effect_on_clients(survey.quorums_lost_without(nodes)));
+    if output == Output::Json {
+        print_json(&serde_json::json!({"effects": effects}))?;
+    } else {
+        print_lines(effects);
+    }
+    report!("nothing was changed; --yes does it");
+    Ok(exit::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use fake_node::{FakeNode, ok};
+    use ringmaster_shared::api::{admin::OrderResponse, ring::ClusterResponse};
+
+    use super::*;
+    use ringmaster_ops::fixture::{self, id};
+
+    /// Sends an order for `nodes` to a cluster whose only reachable member is node-1, in `lifecycle`.
+    async fn ordered(nodes: &[&str], lifecycle: Lifecycle) -> (Exit, Vec<String>) {
+        let cluster = fixture::cluster(3);
+        let view = Arc::new(Mutex::new(ClusterResponse {
+            status: cluster.status.expect("a status").value,
+            members: cluster.members.expect("members").value,
+            ring: cluster.ring.expect("a ring").value,
+        }));
+        let orders = Arc::new(Mutex::new(Vec::new()));
+        let (shown, log) = (Arc::clone(&view), Arc::clone(&orders));
+        let node = FakeNode::start(move |request, _| {
+            if request == "GET /api/v1/cluster" {
+                return ok(&*shown.lock().expect("one thread"));
+            }
+            log.lock().expect("one thread").push(request.to_owned());
+            ok(&OrderResponse {
+                node_id: id("node-1"),
+                accepted: true,
+                lifecycle,
+                message: "starts".to_owned(),
+            })
+        })
+        .await;
+        {
+            let mut view = view.lock().expect("one thread");
+            view.status.node.id = id("node-1");
+            view.status.node.lifecycle = lifecycle;
+            for (name, member) in &mut view.members.cluster_members {
+                member.address = if *name == id("node-1") {
+                    node.address.clone()
+                } else {
+                    fake_node::nobody()
+                };
+            }
+        }
+        let nodes = nodes.iter().map(|name| id(name)).collect();
+        let client = ringmaster_ops::fixture::client(&[]);
+        let endpoints = std::slice::from_ref(&node.address);
+        let exit = run(&client, endpoints, (nodes, NodeOrder::Start), Output::Table).await;
+        let orders = orders.lock().expect("one thread").clone();
+        (exit.expect("an end"), orders)
+    }
+
+    #[tokio::test]
+    async fn an_order_reaches_the_named_nodes_or_all_in_standby() {
+        let sent = vec!["POST /api/v1/admin/start".to_owned()];
+        let held = Lifecycle::Standby;
+        assert_eq!(ordered(&["node-1"], held).await, (exit::OK, sent.clone()));
+        assert_eq!(ordered(&[], held).await, (exit::OK, sent));
+        let none = ordered(&[], Lifecycle::Serving).await;
+        assert_eq!(none, (exit::FAILED, vec![]), "the others are silent");
+        for absent in ["node-2", "node-9"] {
+            assert_eq!(ordered(&[absent], held).await, (exit::REFUSED, vec![]));
+        }
+        let some = ordered(&["node-1", "node-9"], held).await;
+        assert_eq!((some.0, some.1.len()), (exit::FAILED, 1));
+    }
+}

@@ -1,0 +1,67 @@
+//! `ringmaster repair`: starts a comparison of all replicas now, instead of at the next scheduled
+//! round.
+
+use futures_util::future::join_all;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    procedure::survey::{members_of, newest_answer},
+    progress::Target,
+};
+use ringmaster_shared::{api::admin::RepairResponse, id::NodeId};
+use serde::Serialize;
+
+use super::{
+    Output, explain, print_json, print_lines,
+    table::{Align, Table},
+};
+use crate::exit::{self, Exit};
+
+#[derive(Serialize)]
+struct NodeResult {
+    node_id: NodeId,
+    endpoint: String,
+    /// Whether a round started; false also if one was in progress.
+    started: bool,
+    /// Whether the node answered.
+    ok: bool,
+    message: String,
+}
+
+pub async fn run(client: &Client, endpoints: &[String], output: Output) -> anyhow::Result<Exit> {
+    let view = match newest_answer(client, endpoints).await {
+        Ok(view) => view,
+        Err(error) => return Ok(explain(&error)),
+    };
+    let results = join_all(
+        members_of(&view)
+            .into_iter()
+            .map(|t| start_round(client, t)),
+    )
+    .await;
+    let ok = results.iter().all(|t| t.ok);
+    if output == Output::Json {
+        print_json(&serde_json::json!({"ok": ok, "nodes": results}))?;
+    } else {
+        let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+        for t in results {
+            table.row([t.node_id.to_string(), t.message]);
+        }
+        print_lines(table.lines());
+    }
+    Ok(if ok { exit::OK } else { exit::FAILED })
+}
+
+async fn start_round(client: &Client, target: Target) -> NodeResult {
+    let answer = client.node(&target.address).repair().await;
+    let (ok, started, message) = match answer {
+        Ok(RepairResponse { started, message }) => (true, started, message),
+        Err(error) => (false, false, error.to_string()),
+    };
+    NodeResult {
+        node_id: target.id,
+        endpoint: target.address,
+        started,
+        ok,
+        message,
+    }
+}

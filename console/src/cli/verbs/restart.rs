@@ -1,0 +1,362 @@
+//! `ringmaster restart`: shows the plan, and with `--yes` the progress line by line.
+//!
+//! SIGINT, SIGTERM and SIGHUP cancel it. After SIGHUP, standard output and standard error are closed, but
+//! the nodes still have to be started: lines that cannot be written are dropped.
+
+use futures_util::{Stream, StreamExt};
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    procedure::{
+        Refusal, clean,
+        lease::LEASE_SECONDS,
+        rolling,
+        runner::{Runner, RunnerChannels},
+        survey::Survey,
+        takeover,
+    },
+    progress::{Job, ProcedureKind, Progress, StepState, StepView},
+};
+use ringmaster_shared::id::NodeId;
+use serde::Serialize;
+use tokio::sync::{mpsc, watch};
+
+use super::{Output, explain, print_json, print_lines};
+use crate::{
+    exit::{self, Exit},
+    output::report,
+    signals,
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RestartAction {
+    Begin(ProcedureKind),
+    /// A rolling restart of the nodes whose program file was replaced.
+    Upgrade,
+    /// Take over the restart of another console and continue it.
+    Finish,
+    Abort,
+}
+
+#[derive(Debug, Clone)]
+pub struct RestartArgs {
+    pub what: RestartAction,
+    /// Do it; without this only the plan is shown.
+    pub yes: bool,
+}
+
+/// The result as JSON.
+#[derive(Serialize)]
+struct Report<'a> {
+    procedure: &'static str,
+    ok: bool,
+    message: &'a str,
+    nodes: Vec<&'a str>,
+    writes_refused_ms: u64,
+    steps: Vec<Step<'a>>,
+    /// The answers of the nodes to their orders, oldest first.
+    log: &'a [String],
+}
+
+#[derive(Serialize)]
+struct Step<'a> {
+    title: &'a str,
+    state: &'static str,
+    detail: &'a str,
+    elapsed_ms: u64,
+}
+
+pub async fn run(
+    client: Client,
+    endpoints: &[String],
+    args: &RestartArgs,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let survey = match Survey::take_and_try(&client, endpoints).await {
+        Ok(survey) => survey,
+        Err(e) => return Ok(explain(&e)),
+    };
+    let plan = match plan(&survey, args.what) {
+        Ok(plan) => plan,
+        Err(refusal) => {
+            report!("refused: {refusal}");
+            return Ok(exit::REFUSED);
+        }
+    };
+    if output == Output::Table {
+        print_plan(&plan);
+    }
+    let Plan {
+        job,
+        steps,
+        effects,
+        ..
+    } = plan;
+    if args.yes {
+        let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
+        let interrupts = signals::interrupts()?;
+        let run = carry_out(client, endpoints, job, output, interrupts);
+        let (progress, interrupted) = run.await;
+        let exit = print_end(kind, &progress, output)?;
+        // no order was given: the cluster changed since the plan, or another operator was faster
+        if begins && exit == exit::FAILED && !interrupted && progress.steps.is_empty() {
+            return Ok(exit::REFUSED);
+        }
+        // an interrupt that came too late had no effect
+        let stopped = interrupted && exit == exit::FAILED;
+        return Ok(if stopped { exit::INTERRUPTED } else { exit });
+    }
+    if output == Output::Json {
+        print_json(&serde_json::json!({"steps": steps, "effects": effects}))?;
+    }
+    report!("this is only the plan, nothing was changed; --yes applies it");
+    Ok(exit::OK)
+}
+
+struct Plan {
+    job: Job,
+    title: String,
+    steps: Vec<String>,
+    effects: Vec<String>,
+}
+
+fn plan(survey: &Survey, what: RestartAction) -> Result<Plan, Refusal> {
+    let (job, title, (steps, effects)) = match what {
+        RestartAction::Begin(kind) => {
+            let plan = match kind {
+                ProcedureKind::CleanRestart => {
+                    clean::plan(survey, None).map(|p| (p.steps(), p.effects()))
+                }
+                ProcedureKind::RollingRestart => {
+                    rolling::plan(survey, false).map(|p| (p.steps(), rolling::Plan::effects()))
+                }
+            };
+            (Job::Begin(kind), kind.title().to_owned(), plan?)
+        }
+        RestartAction::Upgrade => {
+            let plan = rolling::plan(survey, true)?;
+            let title = "Rolling restart of the nodes that still run their old program";
+            let what = (plan.steps(), rolling::Plan::effects());
+            (Job::Upgrade, title.to_owned(), what)
+        }
+        RestartAction::Finish | RestartAction::Abort => {
+            let running = survey.procedure().ok_or_else(|| {
+                Refusal(format!(
+                    "no restart is under way. Without contact to its console, nodes serve again by \
+                     themselves after {LEASE_SECONDS} s"
+                ))
+            })?;
+            let title = running.sentence();
+            if what == RestartAction::Finish {
+                let plan = takeover::finishes(&running.procedure);
+                (Job::Finish(running.procedure), title, plan)
+            } else {
+                let plan = takeover::aborts(&running.procedure);
+                (Job::Abort(running.procedure), title, plan)
+            }
+        }
+    };
+    Ok(Plan {
+        job,
+        title,
+        steps,
+        effects,
+    })
+}
+
+fn print_plan(plan: &Plan) {
+    let effects = plan.effects.iter().map(|e| format!("  {e}"));
+    let steps = plan.steps.iter().enumerate();
+    let steps = steps.map(|(n, s)| format!("  {}. {s}", n + 1));
+    print_lines(
+        std::iter::once(plan.title.clone())
+            .chain(effects)
+            .chain(steps),
+    );
+}
+
+/// Runs to the end or to the second interrupt; also returns whether there was an interrupt.
+async fn carry_out(
+    client: Client,
+    endpoints: &[String],
+    job: Job,
+    output: Output,
+    interrupts: impl Stream<Item = ()>,
+) -> (Progress, bool) {
+    let (progress, mut reports) = mpsc::channel(16);
+    let (cancel, cancelled) = watch::channel(false);
+    let kind = job.kind();
+    let runner = Runner::new(
+        client,
+        job,
+        RunnerChannels {
+            progress,
+            cancel: cancelled,
+        },
+    );
+    let endpoints = endpoints.to_vec();
+    let mut last = runner.progress().clone();
+    let mut run = std::pin::pin!(runner.run(&endpoints));
+    let mut interrupts = std::pin::pin!(interrupts);
+    let mut printer = Printer::default();
+    let mut interrupted = false;
+    loop {
+        tokio::select! {
+            done = &mut run => {
+                printer.print(&done, output);
+                return (done, interrupted);
+            }
+            Some(now) = reports.recv() => {
+                printer.print(&now, output);
+                last = now;
+            }
+            Some(()) = interrupts.next() => {
+                if interrupted {
+                    last.outcome = Some(Err(unattended(kind, last.waiting_for.as_deref())));
+                    return (last, true);
+                }
+                report!("{}", cancelling(kind));
+                let _ = cancel.send(true);
+                interrupted = true;
+            }
+        }
+    }
+}
+
+fn cancelling(kind: ProcedureKind) -> &'static str {
+    match kind {
+        ProcedureKind::CleanRestart => {
+            "cancelling; starting the nodes in standby. Ctrl+C again exits at once: they then start \
+             by themselves within seconds"
+        }
+        ProcedureKind::RollingRestart => {
+            "cancelling; a node that is restarting completes its restart. Ctrl+C again exits at once"
+        }
+    }
+}
+
+/// What happens to the nodes after the second interrupt.
+fn unattended(kind: ProcedureKind, waiting_for: Option<&str>) -> String {
+    let waited = waiting_for.map_or(String::new(), |w| format!(" while waiting for {w}"));
+    let next = match kind {
+        ProcedureKind::CleanRestart => format!(
+            "nodes in standby start by themselves in {LEASE_SECONDS} s, and those that are stopping as \
+             soon as they have stopped. Check with `ringmaster status`"
+        ),
+        ProcedureKind::RollingRestart => {
+            "a node that is restarting completes its restart".to_owned()
+        }
+    };
+    format!("interrupted again{waited}; {next}")
+}
+
+/// Prints each step once when it ends, and each new reason for waiting. The nodes' answers go to
+/// standard error for every output format: they are all there is if this ends before the report.
+#[derive(Default)]
+struct Printer {
+    done: usize,
+    /// Number of log lines so far, including dropped ones.
+    logged: usize,
+    waiting: Option<String>,
+}
+
+impl Printer {
+    fn print(&mut self, progress: &Progress, output: Output) {
+        if output == Output::Table {
+            self.print_steps(progress);
+        }
+        for line in self.new_lines(progress) {
+            report!("{line}");
+        }
+        if output == Output::Table && progress.waiting_for != self.waiting {
+            self.waiting.clone_from(&progress.waiting_for);
+            if let Some(why) = &self.waiting {
+                print_lines([format!("  waits   {why}")]);
+            }
+        }
+    }
+
+    /// The lines that were logged since the last call.
+    fn new_lines<'a>(&mut self, progress: &'a Progress) -> &'a [String] {
+        let known = self.logged.saturating_sub(progress.log_dropped);
+        self.logged = progress.log_dropped + progress.log.len();
+        progress.log.get(known..).unwrap_or_default()
+    }
+
+    fn print_steps(&mut self, progress: &Progress) {
+        let ended = |s: &StepState| matches!(s, StepState::Done | StepState::Failed);
+        let steps = progress
+            .steps
+            .iter()
+            .take_while(|s| ended(&s.state))
+            .skip(self.done);
+        let mut printed = 0;
+        print_lines(steps.map(|s| {
+            printed += 1;
+            let mark = if s.state == StepState::Done {
+                "done  "
+            } else {
+                "failed"
+            };
+            let seconds = s.elapsed_ms as f64 / 1000.0;
+            format!(
+                "  {mark}  {:<22}  {:>6.1} s  {}",
+                s.title, seconds, s.detail
+            )
+        }));
+        self.done += printed;
+    }
+}
+
+fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> anyhow::Result<Exit> {
+    let (ok, message) = match &progress.outcome {
+        Some(Ok(message)) => (true, message.as_str()),
+        Some(Err(message)) => (false, message.as_str()),
+        None => (false, "the procedure did not finish"),
+    };
+    match output {
+        Output::Table if ok && progress.writes_refused_ms > 0 => {
+            let seconds = progress.writes_refused_ms as f64 / 1000.0;
+            print_lines([format!(
+                "{message}; reads and writes were refused for {seconds:.1} s"
+            )]);
+        }
+        Output::Table if ok => print_lines([message.to_owned()]),
+        Output::Table => report!("{message}"),
+        Output::Json => print_json(&document(kind, progress, ok, message))?,
+    }
+    Ok(if ok { exit::OK } else { exit::FAILED })
+}
+
+fn document<'a>(
+    kind: ProcedureKind,
+    progress: &'a Progress,
+    ok: bool,
+    message: &'a str,
+) -> Report<'a> {
+    let step = |s: &'a StepView| Step {
+        title: &s.title,
+        state: match s.state {
+            StepState::Done => "done",
+            StepState::Failed => "failed",
+            StepState::Pending => "pending",
+            StepState::Running | StepState::Waiting => "running",
+        },
+        detail: &s.detail,
+        elapsed_ms: s.elapsed_ms,
+    };
+    Report {
+        procedure: match kind {
+            ProcedureKind::CleanRestart => "clean_restart",
+            ProcedureKind::RollingRestart => "rolling_restart",
+        },
+        ok,
+        message,
+        nodes: progress.nodes.iter().map(NodeId::as_str).collect(),
+        writes_refused_ms: progress.writes_refused_ms,
+        steps: progress.steps.iter().map(step).collect(),
+        log: &progress.log,
+    }
+}
+
+#[cfg(test)]
+mod tests;

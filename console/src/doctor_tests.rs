@@ -1,0 +1,569 @@
+mod acceptors;
+mod commands;
+mod proposals;
+mod split_brain;
+mod troubles;
+
+use crate::tui::remedy::Remedies;
+use crate::{
+    cli::args::Cli,
+    tui::fixture::{self, before, id, known},
+};
+use clap::Parser;
+use ringmaster_client::admin::NO_ANSWER;
+use ringmaster_ops::doctor::{code::Code, *};
+use ringmaster_shared::{api::health::ProcessInfo, event::Severity, id::NodeId, member::Lifecycle};
+use ringmaster_shared::{event::EventCode, member::MemberStatus};
+
+fn codes(app: &crate::tui::app::App) -> Vec<Code> {
+    findings(app).iter().map(|f| f.code).collect()
+}
+
+/// All findings. The program must know the commands that they suggest.
+fn findings(app: &crate::tui::app::App) -> Vec<Finding> {
+    let found = diagnose(&app.cluster, &app.link, app.now_ms, app.utc);
+    let commands = found.iter().flat_map(|f| &f.fix);
+    for command in commands.filter_map(|line| line.strip_prefix("$ ringmaster ")) {
+        let (command, _file) = command.split_once(" > ").unwrap_or((command, ""));
+        let command = command.replace("HOST:PORT", "localhost:8081");
+        let words = ["ringmaster"].into_iter().chain(command.split(' '));
+        if let Err(why) = Cli::try_parse_from(words) {
+            panic!("{command}: {why}");
+        }
+    }
+    found
+}
+
+/// Changes the status that one node reports.
+fn change_status(
+    app: &mut crate::tui::app::App,
+    node: &str,
+    change: impl FnOnce(&mut ringmaster_shared::api::health::StatusResponse),
+) {
+    let node = app.cluster.nodes.get_mut(&id(node)).expect("a node");
+    change(&mut node.status.as_mut().expect("answered").value);
+}
+
+fn upgrade(app: &mut crate::tui::app::App, node: &str) {
+    change_status(app, node, |s| s.node.commit = "77aa4bd".to_owned());
+}
+
+fn lose_acceptor_state(app: &mut crate::tui::app::App, nodes: &[&str]) {
+    for node in nodes {
+        change_status(app, node, |s| {
+            s.cluster
+                .problems
+                .push(ringmaster_shared::api::health::Problem {
+                    code: "VOTES_FORGOTTEN".to_owned(),
+                    severity: Severity::Warning,
+                    message: "it lost its data directory".to_owned(),
+                    since: before(40),
+                });
+        });
+    }
+}
+
+fn acceptor_finding(app: &crate::tui::app::App) -> Finding {
+    let found = findings(app).into_iter();
+    let mut votes = found.filter(|f| f.code == Code::VotesForgotten);
+    votes.next().expect("a finding")
+}
+
+#[test]
+fn a_healthy_cluster_has_no_findings() {
+    assert_eq!(codes(&fixture::healthy()), []);
+}
+
+#[test]
+fn lost_quorum_comes_first() {
+    let found = findings(&fixture::two_dead());
+    let codes: Vec<_> = found.iter().map(|f| f.code).collect();
+    assert_eq!(codes, [Code::QuorumLost], "one cause is one finding");
+    assert_eq!(found[0].title, "No quorum for 256 of 256 partitions");
+    let seen = &found[0].evidence;
+    assert!(
+        seen[0].starts_with("node-2 is dead, for 14 s: no answer"),
+        "{seen:?}"
+    );
+    let fix = found[0].fix.iter();
+    let starts = fix.filter(|line| line.starts_with("$ ringd")).count();
+    assert_eq!(
+        (starts, found[0].commands().len()),
+        (2, 1),
+        "copied one by one"
+    );
+}
+
+#[test]
+fn a_node_that_sees_only_itself_does_not_prove_an_outage() {
+    let app = fixture::connected_to_standby();
+    assert_eq!(codes(&app), [Code::ConsoleSeesOne, Code::NodeStandby]);
+    let found = findings(&app);
+    assert_eq!(
+        found[0].title,
+        "This console is connected to node-1, which is in standby"
+    );
+    assert_eq!(
+        found[0].fix[1],
+        "$ ringmaster --endpoint localhost:8082,localhost:8083"
+    );
+    assert_eq!(found[0].evidence[1], "node-2 has not answered this console");
+    // the viewer is starting; node-2 serves, but delivers no feed
+    let mut app = fixture::connected_to_standby();
+    let healthy = fixture::healthy().cluster.nodes[&id("node-2")].clone();
+    app.cluster.nodes.insert(id("node-2"), healthy);
+    let dead = fixture::one_dead().cluster.nodes[&id("node-3")].clone();
+    app.cluster.nodes.insert(id("node-3"), dead);
+    let status = &mut app.cluster.status.as_mut().expect("a status").value;
+    status.node.lifecycle = Lifecycle::Joining;
+    add_event(&mut app, EventCode::RingChangeStalled);
+    let found = findings(&app);
+    assert_eq!(
+        found[0].title,
+        "This console is connected to node-1, which is still starting"
+    );
+    assert_eq!(found[0].evidence[1], "node-2 is serving");
+    assert_eq!(
+        found[0].evidence[2],
+        "node-3 does not answer this console: connection refused"
+    );
+    assert!(
+        !found.iter().any(|f| f.code == Code::QuorumLost),
+        "{found:?}"
+    );
+}
+
+/// Gossip lists it as stopped until its store is open.
+#[test]
+fn a_stopped_member_that_answers_is_starting() {
+    let mut app = fixture::healthy();
+    fixture::stop_gossip(&mut app.cluster, &[("node-2", Lifecycle::Joining)]);
+    let found = findings(&app);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert_eq!(found[0].title, "node-2 is starting again; quorum holds");
+    assert_eq!(
+        found[0].fix,
+        ["node-2 runs and is joining: do not start it again."]
+    );
+}
+
+#[test]
+fn a_restart_replaces_the_findings_that_it_causes() {
+    let mut app = fixture::clean_restart();
+    assert_eq!(codes(&app), [Code::RestartUnderWay]);
+    let found = &findings(&app)[0];
+    assert!(found.title.contains("alice@laptop"), "{found:?}");
+    for verb in ["--finish", "--abort"] {
+        assert!(found.fix.iter().any(|f| f.contains(verb)), "{found:?}");
+    }
+    // but no others
+    change_status(&mut app, "node-1", |s| {
+        s.storage.hints_owed.insert(id("node-3"), 4_200);
+    });
+    assert_eq!(codes(&app).len(), 2);
+}
+
+#[test]
+fn a_node_that_does_not_join() {
+    let mut app = fixture::healthy();
+    let mut lonely = app.cluster.nodes[&id("node-3")].clone();
+    let status = &mut lonely.status.as_mut().expect("answered").value;
+    status.node.id = id("node-4");
+    status.node.address = "localhost:8084".to_owned();
+    status.node.lifecycle = Lifecycle::Joining;
+    status.node.waiting_for = Some("a seed: localhost:9999 refuses".to_owned());
+    status.replication.total_nodes = 1;
+    status.replication.alive_nodes = 1;
+    status.cluster.cluster_id = String::new();
+    app.cluster.nodes.insert(id("node-4"), lonely);
+    let found = findings(&app);
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert_eq!(found[0].code, Code::NodeWontJoin);
+    assert!(found[0].evidence[1].contains("localhost:9999 refuses"));
+    let last = found[0].fix.last().expect("a command");
+    assert!(last.contains("--node-id=node-4 --port=8084"), "{last}");
+    assert!(last.ends_with("--seed-node=localhost:8081"), "{last}");
+}
+
+#[test]
+fn inconsistent_views_get_time_to_converge() {
+    let mut app = fixture::healthy();
+    change_status(&mut app, "node-2", |s| {
+        s.replication.alive_nodes = 2;
+        s.cluster.membership_digest = "ffff".to_owned();
+    });
+    let found = findings(&app);
+    assert_eq!(
+        (found[0].code, found[0].severity),
+        (Code::InconsistentViews, Severity::Warning)
+    );
+    assert!(
+        found[0]
+            .evidence
+            .iter()
+            .any(|e| e.starts_with("node-2: alive_members 2"))
+    );
+
+    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let recent = members
+        .cluster_members
+        .get_mut(&id("node-3"))
+        .expect("a member");
+    recent.status_since = before(5);
+    let found = findings(&app);
+    assert_eq!(
+        (found[0].code, found[0].severity),
+        (Code::ViewsConverging, Severity::Info)
+    );
+}
+
+#[test]
+fn a_console_without_a_feed() {
+    let found = findings(&fixture::fallback());
+    assert_eq!(found[0].code, Code::ConsoleFallback);
+    assert_eq!(found[0].fix[0], "$ curl -i http://localhost:8081/ws");
+    assert_eq!(found[0].evidence.len(), 3);
+    assert!(found[0].evidence[0].contains("/ws fails, REST answers"));
+
+    let found = findings(&fixture::disconnected());
+    assert_eq!(found[0].code, Code::ConsoleDisconnected);
+    assert!(found[0].title.contains("lost the connection"));
+    assert!(
+        found[0]
+            .fix
+            .iter()
+            .any(|f| f.starts_with("$ ringd --node-id=node-1 --port=8081"))
+    );
+
+    let found = findings(&fixture::never_connected());
+    assert_eq!(found[0].title, "No node answers yet");
+    assert!(
+        found[0]
+            .fix
+            .iter()
+            .any(|f| f.starts_with("$ ringmaster --endpoint"))
+    );
+    assert_eq!(found.len(), 1);
+}
+
+#[test]
+fn each_problem_has_one_finding() {
+    type Change = fn(&mut crate::tui::app::App);
+    let cases: [(Code, Change); 33] = [
+        (Code::MemberSuspected, |app| {
+            status_of(app, "node-2", MemberStatus::Suspected);
+        }),
+        (Code::MemberStopped, |app| {
+            status_of(app, "node-2", MemberStatus::Stopped);
+        }),
+        (Code::NodeStandby, |app| {
+            fixture::stop_gossip(&mut app.cluster, &[("node-2", Lifecycle::Standby)]);
+        }),
+        (Code::NodeUnreachable, |app| {
+            let node = app.cluster.nodes.get_mut(&id("node-2")).expect("a node");
+            node.error = Some(ringmaster_ops::cluster::NodeError {
+                message: "timed out".to_owned(),
+                since_ms: 0,
+            });
+        }),
+        (Code::EpochsDiffer, |app| {
+            let members = &mut app.cluster.members.as_mut().expect("members").value;
+            let m = members
+                .cluster_members
+                .get_mut(&id("node-2"))
+                .expect("a member");
+            m.ring_epoch = 4;
+            m.ring_digest = "old".to_owned();
+        }),
+        (Code::RingFork, |app| {
+            let members = &mut app.cluster.members.as_mut().expect("members").value;
+            let m = members
+                .cluster_members
+                .get_mut(&id("node-2"))
+                .expect("a member");
+            m.ring_digest = "other".to_owned();
+        }),
+        (Code::HintsPilingUp, |app| {
+            change_status(app, "node-2", |s| {
+                s.storage.hints_owed.insert(id("node-3"), 4_200);
+            });
+        }),
+        (Code::ClockSkew, |app| {
+            app.cluster.clock_skew_ms = Some(-1_500);
+        }),
+        (Code::UdpBlocked, |app| {
+            change_status(app, "node-2", |s| {
+                let gossip = s.gossip.as_mut().expect("gossip health");
+                gossip.udp_blocked = vec![id("node-3")];
+            });
+        }),
+        // UDP_BLOCKED is not reported for its pairs as well
+        (Code::OwnUdpBlocked, |app| {
+            fixture::without_udp(&mut app.cluster, "node-2");
+        }),
+        (Code::LocalHealth, |app| {
+            change_status(app, "node-2", |s| {
+                let gossip = s.gossip.as_mut().expect("gossip health");
+                gossip.health_score = 5;
+                gossip.health_reasons = vec!["the process was paused".to_owned()];
+            });
+        }),
+        (Code::SeedUnreachable, |app| {
+            change_status(app, "node-2", |s| {
+                let gossip = s.gossip.as_mut().expect("gossip health");
+                gossip.seeds_unreachable = vec!["elsewhere:8081".to_owned()];
+            });
+        }),
+        (Code::InconsistentViews, |app| {
+            let dead = (MemberStatus::Dead, 95);
+            fixture::set_view(&mut app.cluster, "node-2", "node-3", dead);
+        }),
+        (Code::StoragePoisoned, |app| {
+            add_event(app, EventCode::StoragePoisoned);
+        }),
+        (Code::StorageReadOnly, |app| {
+            change_status(app, "node-2", |s| s.storage.read_only = true);
+        }),
+        (Code::RingFork, |app| add_event(app, EventCode::RingFork)),
+        (Code::DiskNearlyFull, |app| {
+            change_status(app, "node-2", |s| {
+                s.storage.disk_free_bytes = Some(400_000_000);
+            });
+        }),
+        (Code::PartitionsDirty, |app| {
+            change_status(app, "node-2", |s| {
+                s.storage.dirty_partitions.insert(id("node-3"), 41);
+            });
+        }),
+        (Code::TombstonesBlocked, |app| {
+            add_event(app, EventCode::TombstonesBlocked);
+            change_status(app, "node-2", |s| {
+                s.storage.tombstones_wait_for = vec![id("node-3")];
+            });
+        }),
+        (Code::RefillBlocked, |app| {
+            add_event(app, EventCode::RefillBlocked);
+            change_status(app, "node-2", |s| {
+                s.node.lifecycle = Lifecycle::Recovering;
+            });
+        }),
+        (Code::VotesForgotten, |app| {
+            lose_acceptor_state(app, &["node-2"]);
+        }),
+        (Code::SiblingsMany, |app| {
+            add_event(app, EventCode::SiblingsMany);
+        }),
+        (Code::Overloaded, |app| {
+            add_event(app, EventCode::Overloaded);
+        }),
+        (Code::RingChangeStalled, |app| {
+            let kind = ringmaster_shared::topology::ChangeKind::Leave;
+            let step = ringmaster_shared::topology::Step::Filling;
+            fixture::changes::begin(&mut app.cluster, kind, "node-3", step);
+            add_event(app, EventCode::RingChangeStalled);
+        }),
+        (Code::CandidateWaiting, |app| {
+            let waiting = fixture::candidate().cluster.members.expect("members");
+            let node = waiting.value.cluster_members[&id("node-4")].clone();
+            let members = &mut app.cluster.members.as_mut().expect("members").value;
+            members.cluster_members.insert(id("node-4"), node);
+        }),
+        (Code::VersionsMixed, |app| {
+            upgrade(app, "node-2");
+        }),
+        (Code::UpgradeUnfinished, |app| {
+            upgrade(app, "node-2");
+            change_status(app, "node-3", |s| s.node.program_replaced = true);
+        }),
+        (Code::PathCut, |app| {
+            fixture::cut(&mut app.cluster, "node-2", "node-3", 40);
+        }),
+        (Code::DiskSlow, |app| {
+            for (node, us) in [("node-1", 900), ("node-2", 250_000), ("node-3", 1_100)] {
+                change_status(app, node, |s| s.storage.sync_us = Some(us));
+            }
+        }),
+        (Code::HintsPending, |app| {
+            change_status(app, "node-2", |s| {
+                s.storage.hints_owed.insert(id("node-3"), 12);
+            });
+        }),
+        (Code::NodeDrained, |app| {
+            change_status(app, "node-2", |s| {
+                s.node.lifecycle = Lifecycle::Draining;
+                s.node.waiting_for = Some("drained by an operator".to_owned());
+            });
+        }),
+        (Code::RequestsRefused, |app| {
+            change_status(app, "node-2", |s| s.replication.refused_per_s = 400);
+        }),
+        (Code::ClockSkew, |app| {
+            let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+            node.status.as_mut().expect("answered").stamped = before(-420);
+        }),
+    ];
+    for (code, change) in cases {
+        let mut app = fixture::healthy();
+        change(&mut app);
+        let found = findings(&app);
+        let codes: Vec<_> = found.iter().map(|f| f.code).collect();
+        assert_eq!(codes, [code]);
+        let f = &found[0];
+        assert!(
+            !f.title.is_empty() && !f.explanation.is_empty() && !f.fix.is_empty(),
+            "{f:?}"
+        );
+        assert!(!f.title.ends_with('.'), "{}", f.title);
+    }
+}
+
+fn status_of(app: &mut crate::tui::app::App, node: &str, status: MemberStatus) {
+    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let m = members
+        .cluster_members
+        .get_mut(&id(node))
+        .expect("a member");
+    m.status = status;
+    m.status_since = before(3);
+    fixture::settle(&mut app.cluster);
+}
+
+fn add_event(app: &mut crate::tui::app::App, code: EventCode) {
+    let event = fixture::event(60, code, Severity::Warning, "node-2", "a message");
+    app.cluster.events.push_back(event);
+}
+
+#[test]
+fn old_events_and_those_of_an_earlier_process_are_ignored() {
+    let mut app = fixture::healthy();
+    let old = fixture::event(
+        900,
+        EventCode::UdpBlocked,
+        Severity::Warning,
+        "node-2",
+        "past",
+    );
+    let earlier_process = fixture::event(
+        9_000,
+        EventCode::StoragePoisoned,
+        Severity::Error,
+        "node-2",
+        "past",
+    );
+    app.cluster.events.extend([earlier_process, old]);
+    assert_eq!(codes(&app), []);
+}
+
+#[test]
+fn other_problems_reported_by_the_daemon_are_shown() {
+    let mut app = fixture::healthy();
+    let mut status = app.cluster.status.clone().expect("a status").value;
+    status.cluster.problems = vec![ringmaster_shared::api::health::Problem {
+        code: "RING_CHANGE_STALLED".to_owned(),
+        severity: Severity::Warning,
+        message: "The ring change of epoch 6 is waiting for node-3.".to_owned(),
+        since: before(80),
+    }];
+    app.cluster.status = Some(known(status));
+    let found = findings(&app);
+    assert_eq!(found[0].code, Code::Reported);
+    assert!(found[0].explanation.contains("RING_CHANGE_STALLED"));
+}
+
+#[test]
+fn unconfirmed_tombstones_are_normal_until_the_node_reports_them() {
+    let mut app = fixture::healthy();
+    change_status(&mut app, "node-2", |s| {
+        s.storage.tombstones_wait_for = vec![id("node-3")];
+    });
+    assert_eq!(codes(&app), []);
+    // nor is a stall that is over reported
+    add_event(&mut app, EventCode::RingChangeStalled);
+    assert_eq!(codes(&app), []);
+}
+
+#[test]
+fn a_full_disk_is_reported_with_its_reason_and_effects() {
+    let app = fixture::changes::read_only_node();
+    let found = findings(&app);
+    let of = |code| found.iter().find(|f| f.code == code).expect("found");
+    let full = of(Code::StorageReadOnly);
+    assert!(full.evidence[0].contains("64 MB are kept in reserve"));
+    assert_eq!(full.since, Some(before(120)));
+    let blocked = of(Code::TombstonesBlocked);
+    assert!(blocked.title.contains("node-3 does not confirm"));
+    let remove = "$ ringmaster remove node-3".to_owned();
+    assert!(blocked.fix.contains(&remove), "{blocked:?}");
+    assert_eq!(of(Code::PartitionsDirty).evidence.len(), 2);
+}
+
+#[test]
+fn a_candidate_can_replace_a_dead_node() {
+    let found = findings(&fixture::candidate());
+    let waiting = found.iter().find(|f| f.code == Code::CandidateWaiting);
+    let fix = &waiting.expect("a finding").fix;
+    assert_eq!(fix[1], "$ ringmaster join node-4");
+    assert_eq!(fix[3], "$ ringmaster replace node-3 node-4");
+}
+
+#[test]
+fn a_candidate_that_died_is_no_lost_replica() {
+    let mut app = fixture::candidate();
+    let members = app.cluster.members.as_mut().expect("known");
+    let candidate = members.value.cluster_members.get_mut(&id("node-4"));
+    candidate.expect("the candidate").status = MemberStatus::Dead;
+    let found = findings(&app);
+    let about = |id: &str| found.iter().find(|f| f.title.starts_with(id));
+    let dead = about("node-4 is dead").expect("a finding");
+    assert_eq!(dead.title, "node-4 is dead; it was not in the ring");
+    assert_eq!(dead.severity, Severity::Info);
+    assert!(!dead.fix.iter().any(|f| f.contains("ringmaster remove")));
+    let member = about("node-3 is dead").expect("a finding");
+    assert!(member.explanation.contains("one replica fewer"));
+}
+
+#[test]
+fn epochs_may_differ_right_after_a_ring_change() {
+    let mut app = fixture::healthy();
+    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let behind = members.cluster_members.get_mut(&id("node-2"));
+    behind.expect("a member").ring_epoch = 4;
+    for (seconds_ago, severity) in [(60, Severity::Warning), (5, Severity::Info)] {
+        let code = EventCode::RingChanged;
+        let event = fixture::event(seconds_ago, code, Severity::Info, "node-1", "done");
+        app.cluster.events.push_back(event);
+        let found = findings(&app);
+        assert_eq!(
+            (found[0].code, found[0].severity),
+            (Code::EpochsDiffer, severity)
+        );
+    }
+}
+
+#[test]
+fn a_ring_with_fewer_members_than_replicas_is_reported() {
+    let mut app = fixture::healthy();
+    app.cluster = fixture::cluster(2);
+    let found = findings(&app);
+    let [few] = &found[..] else {
+        panic!("one finding: {found:?}");
+    };
+    assert_eq!((few.code, few.severity), (Code::FewCopies, Severity::Info));
+    assert_eq!(few.title, "Each key has 2 of 3 copies");
+    assert!(
+        few.explanation
+            .ends_with("None may fail without an interruption.")
+    );
+
+    // the missing nodes may be there
+    let mut event = fixture::event(
+        20,
+        EventCode::ForeignMessages,
+        Severity::Warning,
+        "node-2",
+        "",
+    );
+    event.details = serde_json::json!({ "source": "node-9" });
+    app.cluster.events.push_back(event);
+    assert_eq!(codes(&app), [Code::OtherCluster]);
+}

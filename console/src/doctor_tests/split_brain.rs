@@ -1,0 +1,120 @@
+//! Nodes that do not belong together, or do not find each other.
+
+use super::*;
+
+#[test]
+fn split_brain_with_two_clusters() {
+    let mut app = fixture::healthy();
+    change_status(&mut app, "node-3", |s| {
+        s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
+        s.replication.alive_nodes = 1;
+        s.replication.total_nodes = 1;
+    });
+    let found = findings(&app);
+    assert_eq!(found[0].code, Code::SplitBrain);
+    assert_eq!(
+        found[0].title,
+        "Split brain: the nodes belong to 2 clusters"
+    );
+    assert!(
+        found[0]
+            .evidence
+            .contains(&"node-3 at localhost:8083: alive_members 1, cluster 7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned())
+    );
+    assert_eq!(
+        found[0].fix[1],
+        "$ ringmaster adopt --endpoints localhost:8083 \
+         --into localhost:8081,localhost:8082"
+    );
+    // this console knows one of its five nodes
+    change_status(&mut app, "node-3", |s| s.replication.total_nodes = 5);
+    assert_eq!(
+        findings(&app)[0].fix[1],
+        "$ ringmaster adopt --endpoints localhost:8081,localhost:8082 --into localhost:8083"
+    );
+    assert!(
+        !found.iter().any(|f| f.code == Code::InconsistentViews),
+        "reported once"
+    );
+}
+
+/// A member that returned with a seed of the other cluster would be refused.
+#[test]
+fn the_seed_of_a_node_is_in_its_own_cluster() {
+    let mut app = fixture::one_dead();
+    let start = |app: &crate::tui::app::App| {
+        let found = findings(app);
+        let dead = found.iter().find(|f| f.code == Code::MemberDead);
+        dead.expect("node-3 is dead").commands()[0].to_owned()
+    };
+    assert!(start(&app).ends_with("--seed-node=localhost:8081"));
+    change_status(&mut app, "node-1", |s| {
+        s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
+    });
+    assert!(start(&app).ends_with("--seed-node=localhost:8082"));
+    // no known node is in its cluster
+    change_status(&mut app, "node-3", |s| {
+        s.cluster.cluster_id = "8888c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
+    });
+    assert!(start(&app).ends_with("--seed-node=<a running node>"));
+}
+
+#[test]
+fn another_cluster_is_reported_through_one_of_the_two() {
+    let mut app = fixture::healthy();
+    let event = |source: &str| {
+        let code = EventCode::ForeignMessages;
+        let mut event = fixture::event(20, code, Severity::Warning, "node-2", "refused");
+        event.details = serde_json::json!({ "source": source });
+        event
+    };
+    // it has merged into this cluster since
+    for member in ["node-3 at 127.0.0.1:8083", "node-3", "localhost:8083"] {
+        app.cluster.events.push_back(event(member));
+        assert_eq!(codes(&app), [], "{member}");
+    }
+    app.cluster
+        .events
+        .push_back(event("node-9 at 10.0.0.9:8081"));
+    let found = findings(&app);
+    assert_eq!(found[0].code, Code::OtherCluster);
+    let ask = "$ ringmaster doctor --endpoint localhost:8082,10.0.0.9:8081";
+    assert_eq!(found[0].fix[1], ask);
+
+    // it merged, and was removed from the ring
+    let code = EventCode::MemberJoined;
+    let mut joined = fixture::event(10, code, Severity::Info, "node-1", "joined");
+    joined.subject = Some(id("node-9"));
+    app.cluster.events.push_back(joined);
+    assert_eq!(codes(&app), []);
+}
+
+#[test]
+fn split_brain_with_nodes_that_see_only_themselves() {
+    let mut app = fixture::healthy();
+    for node in ["node-1", "node-2", "node-3"] {
+        change_status(&mut app, node, |s| {
+            s.replication.alive_nodes = 1;
+            s.replication.quorum_available = false;
+            s.cluster.membership_digest = format!("of {}", s.node.id);
+        });
+    }
+    let found = findings(&app);
+    assert_eq!(found[0].code, Code::SplitBrain);
+    assert_eq!(
+        found[0].title,
+        "Split brain: node-1, node-2 and node-3 each see only themselves"
+    );
+    assert_eq!(found[0].fix, ["$ ringmaster restart --clean"]);
+    assert_eq!(found.len(), 1);
+}
+
+#[test]
+fn a_seed_that_returned_a_moment_ago_is_no_finding() {
+    let mut app = fixture::healthy();
+    change_status(&mut app, "node-2", |s| {
+        let gossip = s.gossip.as_mut().expect("gossip health");
+        gossip.seeds_unreachable = vec!["localhost:8083".to_owned()];
+    });
+    assert_eq!(codes(&app), []);
+}

@@ -1,0 +1,104 @@
+//! Orders to single nodes: a confirmation that shows their effects, and the answers.
+
+use ringmaster_ops::{
+    format,
+    order::{NodeOrder, effect_on_clients},
+    progress::Target,
+};
+use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use tui_input::Input;
+
+use super::{App, Confirm, ConfirmAction, Tone};
+
+/// Asks whether to give `order` to `nodes`; without any, to all nodes in standby.
+pub(super) fn ask(app: &mut App, order: NodeOrder, mut nodes: Vec<NodeId>) -> Result<(), String> {
+    app.may_write()?;
+    if nodes.is_empty() {
+        nodes = held(app);
+        if nodes.is_empty() {
+            return Err("no node is in standby".to_owned());
+        }
+    }
+    // the only member of a cluster may be drained anyway
+    let members = app.cluster.topology.as_ref().map_or(0, |t| t.members.len());
+    let can_spare = members <= 1 || app.cluster.can_spare(&nodes, app.now_ms);
+    if matches!(order, NodeOrder::Drain { .. }) && !can_spare {
+        let names = format::names(&nodes);
+        return Err(format!("without {names}, no node would answer clients"));
+    }
+    let targets: Result<Vec<Target>, String> = nodes.iter().map(|id| target(app, id)).collect();
+    let names = format::names(&nodes);
+    let effects = effects(app, &order, &nodes);
+    // what interrupts a replica has to be typed
+    let expected = if order.interrupts() {
+        format!("{} {}", order.verb(), words(&nodes))
+    } else {
+        String::new()
+    };
+    app.confirm = Some(Confirm {
+        title: format!("{} {names}", capital(order.verb())),
+        effects,
+        expected,
+        input: Input::default(),
+        error: None,
+        action: ConfirmAction::Order {
+            order,
+            targets: targets?,
+        },
+    });
+    Ok(())
+}
+
+/// What the dialog says, and again when it is confirmed.
+pub(super) fn effects(app: &App, order: &NodeOrder, nodes: &[NodeId]) -> Vec<String> {
+    let mut effects = vec![format!("{}: {}", format::names(nodes), order.effect())];
+    if order.interrupts() {
+        effects.push(match &app.cluster.topology {
+            Some(ring) => effect_on_clients(app.cluster.serving().lost_without(ring, nodes)),
+            None => "the ring is not known, so neither is the effect on the quorum".to_owned(),
+        });
+    }
+    effects
+}
+
+fn words(nodes: &[NodeId]) -> String {
+    let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
+    names.join(" ")
+}
+
+fn capital(word: &str) -> String {
+    let mut letters = word.chars();
+    let first = letters.next().map(|c| c.to_ascii_uppercase());
+    first.into_iter().chain(letters).collect()
+}
+
+fn held(app: &App) -> Vec<NodeId> {
+    let answers = app.cluster.nodes.iter();
+    let held = answers.filter(|(_, node)| {
+        let own = node.answer(app.now_ms);
+        own.is_some_and(|own| own.node.lifecycle == Lifecycle::Standby)
+    });
+    held.map(|(id, _)| id.clone()).collect()
+}
+
+fn target(app: &App, id: &NodeId) -> Result<Target, String> {
+    let node = app.cluster.nodes.get(id);
+    let node = node.ok_or_else(|| format!("unknown node {id}"))?;
+    if let Some(error) = &node.error {
+        return Err(format!("{id} does not answer: {}", error.message));
+    }
+    Ok(Target {
+        id: id.clone(),
+        address: node.address.clone(),
+    })
+}
+
+pub(super) fn answered(app: &mut App, answers: Vec<(NodeId, Result<String, String>)>) {
+    let all_well = answers.iter().all(|(_, answer)| answer.is_ok());
+    let each = answers.into_iter().map(|(id, answer)| {
+        let text = answer.unwrap_or_else(|why| why);
+        format!("{id} {text}")
+    });
+    let text = each.collect::<Vec<_>>().join("; ");
+    app.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
+}

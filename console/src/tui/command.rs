@@ -1,0 +1,513 @@
+//! Commands of the `:` prompt: parsing, completion and help from one table.
+
+use ringmaster_ops::{
+    change::ChangeVerb,
+    merge::Sides,
+    order::{HOLD_SECONDS, NodeOrder},
+    progress::{Job, ProcedureKind},
+};
+use ringmaster_shared::{api::ring::Change, id::NodeId, json_text::JsonText};
+
+use crate::{
+    config::clusters::Clusters,
+    tui::{app::ScreenId, keymap::Hint, message::DataOp},
+};
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum Command {
+    Open(ScreenId),
+    Quit,
+    Data(DataOp),
+    Locate(String),
+    /// Opens the details of a node.
+    Node(NodeId),
+    Filter(String),
+    /// Opens the preview; the confirmation is typed there.
+    Restart(Job),
+    /// Takes over the restart that another console began; asks first.
+    TakeOver {
+        aborts: bool,
+    },
+    /// Opens the list of nodes that the ring change can apply to.
+    Choose(ChangeVerb),
+    /// Opens the plan of a ring change; it is confirmed there.
+    Change(Change),
+    /// Asks the nodes of both clusters, then for a confirmation.
+    Merge(Sides),
+    /// Asks for a confirmation. A start without nodes is for all that are in standby.
+    Order(NodeOrder, Vec<NodeId>),
+    /// Shows another cluster of the config file.
+    Switch(String),
+    RetryNow,
+    Freeze,
+}
+
+struct Spec {
+    names: &'static [&'static str],
+    usage: &'static str,
+    what: &'static str,
+    /// Words that may follow, for completion.
+    follow: Follow,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Follow {
+    Nothing,
+    Text,
+    Nodes,
+    Restarts,
+    Clusters,
+}
+
+const fn spec(
+    names: &'static [&'static str],
+    usage: &'static str,
+    what: &'static str,
+    follow: Follow,
+) -> Spec {
+    Spec {
+        names,
+        usage,
+        what,
+        follow,
+    }
+}
+
+static SPECS: &[Spec] = &[
+    spec(&["overview"], ":overview", "open a screen", Follow::Nothing),
+    spec(
+        &["members"],
+        ":members",
+        "members and their views",
+        Follow::Nothing,
+    ),
+    spec(
+        &["quorum"],
+        ":quorum",
+        "quorum of every partition",
+        Follow::Nothing,
+    ),
+    spec(&["ring"], ":ring", "partition owners", Follow::Nothing),
+    spec(&["data"], ":data", "read and write keys", Follow::Nothing),
+    spec(&["events"], ":events", "event log", Follow::Nothing),
+    spec(
+        &["procedures"],
+        ":procedures",
+        "restarts and ring changes",
+        Follow::Nothing,
+    ),
+    spec(
+        &["doctor"],
+        ":doctor",
+        "problems and how to fix them",
+        Follow::Nothing,
+    ),
+    spec(
+        &["log"],
+        ":log",
+        "log of the selected node",
+        Follow::Nothing,
+    ),
+    spec(&["help"], ":help", "keys and commands", Follow::Nothing),
+    spec(&["get"], ":get KEY", "read a key", Follow::Text),
+    spec(
+        &["put"],
+        ":put KEY VALUE",
+        "write a key: valid JSON as JSON, else text",
+        Follow::Text,
+    ),
+    spec(
+        &["del", "delete"],
+        ":del KEY",
+        "delete a key; asks first",
+        Follow::Text,
+    ),
+    spec(
+        &["locate"],
+        ":locate KEY",
+        "find a key on the ring",
+        Follow::Text,
+    ),
+    spec(&["node"], ":node ID", "details of a node", Follow::Nodes),
+    spec(
+        &["filter"],
+        ":filter WORDS",
+        "filter the table; alone: show all",
+        Follow::Text,
+    ),
+    spec(
+        &["restart"],
+        ":restart rolling|clean|NODE",
+        "restart all nodes or one; finish|abort: another console's",
+        Follow::Restarts,
+    ),
+    spec(
+        &["drain"],
+        ":drain NODE...",
+        "have nodes forward client requests",
+        Follow::Nodes,
+    ),
+    spec(
+        &["resume"],
+        ":resume NODE...",
+        "have drained nodes serve clients again",
+        Follow::Nodes,
+    ),
+    spec(
+        &["standby"],
+        ":standby NODE...",
+        "restart nodes into standby",
+        Follow::Nodes,
+    ),
+    spec(
+        &["start"],
+        ":start [NODE...]",
+        "end the standby of nodes; alone: of all",
+        Follow::Nodes,
+    ),
+    spec(
+        &["join"],
+        ":join NODE...",
+        "plan to add candidates",
+        Follow::Nodes,
+    ),
+    spec(
+        &["leave"],
+        ":leave NODE",
+        "plan to decommission a live node",
+        Follow::Nodes,
+    ),
+    spec(
+        &["remove"],
+        ":remove NODE",
+        "plan to remove a dead node",
+        Follow::Nodes,
+    ),
+    spec(
+        &["replace"],
+        ":replace DEAD WITH",
+        "plan to replace a dead node",
+        Follow::Nodes,
+    ),
+    spec(
+        &["rebalance"],
+        ":rebalance",
+        "plan to rebalance the members",
+        Follow::Nothing,
+    ),
+    spec(
+        &["cancel"],
+        ":cancel",
+        "plan to cancel the current ring change",
+        Follow::Nothing,
+    ),
+    spec(
+        &["cluster"],
+        ":cluster NAME",
+        "show another cluster of the config file",
+        Follow::Clusters,
+    ),
+    spec(
+        &["retry"],
+        ":retry",
+        "retry the connection now",
+        Follow::Nothing,
+    ),
+    spec(
+        &["freeze"],
+        ":freeze",
+        "freeze or unfreeze the display",
+        Follow::Nothing,
+    ),
+    spec(&["q", "quit"], ":q", "quit", Follow::Nothing),
+];
+
+const RESTARTS: [(&str, Command); 5] = [
+    (
+        "clean",
+        Command::Restart(Job::Begin(ProcedureKind::CleanRestart)),
+    ),
+    (
+        "rolling",
+        Command::Restart(Job::Begin(ProcedureKind::RollingRestart)),
+    ),
+    ("outdated", Command::Restart(Job::Upgrade)),
+    ("finish", Command::TakeOver { aborts: false }),
+    ("abort", Command::TakeOver { aborts: true }),
+];
+
+/// The commands for the help screen.
+pub fn help() -> Vec<Hint> {
+    let hint = |s: &Spec| Hint {
+        keys: s.usage,
+        what: s.what,
+    };
+    SPECS.iter().map(hint).collect()
+}
+
+/// Parses a line; the error says what is expected.
+pub fn parse(line: &str) -> Result<Command, String> {
+    let line = line.trim();
+    let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let rest = rest.trim();
+    let Some(spec) = SPECS.iter().find(|s| s.names.contains(&name)) else {
+        return Err(format!("no command {name:?}; Tab completes, ? lists them"));
+    };
+    if spec.follow == Follow::Nothing && !rest.is_empty() {
+        return Err(format!("{} takes no arguments", spec.usage));
+    }
+    let needed = |text: &str| {
+        if text.is_empty() {
+            Err(format!("usage: {}", spec.usage))
+        } else {
+            Ok(text.to_owned())
+        }
+    };
+    Ok(match spec.names[0] {
+        "get" => Command::Data(DataOp::Get {
+            key: key(&needed(rest)?)?,
+        }),
+        "put" => put(&needed(rest)?, spec.usage)?,
+        "del" => Command::Data(DataOp::Delete {
+            key: key(&needed(rest)?)?,
+            expects: None,
+        }),
+        "locate" => Command::Locate(key(&needed(rest)?)?),
+        "node" => Command::Node(NodeId::new(&needed(rest)?).map_err(|e| e.to_string())?),
+        "filter" => Command::Filter(rest.to_owned()),
+        "restart" => {
+            let known = RESTARTS.into_iter().find(|(word, _)| *word == rest);
+            match known {
+                Some((_, command)) => command,
+                None if rest.is_empty() => {
+                    return Err(format!(
+                        "{}: rolling keeps serving, clean refuses writes for some seconds",
+                        spec.usage
+                    ));
+                }
+                None => Command::Order(NodeOrder::Restart, nodes(rest)?),
+            }
+        }
+        "start" => Command::Order(NodeOrder::Start, nodes(rest)?),
+        verb @ ("drain" | "resume" | "standby") => {
+            let nodes = nodes(&needed(rest)?)?;
+            let reason = None;
+            let order = match verb {
+                "drain" => NodeOrder::Drain { reason },
+                "resume" => NodeOrder::Resume { reason },
+                _ => NodeOrder::Standby {
+                    hold_s: HOLD_SECONDS,
+                    reason,
+                },
+            };
+            Command::Order(order, nodes)
+        }
+        "join" | "leave" | "remove" | "replace" | "rebalance" | "cancel" => {
+            ring_change(spec.names[0], rest).ok_or_else(|| format!("usage: {}", spec.usage))?
+        }
+        "cluster" => Command::Switch(needed(rest)?),
+        "retry" => Command::RetryNow,
+        "freeze" => Command::Freeze,
+        "q" => Command::Quit,
+        screen => Command::Open(screen_named(screen).ok_or("no such screen")?),
+    })
+}
+
+fn nodes(rest: &str) -> Result<Vec<NodeId>, String> {
+    let ids = rest.split_whitespace().map(NodeId::new);
+    ids.collect::<Result<_, _>>().map_err(|e| e.to_string())
+}
+
+/// Without nodes it opens the list to choose from; `None` if their number is wrong.
+fn ring_change(verb: &str, rest: &str) -> Option<Command> {
+    let verb = ChangeVerb::ALL.into_iter().find(|v| v.word() == verb)?;
+    let ids = nodes(rest).ok()?;
+    Some(Command::Change(match (verb, ids.as_slice()) {
+        (_, []) => return Some(Command::Choose(verb)),
+        (ChangeVerb::Join, nodes) => Change::Join {
+            nodes: nodes.to_vec(),
+        },
+        (ChangeVerb::Leave, [node]) => Change::Leave { node: node.clone() },
+        (ChangeVerb::Remove, [node]) => Change::Remove { node: node.clone() },
+        (ChangeVerb::Replace, [dead, with]) => Change::Replace {
+            dead: dead.clone(),
+            with: with.clone(),
+        },
+        _ => return None,
+    }))
+}
+
+fn put(rest: &str, usage: &str) -> Result<Command, String> {
+    let Some((word, value)) = rest.split_once(char::is_whitespace) else {
+        return Err(format!("usage: {usage}"));
+    };
+    Ok(Command::Data(DataOp::Put {
+        key: key(word)?,
+        value: value_of(value.trim())?,
+        expects: None,
+    }))
+}
+
+/// Valid JSON as it is, other text as a JSON string; an error for JSON that a node would refuse.
+pub fn value_of(text: &str) -> Result<JsonText, String> {
+    match JsonText::parse(text) {
+        Ok(json) => Ok(json.unwrap_or_else(|| JsonText::string(text))),
+        Err(why) => Err(format!("the value cannot be stored: {why}")),
+    }
+}
+
+fn key(text: &str) -> Result<String, String> {
+    ringmaster_shared::key::Key::new(text)
+        .map(String::from)
+        .map_err(|e| e.to_string())
+}
+
+fn screen_named(name: &str) -> Option<ScreenId> {
+    ScreenId::ALL
+        .into_iter()
+        .find(|s| s.title().eq_ignore_ascii_case(name))
+}
+
+/// The lines that Tab goes through: `line` with each word that completes it.
+pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<String> {
+    let (before, words): (&str, Vec<&str>) = match line.split_once(' ') {
+        None => ("", SPECS.iter().flat_map(|s| s.names).copied().collect()),
+        Some((name, typed)) => {
+            let spec = SPECS.iter().find(|s| s.names.contains(&name));
+            let words = match spec.map(|s| s.follow) {
+                Some(Follow::Nodes) => {
+                    let named: Vec<&str> = typed.split(' ').collect();
+                    let named = &named[..named.len() - 1];
+                    let left = nodes.iter().map(NodeId::as_str);
+                    left.filter(|node| !named.contains(node)).collect()
+                }
+                Some(Follow::Restarts) => RESTARTS.iter().map(|(word, _)| *word).collect(),
+                Some(Follow::Clusters) => clusters.keys().map(String::as_str).collect(),
+                Some(Follow::Text | Follow::Nothing) | None => Vec::new(),
+            };
+            let last = line.rfind(' ').map_or(0, |at| at + 1);
+            (&line[..last], words)
+        }
+    };
+    let typed = &line[before.len()..];
+    let fits = words
+        .into_iter()
+        .filter(|word| word.starts_with(typed) && *word != typed);
+    fits.map(|word| format!("{before}{word}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_parsed() {
+        let get = |key: &str| Command::Data(DataOp::Get { key: key.into() });
+        let put = |key: &str, value: &str| {
+            Command::Data(DataOp::Put {
+                key: key.into(),
+                value: JsonText::parse(value).expect("JSON").expect("JSON"),
+                expects: None,
+            })
+        };
+        let cases = [
+            ("members", Command::Open(ScreenId::Members)),
+            ("  ring ", Command::Open(ScreenId::Ring)),
+            ("get user:42", get("user:42")),
+            ("get a b", get("a b")),
+            ("put k 42", put("k", "42")),
+            ("put k 1.10", put("k", "1.10")),
+            ("put k {\"a\": 1}", put("k", "{\"a\": 1}")),
+            ("put k hello world", put("k", "\"hello world\"")),
+            ("put k \"7\"", put("k", "\"7\"")),
+            (
+                "del k",
+                Command::Data(DataOp::Delete {
+                    key: "k".into(),
+                    expects: None,
+                }),
+            ),
+            ("locate k", Command::Locate("k".into())),
+            (
+                "restart clean",
+                Command::Restart(Job::Begin(ProcedureKind::CleanRestart)),
+            ),
+            ("filter", Command::Filter(String::new())),
+            ("start", Command::Order(NodeOrder::Start, vec![])),
+            (
+                "restart n3",
+                Command::Order(NodeOrder::Restart, vec![NodeId::new("n3").expect("valid")]),
+            ),
+            ("leave", Command::Choose(ChangeVerb::Leave)),
+            ("cancel", Command::Choose(ChangeVerb::Cancel)),
+            (
+                "replace n3 n4",
+                Command::Change(Change::Replace {
+                    dead: NodeId::new("n3").expect("valid"),
+                    with: NodeId::new("n4").expect("valid"),
+                }),
+            ),
+            ("quit", Command::Quit),
+        ];
+        for (line, want) in cases {
+            assert_eq!(parse(line), Ok(want), "{line:?}");
+        }
+    }
+
+    #[test]
+    fn errors_say_what_is_expected() {
+        let long = format!("get {}", "k".repeat(2000));
+        let cases = [
+            ("", "no command"),
+            ("frobnicate", "no command"),
+            ("members now", "takes no arguments"),
+            ("get", "usage: :get KEY"),
+            ("put k", "usage: :put KEY VALUE"),
+            ("put k 1e400", "the value cannot be stored"),
+            ("restart", "rolling keeps serving, clean refuses writes"),
+            ("restart n/3", "node id"),
+            ("drain", "usage: :drain NODE..."),
+            ("replace n3", "usage: :replace DEAD WITH"),
+            ("leave n3 n4", "usage: :leave NODE"),
+            ("rebalance now", "takes no arguments"),
+            ("node a/b", "node id"),
+            (long.as_str(), "bytes"),
+        ];
+        for (line, want) in cases {
+            let error = parse(line).expect_err(line);
+            assert!(error.contains(want), "{line:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn words_are_completed() {
+        let nodes = ["node-1", "node-2"].map(|n| NodeId::new(n).expect("valid"));
+        let cases: [(&str, &[&str]); 9] = [
+            ("mem", &["members"]),
+            ("members", &[]),
+            ("res", &["restart", "resume"]),
+            ("restart r", &["restart rolling"]),
+            ("node ", &["node node-1", "node node-2"]),
+            ("node node-2", &[]),
+            ("replace node-1 ", &["replace node-1 node-2"]),
+            ("get k", &[]),
+            ("zzz", &[]),
+        ];
+        for (line, want) in cases {
+            assert_eq!(
+                completions(line, &nodes, &Clusters::new()),
+                want,
+                "{line:?}"
+            );
+        }
+        assert!(completions("", &nodes, &Clusters::new()).len() > SPECS.len());
+    }
+
+    #[test]
+    fn every_screen_has_its_command() {
+        for screen in ScreenId::ALL {
+            let line = screen.title().to_lowercase();
+            assert_eq!(parse(&line), Ok(Command::Open(screen)));
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Edits a text in the operator's own editor.
+
+use std::{
+    env, fs, io::Write, os::unix::fs::MetadataExt, path::Path, process::Command, time::SystemTime,
+};
+
+use anyhow::{Context, ensure};
+
+use crate::cli::verbs::{INPUT_BYTES_MAX, source};
+
+/// Returns the text that the operator saved; `None` if the editor ended without saving. The terminal must
+/// be free.
+pub fn edit(text: &str) -> anyhow::Result<Option<String>> {
+    // only this user can read the file
+    let mut file = tempfile::Builder::new()
+        .prefix("ringmaster-")
+        .suffix(".json")
+        .tempfile()
+        .context("cannot create a file for the editor")?;
+    file.write_all(text.as_bytes())
+        .and_then(|()| file.flush())
+        .context("cannot write the file for the editor")?;
+    let path = file.path();
+    let before = version(path)?;
+    let editor = editor(|name| env::var(name).ok());
+    // through a shell, because the variable may have arguments: `code --wait`
+    let ended = Command::new("sh")
+        .args(["-c", &format!("{editor} \"$1\""), &editor])
+        .arg(path)
+        .status()
+        .with_context(|| format!("cannot start {editor}"))?;
+    ensure!(ended.success(), "{editor} ended with {ended}");
+    let is_touched = version(path)? != before;
+    // editors may replace the file, so the open one can be outdated
+    let path = path.to_str().context("the path is not UTF-8")?;
+    let edited = source::text(path, INPUT_BYTES_MAX)?;
+    // the clock of a file system may be too coarse for a quick program
+    Ok((is_touched || edited != text).then_some(edited))
+}
+
+/// Changes when an editor saves the file, also without a change of the text.
+fn version(path: &Path) -> anyhow::Result<(SystemTime, u64)> {
+    let found = fs::metadata(path).context("the file for the editor is gone")?;
+    Ok((found.modified()?, found.ino()))
+}
+
+fn editor(env: impl Fn(&str) -> Option<String>) -> String {
+    let set = |name: &str| env(name).filter(|value| !value.trim().is_empty());
+    set("VISUAL")
+        .or_else(|| set("EDITOR"))
+        .unwrap_or_else(|| "vi".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_editor_is_that_of_the_operator() {
+        let cases: [(&[(&str, &str)], &str); 4] = [
+            (&[], "vi"),
+            (&[("EDITOR", "nano")], "nano"),
+            (
+                &[("EDITOR", "nano"), ("VISUAL", "code --wait")],
+                "code --wait",
+            ),
+            (&[("EDITOR", "nano"), ("VISUAL", " ")], "nano"),
+        ];
+        for (env, want) in cases {
+            let lookup = |name: &str| {
+                let found = env.iter().find(|(n, _)| *n == name);
+                found.map(|(_, v)| (*v).to_owned())
+            };
+            assert_eq!(editor(lookup), want, "{env:?}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! States of the dashboard for tests: the clusters of [`ringmaster_ops::fixture`] on its screens.
+
+pub mod changes;
+mod matrix;
+pub mod overlays;
+mod procedures;
+
+pub use changes::candidate;
+pub use matrix::{matrix, matrix_large};
+pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
+pub use ringmaster_ops::fixture::*;
+use ringmaster_ops::{fixture as scenes, link::LinkState};
+
+use super::app::{App, LinkChange};
+use crate::config::{ColorTier, Display};
+
+impl From<Scene> for App {
+    fn from(scene: Scene) -> Self {
+        let display = Display {
+            tier: ColorTier::None,
+            ascii: false,
+        };
+        let mut app = App::new(display, true, utc());
+        app.set_time(scene.now_ms, scene.utc);
+        app.link = scene.link;
+        app.cluster = scene.cluster;
+        app
+    }
+}
+
+/// For each scene, a function of the same name that returns a dashboard.
+macro_rules! dashboards {
+    ($($name:ident),*) => {$(
+        pub fn $name() -> App {
+            scenes::$name().into()
+        }
+    )*};
+}
+
+dashboards!(
+    connected_to_standby,
+    disagreeing,
+    fallback,
+    five_one_dead,
+    healthy,
+    never_connected,
+    one_dead,
+    one_without_udp,
+    trouble,
+    two_dead
+);
+
+pub fn disconnected() -> App {
+    let mut app = App::from(scenes::disconnected());
+    app.link_log.push_back(LinkChange {
+        at: before(-1),
+        from: Some(LinkState::Connected),
+        to: LinkState::Disconnected,
+        lasted_ms: 601_000,
+        endpoint: None,
+    });
+    app
+}
+
+/// All states by name.
+pub fn all() -> Vec<(&'static str, App)> {
+    let mut all = vec![
+        ("healthy", healthy()),
+        ("one_dead", one_dead()),
+        ("five_one_dead", five_one_dead()),
+        ("two_dead", two_dead()),
+        ("held_viewer", connected_to_standby()),
+        ("disagreeing", disagreeing()),
+        ("one_without_udp", one_without_udp()),
+        ("disconnected", disconnected()),
+        ("fallback", fallback()),
+        ("never_connected", never_connected()),
+        ("clean_restart", clean_restart()),
+        ("failed_restart", failed_restart()),
+        ("restart_elsewhere", restart_elsewhere()),
+        ("matrix", matrix()),
+        ("matrix_large", matrix_large()),
+    ];
+    all.extend(overlays::overlays());
+    all.extend(changes::all());
+    all
+}

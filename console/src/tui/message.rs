@@ -1,0 +1,280 @@
+//! The messages that change the console's state, and the effects it requests.
+
+use crossterm::event::KeyEvent;
+use ringmaster_client::{
+    Client, Error as ClientError, Outcome,
+    admin::{Condition, Mutation, PATIENT_TIMEOUT},
+};
+use ringmaster_ops::{
+    cluster::Report,
+    link::{LinkView, driver::Update},
+    merge::{Plan, Sides},
+    order::NodeOrder,
+    progress::{ProcedureCommand, Progress, Target},
+};
+use ringmaster_shared::{
+    api::{
+        data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
+        ring::{ApplyResponse, Change, PlanResponse},
+    },
+    error::ErrorCode,
+    id::NodeId,
+    json_text::JsonText,
+};
+use serde_json::Value;
+
+/// An input of the console. The state's clocks are set before each message.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Msg {
+    Key(KeyEvent),
+    Paste(String),
+    /// New columns and rows of the terminal.
+    Size(u16, u16),
+    /// Sent once a second.
+    Second,
+    Link(Box<LinkView>),
+    Report(Report),
+    Answer(Box<DataAnswer>),
+    /// The replicas after a later look, with the id of the operation.
+    Replicas(u64, Box<ReplicasResponse>),
+    /// The answer to a [`KeysRequest`], with its id.
+    Keys(u64, Result<ListResponse, String>),
+    /// The answer to a [`ChangeRequest`].
+    ChangeAnswered(Box<ChangeAnswer>),
+    Progress(Box<Progress>),
+    /// The text that the operator saved in the editor, `None` without saving, or why it failed.
+    Edited(Result<Option<String>, String>),
+    /// What each node answered to an order.
+    Ordered(Vec<(NodeId, Result<String, String>)>),
+    /// The plan to merge these clusters, or why there is none.
+    MergePlanned(Sides, Result<Plan, String>),
+}
+
+/// An action for the runtime.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Effect {
+    Quit,
+    Suspend,
+    /// Retry the connection now.
+    RetryNow,
+    /// Show the named cluster instead.
+    Switch(String),
+    Data {
+        endpoint: String,
+        request: DataRequest,
+    },
+    Keys {
+        endpoint: String,
+        request: KeysRequest,
+    },
+    /// Read the log lines of a node, after the line with this number.
+    Log {
+        endpoint: String,
+        node: NodeId,
+        after: Option<u64>,
+    },
+    /// Plan or apply a ring change.
+    Change {
+        endpoint: String,
+        id: u64,
+        order: ChangeRequest,
+    },
+    Procedure(ProcedureCommand),
+    Order(NodeOrder, Vec<Target>),
+    PlanMerge(Sides),
+    /// Open this text in the operator's editor.
+    Editor(String),
+    /// Copy text to the terminal's clipboard.
+    Yank(String),
+}
+
+/// A data operation; `id` identifies late answers.
+#[derive(Debug, Clone, PartialEq)]
+pub struct DataRequest {
+    pub id: u64,
+    pub op: DataOp,
+}
+
+/// Asks for a page of the keys with a prefix; `id` identifies late answers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeysRequest {
+    pub id: u64,
+    pub prefix: String,
+    pub cursor: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum DataOp {
+    Get {
+        key: String,
+    },
+    /// With `expects`, the node refuses the write if the key has changed.
+    Put {
+        key: String,
+        value: JsonText,
+        expects: Option<Condition>,
+    },
+    Delete {
+        key: String,
+        expects: Option<Condition>,
+    },
+}
+
+impl DataOp {
+    pub async fn send(&self, client: &Client, endpoint: &str) -> Result<DataOutcome, ClientError> {
+        let client = client.with_timeout(PATIENT_TIMEOUT);
+        let mutation = match self {
+            Self::Get { key } => {
+                return client.node(endpoint).get(key).await.map(DataOutcome::Read);
+            }
+            Self::Put { value, .. } => Mutation::put(value.clone()),
+            Self::Delete { .. } => Mutation::delete(),
+        };
+        let mutation = mutation.with_condition(self.expects().cloned());
+        client
+            .node(endpoint)
+            .write(self.key(), &mutation)
+            .await
+            .map(DataOutcome::Written)
+    }
+
+    pub fn key(&self) -> &str {
+        match self {
+            Self::Get { key } | Self::Put { key, .. } | Self::Delete { key, .. } => key,
+        }
+    }
+
+    pub fn verb(&self) -> &'static str {
+        match self {
+            Self::Get { .. } => "get",
+            Self::Put { .. } => "put",
+            Self::Delete { .. } => "del",
+        }
+    }
+
+    /// The condition of a write.
+    pub fn expects(&self) -> Option<&Condition> {
+        match self {
+            Self::Get { .. } => None,
+            Self::Put { expects, .. } | Self::Delete { expects, .. } => expects.as_ref(),
+        }
+    }
+
+    pub fn set_expects(&mut self, condition: Option<Condition>) {
+        if let Self::Put { expects, .. } | Self::Delete { expects, .. } = self {
+            *expects = condition;
+        }
+    }
+
+    pub fn is_write(&self) -> bool {
+        !matches!(self, Self::Get { .. })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct DataAnswer {
+    pub id: u64,
+    pub op: DataOp,
+    pub endpoint: String,
+    pub took_ms: u64,
+    pub result: Result<DataOutcome, DataFailure>,
+    /// The state of each replica afterwards, if it could be read.
+    pub replicas: Option<ReplicasResponse>,
+}
+
+impl DataAnswer {
+    /// The effect of a failed write; `None` for reads and successful writes.
+    pub fn leaves(&self) -> Option<Outcome> {
+        match &self.result {
+            Err(failure) if self.op.is_write() => Some(failure.left),
+            _ => None,
+        }
+    }
+
+    /// The node refused the write because the key has changed since the operator read it.
+    pub fn is_conflict(&self) -> bool {
+        let refusal = self.result.as_ref().err().and_then(|failure| failure.code);
+        refusal == Some(ErrorCode::PreconditionFailed)
+    }
+
+    /// The condition of a write that must not replace anything newer than this answer.
+    pub fn condition(&self) -> Option<Condition> {
+        match &self.result {
+            Ok(DataOutcome::Read(read)) => Some(Condition::Match(read.context.clone())),
+            Ok(DataOutcome::Written(_)) if matches!(self.op, DataOp::Delete { .. }) => {
+                Some(Condition::Absent)
+            }
+            Ok(DataOutcome::Written(written)) => Some(Condition::Match(written.context.clone())),
+            Err(failure) => {
+                (failure.code == Some(ErrorCode::KeyNotFound)).then_some(Condition::Absent)
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum DataOutcome {
+    Read(ReadResponse),
+    /// A put or a delete.
+    Written(WriteResponse),
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct DataFailure {
+    /// HTTP status; absent when no answer came.
+    pub status: Option<u16>,
+    pub code: Option<ErrorCode>,
+    pub message: String,
+    pub details: Value,
+    /// Relevant only for changes.
+    pub left: Outcome,
+}
+
+/// A request to plan or apply a ring change.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ChangeRequest {
+    Plan(Change),
+    Apply { change: Change, plan_id: String },
+}
+
+impl ChangeRequest {
+    pub fn into_change(self) -> Change {
+        match self {
+            Self::Plan(change) | Self::Apply { change, .. } => change,
+        }
+    }
+}
+
+/// `id` identifies late answers.
+#[derive(Debug, Clone, PartialEq)]
+pub struct ChangeAnswer {
+    pub id: u64,
+    pub result: Result<ChangeOutcome, DataFailure>,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum ChangeOutcome {
+    Planned(Box<PlanResponse>),
+    Applied(ApplyResponse),
+}
+
+impl From<ClientError> for DataFailure {
+    fn from(error: ClientError) -> Self {
+        Self {
+            status: error.status(),
+            code: error.code(),
+            message: error.why().to_owned(),
+            details: error.details().clone(),
+            left: error.outcome(),
+        }
+    }
+}
+
+impl From<Update> for Msg {
+    fn from(update: Update) -> Self {
+        match update {
+            Update::Link(view) => Self::Link(view),
+            Update::Report(report) => Self::Report(report),
+        }
+    }
+}

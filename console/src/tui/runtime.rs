@@ -1,0 +1,563 @@
+//! The event loop: handles keys, network messages, the clock and signals, and runs effects.
+//!
+//! It never awaits the network, so keys never wait for a node. It draws only after changes: at once after a key, but at
+//! most four times a second for what the nodes report.
+
+use std::{
+    io,
+    process::ExitCode,
+    time::{Duration, Instant},
+};
+
+use crossterm::event::{Event, EventStream};
+use futures_util::{StreamExt, future::join_all};
+use jiff::Timestamp;
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    change::plan_change,
+    cluster::Report,
+    connect,
+    link::driver::{self, LinkHandle},
+    merge::{self, Sides},
+    order::NodeOrder,
+    procedure::{self, lease::LEASE_SECONDS},
+    progress::{ProcedureCommand, Progress, Target},
+};
+#[cfg(unix)]
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::{
+    sync::{mpsc, watch},
+    task::{JoinHandle, JoinSet, block_in_place},
+    time::{MissedTickBehavior, interval, sleep, sleep_until, timeout},
+};
+
+use crate::{
+    config::Settings,
+    exit,
+    output::report,
+    tui::{
+        app::{App, Tone, key_list::PAGE, update},
+        editor,
+        message::{
+            ChangeAnswer, ChangeOutcome, ChangeRequest, DataAnswer, DataRequest, Effect,
+            KeysRequest, Msg,
+        },
+        screen,
+        terminal::Screen,
+    },
+};
+
+/// Queued network messages; network tasks wait while the queue is full.
+const QUEUE: usize = 256;
+/// Messages handled before the next draw.
+const BATCH: usize = 64;
+/// From one draw to the next,
+const FRAME: Duration = Duration::from_millis(50);
+/// and if only reports have come. Each node sends some every second.
+const REPORTS_FRAME: Duration = Duration::from_millis(250);
+/// Time limit for a cancelled restart to start the nodes again.
+const LAST_WAIT: Duration = Duration::from_secs(LEASE_SECONDS);
+/// Comparisons of replicas that differ after an operation.
+const COMPARISONS_MAX: usize = 10;
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+/// Queued progress updates of a procedure.
+const PROGRESS_QUEUE: usize = 16;
+
+/// Runs the dashboard until the operator quits.
+pub async fn run(settings: Settings) -> ExitCode {
+    let client = match connect::client(&settings.endpoints, &settings.access) {
+        Ok(client) => client,
+        Err(error) => {
+            report!("{error:#}");
+            return exit::USAGE.into();
+        }
+    };
+    let entered = Screen::enter();
+    let mut screen = match entered {
+        Ok(screen) => screen,
+        Err(error) => {
+            report!(
+                "the dashboard needs a terminal: {error}. \
+                 These verbs work without one: ringmaster status, members, check, …"
+            );
+            return exit::FAILED.into();
+        }
+    };
+    let ended = match Loop::new(settings, client, &screen) {
+        Ok(mut it) => {
+            let ended = it.run(&mut screen).await;
+            drop(screen);
+            it.end_procedure().await;
+            ended
+        }
+        Err(error) => {
+            drop(screen);
+            Err(error)
+        }
+    };
+    match ended {
+        Ok(exit) => exit.into(),
+        Err(error) => {
+            report!("{error:#}");
+            exit::FAILED.into()
+        }
+    }
+}
+
+struct Loop {
+    settings: Settings,
+    app: App,
+    /// Zero of the console's clock.
+    epoch: Instant,
+    client: Client,
+    link: LinkHandle,
+    messages: mpsc::Receiver<Msg>,
+    sender: mpsc::Sender<Msg>,
+    /// `None` while another program has the terminal.
+    keys: Option<EventStream>,
+    signals: Signals,
+    /// Running requests; aborted when the console ends.
+    tasks: JoinSet<()>,
+    /// The procedure that was started last.
+    procedure: Option<Run>,
+    /// Set if something has changed since the last draw.
+    draw_at: Option<Instant>,
+    drawn: Instant,
+}
+
+struct Run {
+    /// Set to true to cancel the procedure.
+    cancel: watch::Sender<bool>,
+    task: JoinHandle<()>,
+}
+
+/// The exit code, if the loop is to end.
+type Step = Option<exit::Exit>;
+
+impl Loop {
+    fn new(settings: Settings, client: Client, screen: &Screen) -> anyhow::Result<Self> {
+        let epoch = Instant::now();
+        let (sender, messages) = mpsc::channel(QUEUE);
+        let link = driver::spawn(&settings.endpoints, &client, epoch, sender.clone());
+        let mut app = App::new(settings.display, settings.read_only, Timestamp::now());
+        app.size = screen.size()?;
+        app.clusters.clone_from(&settings.clusters);
+        app.name.clone_from(&settings.name);
+        if !settings.warnings.is_empty() {
+            app.notify(Tone::Warning, settings.warnings.join("; "));
+        }
+        Ok(Self {
+            settings,
+            app,
+            epoch,
+            client,
+            link,
+            messages,
+            sender,
+            keys: Some(EventStream::new()),
+            signals: Signals::new()?,
+            tasks: JoinSet::new(),
+            procedure: None,
+            draw_at: Some(epoch),
+            drawn: epoch,
+        })
+    }
+
+    async fn run(&mut self, screen: &mut Screen) -> anyhow::Result<exit::Exit> {
+        let mut seconds = interval(Duration::from_secs(1));
+        seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            if self.draw_at.is_some_and(|at| Instant::now() >= at) {
+                self.draw(screen)?;
+            }
+            let draw_at = self.draw_at.unwrap_or(self.drawn);
+            let step = tokio::select! {
+                key = next_event(&mut self.keys) => self.terminal_event(key, screen)?,
+                Some(msg) = self.messages.recv() => self.messages(msg, screen)?,
+                _ = seconds.tick() => self.take(Msg::Second, screen)?,
+                () = sleep_until(draw_at.into()), if self.draw_at.is_some() => None,
+                end = self.signals.next() => Some(end),
+                // Tasks send their results themselves.
+                Some(_) = self.tasks.join_next() => None,
+            };
+            if let Some(exit) = step {
+                return Ok(exit);
+            }
+        }
+    }
+
+    /// Cancels a running restart or merge when the dashboard ends. Nodes in standby that do not respond in
+    /// time start by themselves when their leases expire.
+    async fn end_procedure(&mut self) {
+        let Some(Run { cancel, mut task }) = self.procedure.take() else {
+            return;
+        };
+        if task.is_finished() {
+            return;
+        }
+        report!("cancelling what this console is running; nodes in standby start again");
+        cancel.send_replace(true);
+        let ended = async {
+            loop {
+                tokio::select! {
+                    _ = &mut task => return,
+                    // drains the queue, so that the procedure does not block on it
+                    Some(_) = self.messages.recv() => {}
+                }
+            }
+        };
+        let _ = timeout(LAST_WAIT, ended).await;
+    }
+
+    fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
+        let (now_ms, utc) = self.now();
+        self.app.set_time(now_ms, utc);
+        screen.draw(|frame| screen::draw(frame, &self.app))?;
+        self.draw_at = None;
+        self.drawn = Instant::now();
+        Ok(())
+    }
+
+    fn now(&self) -> (u64, Timestamp) {
+        (self.epoch.elapsed().as_millis() as u64, Timestamp::now())
+    }
+
+    fn terminal_event(
+        &mut self,
+        event: Option<io::Result<Event>>,
+        screen: &mut Screen,
+    ) -> anyhow::Result<Step> {
+        match event {
+            Some(Ok(event)) => match input(event) {
+                Some(msg) => self.take(msg, screen),
+                None => Ok(None),
+            },
+            // The terminal is gone.
+            Some(Err(_)) | None => Ok(Some(exit::FAILED)),
+        }
+    }
+
+    /// Handles queued messages together, so that a burst needs only one draw.
+    fn messages(&mut self, first: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
+        let mut next = Some(first);
+        for _ in 0..BATCH {
+            let Some(msg) = next.take() else {
+                break;
+            };
+            if let Some(exit) = self.take(msg, screen)? {
+                return Ok(Some(exit));
+            }
+            next = self.messages.try_recv().ok();
+        }
+        match next {
+            Some(msg) => self.take(msg, screen),
+            None => Ok(None),
+        }
+    }
+
+    fn take(&mut self, msg: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
+        let (now_ms, utc) = self.now();
+        self.app.set_time(now_ms, utc);
+        let can_wait = matches!(msg, Msg::Report(_) | Msg::Second);
+        let is_first = self.app.cluster.members.is_none();
+        let pause = if can_wait && !is_first {
+            REPORTS_FRAME
+        } else {
+            FRAME
+        };
+        let draw_at = self.drawn + pause;
+        self.draw_at = Some(self.draw_at.map_or(draw_at, |at| at.min(draw_at)));
+        for effect in update(&mut self.app, msg) {
+            if let Some(exit) = self.effect(effect, screen)? {
+                return Ok(Some(exit));
+            }
+        }
+        Ok(None)
+    }
+
+    fn effect(&mut self, effect: Effect, screen: &mut Screen) -> anyhow::Result<Step> {
+        match effect {
+            Effect::Quit => return Ok(Some(exit::OK)),
+            Effect::Suspend => screen.suspend()?,
+            Effect::RetryNow => self.link.retry_now(),
+            Effect::Switch(name) => {
+                if let Some(mut settings) = self.settings.of(&name) {
+                    settings.warnings.clear();
+                    match connect::client(&settings.endpoints, &settings.access) {
+                        // ends the connections to the other cluster, and forgets its state
+                        Ok(client) => *self = Self::new(settings, client, screen)?,
+                        Err(error) => self.app.notify(Tone::Warning, format!("{error:#}")),
+                    }
+                }
+            }
+            Effect::Data { endpoint, request } => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks.spawn(operate(client, endpoint, request, sender));
+            }
+            Effect::Keys { endpoint, request } => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks.spawn(list(client, endpoint, request, sender));
+            }
+            Effect::Log {
+                endpoint,
+                node,
+                after,
+            } => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks.spawn(async move {
+                    let answer = client.node(&endpoint).log(after).await;
+                    let answer = answer.map_err(|error| error.why().to_owned());
+                    let _ = sender.send(Msg::Report(Report::Log(node, answer))).await;
+                });
+            }
+            Effect::Change {
+                endpoint,
+                id,
+                order,
+            } => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks
+                    .spawn(change(client, endpoint, id, order, sender));
+            }
+            Effect::Procedure(command) => self.command(command),
+            Effect::Order(order, targets) => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks.spawn(give(client, order, targets, sender));
+            }
+            Effect::PlanMerge(sides) => {
+                let (client, sender) = (self.client.clone(), self.sender.clone());
+                self.tasks.spawn(plan_merge(client, sides, sender));
+            }
+            Effect::Yank(text) => yank(&mut self.app, screen, &text)?,
+            Effect::Editor(text) => {
+                // the stream would take the keys that are meant for the editor
+                self.keys = None;
+                let edited = screen.lend(|| block_in_place(|| editor::edit(&text)))?;
+                self.keys = Some(EventStream::new());
+                // Ctrl+C was meant for the editor
+                self.signals.ignore_interrupt()?;
+                let edited = edited.map_err(|why| format!("{why:#}"));
+                return self.take(Msg::Edited(edited), screen);
+            }
+        }
+        Ok(None)
+    }
+
+    fn begin(
+        &mut self,
+        start: impl FnOnce(mpsc::Sender<Progress>, watch::Receiver<bool>) -> JoinHandle<()>,
+    ) {
+        let (cancel, cancelled) = watch::channel(false);
+        let (progress, steps) = mpsc::channel(PROGRESS_QUEUE);
+        self.tasks.spawn(forward(steps, self.sender.clone()));
+        let task = start(progress, cancelled);
+        self.procedure = Some(Run { cancel, task });
+    }
+
+    fn command(&mut self, command: ProcedureCommand) {
+        match command {
+            ProcedureCommand::Start(job, targets) => {
+                let client = self.client.clone();
+                self.begin(|progress, cancelled| {
+                    tokio::spawn(procedure::run(client, job, targets, progress, cancelled))
+                });
+            }
+            ProcedureCommand::Merge { plan, into } => {
+                let client = self.client.clone();
+                self.begin(|progress, cancelled| {
+                    tokio::spawn(merge::run(client, plan, into, progress, cancelled))
+                });
+            }
+            ProcedureCommand::Cancel => {
+                if let Some(run) = &self.procedure {
+                    run.cancel.send_replace(true);
+                }
+            }
+        }
+    }
+}
+
+/// What an event of the terminal means to the console, if anything.
+pub fn input(event: Event) -> Option<Msg> {
+    match event {
+        Event::Key(key) => Some(Msg::Key(key)),
+        Event::Paste(text) => Some(Msg::Paste(text)),
+        Event::Resize(columns, rows) => Some(Msg::Size(columns, rows)),
+        Event::FocusGained | Event::FocusLost | Event::Mouse(_) => None,
+    }
+}
+
+pub fn yank(app: &mut App, screen: &mut Screen, text: &str) -> io::Result<()> {
+    screen.yank(text)?;
+    // tmux drops the text by default, without a word
+    if std::env::var_os("TMUX").is_some() {
+        let text = "sent to tmux; if nothing arrives: tmux set -g set-clipboard on, then y again";
+        app.notify(Tone::Info, text);
+    }
+    Ok(())
+}
+
+async fn next_event(keys: &mut Option<EventStream>) -> Option<io::Result<Event>> {
+    match keys {
+        Some(keys) => keys.next().await,
+        None => std::future::pending().await,
+    }
+}
+
+async fn forward(mut steps: mpsc::Receiver<Progress>, sender: mpsc::Sender<Msg>) {
+    while let Some(progress) = steps.recv().await {
+        if sender
+            .send(Msg::Progress(Box::new(progress)))
+            .await
+            .is_err()
+        {
+            return;
+        }
+    }
+}
+
+async fn list(client: Client, endpoint: String, request: KeysRequest, sender: mpsc::Sender<Msg>) {
+    let KeysRequest { id, prefix, cursor } = request;
+    let limit = PAGE as u64;
+    let page = client
+        .node(&endpoint)
+        .keys(&prefix, limit, cursor.as_deref());
+    let page = page.await.map_err(|e| e.why().to_owned());
+    let _ = sender.send(Msg::Keys(id, page)).await;
+}
+
+/// Runs a data operation, then compares the key's replicas. After a write the last replica may need
+/// a moment longer than the quorum, so they are compared until they agree.
+async fn operate(
+    client: Client,
+    endpoint: String,
+    request: DataRequest,
+    sender: mpsc::Sender<Msg>,
+) {
+    let asked = Instant::now();
+    let result = request.op.send(&client, &endpoint).await;
+    let took_ms = asked.elapsed().as_millis() as u64;
+    let DataRequest { id, op } = request;
+    let key = op.key().to_owned();
+    let compare = async || client.node(&endpoint).replicas(&key).await.ok();
+    let replicas = compare().await;
+    let mut differ = replicas.as_ref().is_some_and(|r| !r.agree());
+    let answer = DataAnswer {
+        id,
+        op,
+        endpoint: endpoint.clone(),
+        took_ms,
+        result: result.map_err(Into::into),
+        replicas,
+    };
+    let _ = sender.send(Msg::Answer(Box::new(answer))).await;
+    for _ in 0..COMPARISONS_MAX {
+        if !differ {
+            return;
+        }
+        sleep(COMPARE_EVERY).await;
+        if let Some(replicas) = compare().await {
+            differ = !replicas.agree();
+            let _ = sender.send(Msg::Replicas(id, Box::new(replicas))).await;
+        }
+    }
+}
+
+/// Asks the nodes of both clusters, and plans to merge all that answer.
+async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
+    let survey = merge::survey_whole(&client.into(), &sides).await;
+    let plan = survey.map_err(|e| e.to_string());
+    let plan = plan.and_then(|survey| merge::plan(&survey).map_err(|refusal| refusal.0));
+    let _ = sender.send(Msg::MergePlanned(sides, plan)).await;
+}
+
+/// Gives an order to all `targets` at once.
+async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mpsc::Sender<Msg>) {
+    let (client, order) = (&client, &order);
+    let answers = targets.into_iter().map(|target| async move {
+        let answer = order.send(client, &target.address).await;
+        (target.id, answer.map_err(|failure| failure.why))
+    });
+    let _ = sender.send(Msg::Ordered(join_all(answers).await)).await;
+}
+
+/// Plans or applies a ring change.
+async fn change(
+    client: Client,
+    endpoint: String,
+    id: u64,
+    order: ChangeRequest,
+    sender: mpsc::Sender<Msg>,
+) {
+    let result = match &order {
+        ChangeRequest::Plan(change) => {
+            let plan = plan_change(&client, &endpoint, change).await;
+            plan.map(|plan| ChangeOutcome::Planned(Box::new(plan)))
+        }
+        ChangeRequest::Apply { plan_id, .. } => {
+            let applied = client.node(&endpoint).apply(plan_id).await;
+            applied.map(ChangeOutcome::Applied)
+        }
+    };
+    let answer = ChangeAnswer {
+        id,
+        result: result.map_err(Into::into),
+    };
+    let _ = sender.send(Msg::ChangeAnswered(Box::new(answer))).await;
+}
+
+/// Signals that end the console.
+pub struct Signals {
+    #[cfg(unix)]
+    interrupt: Signal,
+    #[cfg(unix)]
+    terminate: Signal,
+    #[cfg(unix)]
+    hangup: Signal,
+}
+
+impl Signals {
+    #[cfg(unix)]
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    /// Drops a SIGINT that has already arrived.
+    #[cfg(unix)]
+    fn ignore_interrupt(&mut self) -> io::Result<()> {
+        self.interrupt = signal(SignalKind::interrupt())?;
+        Ok(())
+    }
+
+    #[cfg(unix)]
+    pub async fn next(&mut self) -> exit::Exit {
+        tokio::select! {
+            _ = self.interrupt.recv() => exit::INTERRUPTED,
+            _ = self.terminate.recv() => exit::OK,
+            // The terminal is gone.
+            _ = self.hangup.recv() => exit::OK,
+        }
+    }
+
+    #[cfg(not(unix))]
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {})
+    }
+
+    #[cfg(not(unix))]
+    fn ignore_interrupt(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    #[cfg(not(unix))]
+    pub async fn next(&mut self) -> exit::Exit {
+        match tokio::signal::ctrl_c().await {
+            Ok(()) => exit::INTERRUPTED,
+            Err(_) => std::future::pending().await,
+        }
+    }
+}

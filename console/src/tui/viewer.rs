@@ -1,0 +1,107 @@
+//! `ringmaster open`: the dashboard with a bundle. It has no client, so nothing here can reach a cluster.
+
+use std::{fs::File, path::Path, process::ExitCode, time::Duration};
+
+use anyhow::Context;
+use crossterm::event::EventStream;
+use futures_util::StreamExt;
+use ringmaster_ops::{bundle::Bundle, cluster::log::NodeLog, link::IS_FILE};
+use tokio::{
+    task::block_in_place,
+    time::{MissedTickBehavior, interval},
+};
+
+use crate::{
+    cli::args::Common,
+    config::{Display, Settings},
+    exit::{self, Exit},
+    output::report,
+    tui::{
+        app::{App, Tone, update},
+        message::Effect,
+        runtime::{Signals, input, yank},
+        screen,
+        terminal::Screen,
+    },
+};
+
+const SECOND_MS: u64 = 1_000;
+
+pub async fn open(path: &Path, common: &Common) -> ExitCode {
+    let read = || Bundle::decode(File::open(path)?);
+    let bundle = block_in_place(read).with_context(|| format!("cannot open {}", path.display()));
+    let shown = match bundle {
+        Ok(bundle) => {
+            let display = Settings::new(common, Vec::new()).display;
+            show(dashboard(&bundle, display)).await
+        }
+        Err(error) => Err(error),
+    };
+    let exit = shown.unwrap_or_else(|error| {
+        report!("{error:#}");
+        exit::FAILED
+    });
+    exit.into()
+}
+
+/// A dashboard that shows the bundle. Its clock stands still.
+fn dashboard(bundle: &Bundle, display: Display) -> App {
+    let (cluster, at) = bundle.replay();
+    let mut app = App::new(display, true, at.utc);
+    app.set_time(at.now_ms, at.utc);
+    app.link = bundle.link();
+    app.cluster = cluster;
+    app
+}
+
+async fn show(mut app: App) -> anyhow::Result<Exit> {
+    let mut screen = Screen::enter().context("the dashboard needs a terminal")?;
+    app.size = screen.size()?;
+    let mut keys = EventStream::new();
+    let mut signals = Signals::new()?;
+    let mut seconds = interval(Duration::from_millis(SECOND_MS));
+    seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        screen.draw(|frame| screen::draw(frame, &app))?;
+        let event = tokio::select! {
+            event = keys.next() => event,
+            end = signals.next() => return Ok(end),
+            _ = seconds.tick(), if app.toast.is_some() => {
+                age_notification(&mut app);
+                continue;
+            }
+        };
+        let Some(Ok(event)) = event else {
+            // the terminal is gone
+            return Ok(exit::FAILED);
+        };
+        let effects = input(event).map(|msg| update(&mut app, msg));
+        for effect in effects.into_iter().flatten() {
+            match effect {
+                Effect::Quit => return Ok(exit::OK),
+                Effect::Suspend => screen.suspend()?,
+                Effect::Yank(text) => yank(&mut app, &mut screen, &text)?,
+                Effect::Log { node, .. } => {
+                    let logs = &mut app.cluster.logs;
+                    logs.entry(node).or_insert_with(|| NodeLog {
+                        problem: Some("it is not in this file".to_owned()),
+                        ..NodeLog::default()
+                    });
+                }
+                _ => app.notify(Tone::Warning, IS_FILE),
+            }
+        }
+    }
+}
+
+/// The clock of the screens stands still, but a notification must not stay.
+fn age_notification(app: &mut App) {
+    if let Some(toast) = &mut app.toast {
+        toast.until_ms = toast.until_ms.saturating_sub(SECOND_MS);
+    }
+    let now_ms = app.now_ms;
+    app.toast.take_if(|toast| toast.until_ms <= now_ms);
+}
+
+#[cfg(test)]
+mod tests;
