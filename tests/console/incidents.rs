@@ -8,7 +8,10 @@ use test_support::{
     binaries::binaries,
     cluster::Cluster,
     command::{LONG, endpoints},
-    dashboard::{COLUMNS, ROWS, both_are_well, both_show, connected_to, is_well, open, quits},
+    dashboard::{
+        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, connected_to, is_well, open,
+        quits,
+    },
     network::Traffic,
     pty::Terminal,
     restarts::paused_restart,
@@ -33,12 +36,7 @@ async fn one_key_ends_the_standby_of_all_nodes() {
             && s.contains("1 finding")
             && s.contains("Enter  start ")
     });
-    let [_, later] = &mut consoles;
-    later.press("\r");
-    later.wait_for("the question", GENEROUS, |s| {
-        s.contains("Press Enter to confirm")
-    });
-    later.press("\r");
+    accept_proposal(&mut consoles[1]);
     both_are_well(consoles, 3);
     cluster.agree().await;
 }

@@ -6,7 +6,7 @@ use test_support::{
     binaries::binaries,
     cluster::{Cluster, FAST_DETECTION},
     command::{Ended, LONG, endpoints, ringmaster},
-    dashboard::{both_are_well, both_show, is_well, open},
+    dashboard::{accept_proposal, both_are_well, both_show, is_well, open},
     network::Traffic,
     wait::{GENEROUS, eventually, holds},
 };
@@ -176,12 +176,7 @@ async fn a_drained_node_is_resumed_with_one_key() {
     both_show(&mut consoles, "the finding", |s| {
         s.contains("node-3 is drained") && s.contains("Enter  resume node-3")
     });
-    let [_, later] = &mut consoles;
-    later.press("\r");
-    later.wait_for("the question", GENEROUS, |s| {
-        s.contains("Press Enter to confirm")
-    });
-    later.press("\r");
+    accept_proposal(&mut consoles[1]);
     both_are_well(consoles, 3);
     cluster.agree().await;
 }

@@ -8,8 +8,8 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
-/// Starts three nodes at once, then kills the registry and restarts a node.
-async fn form_one_cluster(mut registry: Registry) {
+/// Starts three nodes at once, and returns their flags too.
+async fn start_three(registry: &Registry) -> (Cluster, Vec<String>) {
     let mut cluster = Cluster::empty().await;
     cluster.prepare(3);
     let flags = vec![format!("--discovery-service={}", registry.service("ring"))];
@@ -17,6 +17,12 @@ async fn form_one_cluster(mut registry: Registry) {
         node.start(&flags);
     }
     cluster.agree().await;
+    (cluster, flags)
+}
+
+/// After the start, kills the registry and restarts a node.
+async fn form_one_cluster(mut registry: Registry) {
+    let (mut cluster, flags) = start_three(&registry).await;
     assert_eq!(cluster.founders(), 1);
     cluster.write(0, "k", &json!(1), GENEROUS).await;
 
@@ -42,13 +48,7 @@ async fn a_node_that_lost_its_data_directory_founds_no_second_cluster() {
     let Some(mut registry) = registry::consul("") else {
         return;
     };
-    let mut cluster = Cluster::empty().await;
-    cluster.prepare(3);
-    let flags = vec![format!("--discovery-service={}", registry.service("ring"))];
-    for node in &mut cluster.nodes {
-        node.start(&flags);
-    }
-    cluster.agree().await;
+    let (mut cluster, flags) = start_three(&registry).await;
     cluster.write(0, "k", &json!(1), GENEROUS).await;
     // the registry loses its data, and a member restores the founding record
     registry.kill();

@@ -50,7 +50,7 @@ async fn full_disks_stop_only_writes() {
             return;
         };
         disks.push(disk);
-        let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+        let seeds = cluster.first_seed();
         cluster.add(&seeds).await;
     }
     cluster.agree().await;

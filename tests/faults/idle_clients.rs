@@ -32,8 +32,8 @@ async fn replicas_reach_each_other_when_clients_use_all_connections() {
     // idle connections must stay open during the whole test
     cluster.set_env("RINGD_LIMITS_HEADER_TIMEOUT", "10m");
     let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$0\" \"$@\""].map(str::to_owned);
-    for i in 0..3 {
-        let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+    for _ in 0..3 {
+        let seeds = cluster.first_seed();
         cluster.add_wrapped(&seeds, few_files.to_vec(), &[]).await;
     }
     cluster.agree().await;

@@ -39,11 +39,7 @@ impl Installed {
         for file in &files {
             fs::write(file, GOOD).expect("written");
             cluster.set_env("RINGD_CONFIG", &file.display().to_string());
-            let seeds = if cluster.nodes.is_empty() {
-                Vec::new()
-            } else {
-                cluster.seed(0)
-            };
+            let seeds = cluster.first_seed();
             cluster.add(&seeds).await;
         }
         cluster.agree().await;

@@ -35,7 +35,7 @@ async fn writes_and_reads(api: &Api, key: &str) {
 async fn a_node_coordinates_as_soon_as_it_responds() {
     let mut cluster = Cluster::empty().await;
     for i in 0..3 {
-        let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+        let seeds = cluster.first_seed();
         // returns when the node responds
         cluster.add(&seeds).await;
         writes_and_reads(&cluster.api(i), &format!("first-{i}")).await;

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use anyhow::{Context, bail};
-use ringmaster_shared::{api::data::ReplicasResponse, event::EventCode, member::Lifecycle};
+use anyhow::Context;
+use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use serde_json::json;
 use test_support::{
     client::Api,
@@ -24,28 +24,9 @@ async fn write_all(api: &Api, round: usize) {
     }
 }
 
-/// Checks that all replicas of every key are equal, including tombstones.
-async fn all_equal(api: &Api) -> anyhow::Result<()> {
-    for i in 0..KEYS {
-        let path = format!("/api/v1/data/{}/replicas", key(i));
-        let answer: ReplicasResponse = api.get(&path).await?;
-        let first = answer.replicas.first().and_then(|r| r.fingerprint.clone());
-        if first.is_none() {
-            bail!("{} is not on its first replica", key(i));
-        }
-        for replica in &answer.replicas {
-            if replica.error.is_some() || replica.fingerprint != first {
-                bail!("{} differs: {replica:?}", key(i));
-            }
-        }
-    }
-    Ok(())
-}
-
 async fn wait_until_equal(cluster: &Cluster) {
-    let api = cluster.api(1);
-    let all = async || all_equal(&api).await;
-    eventually("all replicas are equal", GENEROUS, all).await;
+    let keys: Vec<String> = (0..KEYS).map(key).collect();
+    cluster.replicas_converge(1, &keys).await;
 }
 
 #[tokio::test]

@@ -146,7 +146,7 @@ async fn traced_values(
         let mut wrapper = vec!["strace".to_owned()];
         wrapper.extend(trace::FLAGS.map(str::to_owned));
         wrapper.extend(["-o".to_owned(), file(i).display().to_string()]);
-        let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
+        let seeds = cluster.first_seed();
         cluster.add_wrapped(&seeds, wrapper, environment).await;
     }
     cluster.agree().await;

@@ -13,7 +13,7 @@ use test_support::{
 async fn three_nodes_in_sequence() {
     let mut cluster = Cluster::empty().await;
     for count in 1..=3 {
-        let seeds = if count == 1 { vec![] } else { cluster.seed(0) };
+        let seeds = cluster.first_seed();
         cluster.add(&seeds).await;
         cluster.agree().await;
         for i in 0..count {

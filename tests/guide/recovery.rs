@@ -1,25 +1,8 @@
 //! "Node Recovery & Rejoining": a node fails, the others continue, and it returns through any of
 //! them.
 
-use ringmaster_shared::api::data::ReplicasResponse;
 use serde_json::json;
-use test_support::{
-    cluster::Cluster,
-    wait::{GENEROUS, eventually, holds},
-};
-
-/// Waits until all replicas of the key are equal, without a repair request.
-async fn all_replicas_same(cluster: &Cluster, key: &str) {
-    let api = cluster.api(0);
-    let path = format!("/api/v1/data/{key}/replicas");
-    eventually("all replicas are equal", GENEROUS, async || {
-        let replicas = api.get::<ReplicasResponse>(&path).await?.replicas;
-        let first = replicas.first().and_then(|r| r.fingerprint.clone());
-        let same = first.is_some() && replicas.iter().all(|r| r.fingerprint == first);
-        holds(same, format!("{replicas:?}"))
-    })
-    .await;
-}
+use test_support::{cluster::Cluster, wait::GENEROUS};
 
 #[tokio::test]
 async fn the_bootstrap_node_returns_through_another_node() {
@@ -42,9 +25,8 @@ async fn the_bootstrap_node_returns_through_another_node() {
     let members = cluster.api(1).members().await.expect("response");
     assert_eq!((members.alive_members, members.total_members), (3, 3));
     cluster.reads(0, "before", &json!(2)).await;
-    for n in 0..30 {
-        all_replicas_same(&cluster, &format!("missed-{n}")).await;
-    }
+    let missed: Vec<String> = (0..30).map(|n| format!("missed-{n}")).collect();
+    cluster.replicas_converge(0, &missed).await;
 }
 
 #[tokio::test]
@@ -88,6 +70,6 @@ async fn a_node_without_its_data_re_replicates() {
     cluster.nodes[2].start(&seeds);
     cluster.agree().await;
     for (key, _) in cluster.seeded_keys() {
-        all_replicas_same(&cluster, &key).await;
+        cluster.replicas_converge(0, &[key]).await;
     }
 }

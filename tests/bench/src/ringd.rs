@@ -55,11 +55,11 @@ impl Ringd {
         cluster.set_program(ringd);
         let mut agreed_after_s = 0.0;
         for i in 0..NODES {
+            let seeds = cluster.first_seed();
             cluster.prepare(1);
             if let Some((_, files)) = &access {
                 cluster.nodes[i].enforce_access(files, i + 1);
             }
-            let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
             let (apis, began) = (cluster.apis(), Instant::now());
             cluster.nodes[i].start(&seeds);
             let agreed = seconds_until(began, async || agreement(&apis).await);

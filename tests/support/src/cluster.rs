@@ -132,9 +132,9 @@ impl Cluster {
     pub async fn start_secure(count: usize, files: &AccessFiles) -> Self {
         let mut cluster = Self::empty().await;
         for i in 0..count {
+            let seeds = cluster.first_seed();
             cluster.prepare(1);
             cluster.nodes[i].enforce_access(files, i + 1);
-            let seeds = if i == 0 { vec![] } else { cluster.seed(0) };
             cluster.nodes[i].start(&seeds);
             cluster.finish_start(i, &seeds).await;
         }
@@ -190,6 +190,15 @@ impl Cluster {
     /// The flag that names node `i` as a seed.
     pub fn seed(&self, i: usize) -> Vec<String> {
         vec![format!("--seed-node={}", self.nodes[i].address())]
+    }
+
+    /// The flags of the next node: none for the first, which is the seed of all later ones.
+    pub fn first_seed(&self) -> Vec<String> {
+        if self.nodes.is_empty() {
+            Vec::new()
+        } else {
+            self.seed(0)
+        }
     }
 
     /// The flag that names these nodes as seeds.

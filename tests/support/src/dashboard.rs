@@ -71,6 +71,15 @@ pub fn confirm(console: &mut Terminal, kind: &str) {
     console.press(&format!("{words}\r"));
 }
 
+/// Carries out what the doctor's screen proposes, if that needs no typed confirmation.
+pub fn accept_proposal(console: &mut Terminal) {
+    console.press("\r");
+    console.wait_for("the question", GENEROUS, |s| {
+        s.contains("Press Enter to confirm")
+    });
+    console.press("\r");
+}
+
 /// Waits until both consoles show the same on the doctor's screen.
 pub fn both_show(
     consoles: &mut [Terminal; 2],

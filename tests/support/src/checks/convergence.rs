@@ -2,9 +2,9 @@
 //! on the members and on a ring without a running change.
 
 use super::{
-    Check, Verdict,
     ended::{FinalState, KeyState, NodeState},
     record::Seen,
+    verdict::{Check, Verdict},
 };
 
 pub fn check(end: &FinalState) -> Verdict {

@@ -9,10 +9,10 @@ use std::collections::HashMap;
 use ringmaster_shared::version::{Actor, VersionVector};
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps},
     ended::FinalState,
     loss::{missed, unaccounted},
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, end: &FinalState) -> Verdict {

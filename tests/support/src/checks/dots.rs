@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps, Written},
     ended::FinalState,
     record::Seen,
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, end: &FinalState) -> Verdict {

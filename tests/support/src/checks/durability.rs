@@ -2,9 +2,9 @@
 //! or a write that superseded it.
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps, Written},
     record::History,
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, history: &History) -> Verdict {

@@ -3,10 +3,10 @@
 //! or superseded itself. Reads during the run must not miss a write that was not superseded yet.
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps, Written},
     ended::FinalState,
     record::{Op, Seen},
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, end: &FinalState) -> Verdict {

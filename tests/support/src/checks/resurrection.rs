@@ -2,10 +2,10 @@
 //! returns the old value, whatever repair, re-replication, restart or tombstone GC happened.
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps},
     ended::FinalState,
     record::{Op, Seen},
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, end: &FinalState) -> Verdict {

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashSet};
 use ringmaster_shared::version::VersionVector;
 
 use super::{
-    Check, Verdict,
     record::{History, Op, OpKind},
+    verdict::{Check, Verdict},
 };
 
 pub fn check(history: &History) -> Verdict {

@@ -1,10 +1,10 @@
 //! K6: siblings are concurrent: none of them superseded another.
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps, Written},
     ended::FinalState,
     record::Seen,
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover, end: &FinalState) -> Verdict {

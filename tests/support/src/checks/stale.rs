@@ -2,8 +2,8 @@
 //! sibling.
 
 use super::{
-    Check, Verdict,
     cover::{Cover, KeyOps, Written},
+    verdict::{Check, Verdict},
 };
 
 pub fn check(covers: &Cover) -> Verdict {

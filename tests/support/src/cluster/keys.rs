@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use ringmaster_shared::api::data::ReplicasResponse;
 use serde_json::{Value, json};
 
 use super::Cluster;
@@ -27,6 +28,24 @@ impl Cluster {
         eventually(&what, GENEROUS, async || {
             let found = api.value(key).await?;
             same("the value", &found.as_ref(), &Some(value))
+        })
+        .await;
+    }
+
+    /// Waits until node `index` finds the same record of each key on all its replicas. It repairs nothing.
+    pub async fn replicas_converge(&self, index: usize, keys: &[String]) {
+        let api = self.api(index);
+        eventually("all replicas are equal", GENEROUS, async || {
+            for key in keys {
+                let path = format!("/api/v1/data/{key}/replicas");
+                let replicas = api.get::<ReplicasResponse>(&path).await?.replicas;
+                let first = replicas.first().and_then(|r| r.fingerprint.as_ref());
+                let are_equal = replicas
+                    .iter()
+                    .all(|r| r.error.is_none() && r.fingerprint.as_ref() == first);
+                ensure!(first.is_some() && are_equal, "{key}: {replicas:?}");
+            }
+            Ok(())
         })
         .await;
     }

@@ -1,0 +1,77 @@
+//! The names of the checks, and the result of one.
+
+use std::fmt;
+
+/// Violations described per check.
+const EXAMPLES_MAX: usize = 5;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Check {
+    /// K1: an acknowledged write is present or was superseded.
+    NothingLost,
+    /// K2: a version disappears only because a write superseded it.
+    NoFalseDominance,
+    /// K3: dots and writes correspond one to one, and reads return only written values.
+    DotsAreUnique,
+    /// K4: a superseded value is never read again.
+    NoResurrection,
+    /// K5: without writes, all replicas and nodes converge.
+    Convergence,
+    /// K6: siblings are concurrent writes.
+    SiblingsAreConcurrent,
+    /// K7: read-your-writes and monotonic reads.
+    Sessions,
+    /// K8: acknowledged writes survive a kill of all nodes.
+    Durability,
+    /// K9: a write with an outdated context does not supersede versions that it had not read.
+    StaleContexts,
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NothingLost => "K1 nothing lost",
+            Self::NoFalseDominance => "K2 no false dominance",
+            Self::DotsAreUnique => "K3 dots are unique",
+            Self::NoResurrection => "K4 no resurrection",
+            Self::Convergence => "K5 convergence",
+            Self::SiblingsAreConcurrent => "K6 siblings are concurrent",
+            Self::Sessions => "K7 sessions",
+            Self::Durability => "K8 durability",
+            Self::StaleContexts => "K9 stale contexts",
+        })
+    }
+}
+
+/// Result of a check.
+#[derive(Debug, Clone)]
+pub struct Verdict {
+    pub check: Check,
+    /// Number of facts that could have violated the property.
+    pub examined: usize,
+    pub violations: usize,
+    /// Descriptions of the first violations.
+    pub examples: Vec<String>,
+}
+
+impl Verdict {
+    pub fn new(check: Check) -> Self {
+        Self {
+            check,
+            examined: 0,
+            violations: 0,
+            examples: Vec::new(),
+        }
+    }
+
+    /// Counts an examined fact. `violation` describes what is wrong with it, if anything.
+    pub fn examine(&mut self, violation: Option<String>) {
+        self.examined += 1;
+        if let Some(example) = violation {
+            self.violations += 1;
+            if self.examples.len() < EXAMPLES_MAX {
+                self.examples.push(example);
+            }
+        }
+    }
+}
