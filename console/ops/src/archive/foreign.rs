@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn an_export_of_etcd() {
-        // keys scene/conf, scene/text, scene/bytes, scene/empty, scene/lease and one that is not UTF-8
+        // keys app/conf, app/text, app/bytes, app/empty, app/lease and one that is not UTF-8
         let text = r#"{"header":{"revision":9},"kvs":[
             {"key":"YXBwL2NvbmY=","create_revision":3,"mod_revision":3,"version":1,"value":"eyJhIjogMX0="},
             {"key":"YXBwL3RleHQ=","value":"aGVsbG8="},
@@ -245,10 +245,10 @@ mod tests {
         assert_eq!(
             lines,
             [
-                r#"{"key":"scene/conf","value":{"a":1}}"#,
-                r#"{"key":"scene/text","value":"hello"}"#,
-                r#"{"key":"scene/bytes","base64":"AP8="}"#,
-                r#"{"key":"scene/empty","value":""}"#,
+                r#"{"key":"app/conf","value":{"a":1}}"#,
+                r#"{"key":"app/text","value":"hello"}"#,
+                r#"{"key":"app/bytes","base64":"AP8="}"#,
+                r#"{"key":"app/empty","value":""}"#,
             ]
         );
         assert_eq!(
@@ -260,7 +260,7 @@ mod tests {
             with_leases: true,
         };
         let (lines, skipped) = converted(text, all).expect("valid");
-        assert_eq!(lines[0], r#"{"key":"scene/conf","base64":"eyJhIjogMX0="}"#);
+        assert_eq!(lines[0], r#"{"key":"app/conf","base64":"eyJhIjogMX0="}"#);
         assert_eq!((lines.len(), skipped.leases), (5, 0));
     }
 
@@ -268,18 +268,18 @@ mod tests {
     fn an_export_of_consul() {
         let text = r#"[
 	{
-		"key": "scene/",
+		"key": "app/",
 		"flags": 0,
 		"value": ""
 	},
 	{
-		"key": "scene/number",
+		"key": "app/number",
 		"flags": 42,
 		"value": "MS4xMA=="
 	}
 ]"#;
         let (lines, skipped) = converted(text, Rules::default()).expect("valid");
-        assert_eq!(lines, [r#"{"key":"scene/number","value":1.10}"#]);
+        assert_eq!(lines, [r#"{"key":"app/number","value":1.10}"#]);
         assert_eq!(skipped.folders, 1);
     }
 
