@@ -20,7 +20,7 @@ use ringd_rpc::tls::{Certificates, Tls, TlsFiles};
 use ringmaster_shared::{api::health::AccessStatus, event::EventCode, text};
 use tokio::{sync::watch, time::sleep};
 
-use super::{SharedNode, config::Config};
+use crate::{SharedNode, config::Config};
 use refusals::{Missing, Refusals};
 use renewal::Renewal;
 use tokens::{Token, Tokens};

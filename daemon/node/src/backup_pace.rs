@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::metrics::rates::Rates;
+use crate::status::metrics::rates::Rates;
 
 /// From this many client requests per second on, backups slow down.
 const ACTIVE: u32 = 10;
@@ -61,7 +61,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::metrics::rates::Kind;
+    use crate::status::metrics::rates::Kind;
 
     /// Of a node that answered 100 requests in the last ten seconds.
     fn busy() -> Rates {

@@ -31,19 +31,23 @@ use ringmaster_shared::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::lookup::Lookup;
 use crate::{
     Build,
     access::Access,
     admission::{Admission, Bounds},
     config::{Config, JoinMode},
-    health::history::HealthHistory,
-    metrics::{Metrics, rates::Summary},
-    orders::OrderSender,
+    lookup::Lookup,
     peer_server::PeerServer,
-    procedure::Leases,
-    program::{self, Program},
-    view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
+    restart::{
+        orders::OrderSender,
+        procedure::Leases,
+        program::{self, Program},
+    },
+    status::{
+        health::history::HealthHistory,
+        metrics::{Metrics, rates::Summary},
+        view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
+    },
 };
 
 pub type SharedNode = Arc<Node>;

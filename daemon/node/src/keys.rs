@@ -27,7 +27,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::{Node, SharedNode};
+use crate::{Node, SharedNode};
 
 /// For one node to answer, which includes syncing its keyring to disk.
 const ANSWER_TIME: Duration = Duration::from_secs(3);

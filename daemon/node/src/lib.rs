@@ -4,42 +4,24 @@
 //! the HTTP API and decides when to stop.
 
 pub mod access;
-pub mod address_book;
 pub mod admission;
-pub mod adopt;
 pub mod backup_pace;
 mod build_info;
-mod cluster_merge;
 pub mod config;
-pub mod departure;
+pub mod data_dir;
 pub mod discovery;
-pub mod duplicate;
-pub mod entry;
-mod first_quorum;
-pub mod formation;
 mod handle;
-pub mod health;
-mod join_refusal;
 pub mod keys;
 mod lookup;
-pub mod metrics;
-mod next_step;
-pub mod orders;
+pub mod membership;
 pub mod peer_server;
-pub mod procedure;
-pub mod processes;
-mod program;
+pub mod restart;
 mod running;
-pub mod seeds;
-pub mod shutdown_cause;
-pub mod standby;
 pub mod start;
+pub mod status;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
-pub mod ticket;
-pub mod view;
 pub mod watchers;
-mod wrong_clock;
 
 pub use build_info::Build;
 pub use handle::{Node, SharedNode};

@@ -15,8 +15,8 @@ use ringd_gossip::GossipHandle;
 use tokio::{task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::SharedNode;
 use crate::{
+    SharedNode,
     config::seeds::without_self,
     discovery::{Discovery, DiscoveryError, Founding, Registration},
 };

@@ -1,10 +1,12 @@
 //! From an open port to a running member: store, cluster, gossip, coordinator.
 
+mod first_quorum;
+
 use std::{net::UdpSocket, sync::Arc, time::Duration};
 
 use ringd_base::{
     failure::Failure,
-    identity::{ClusterMerge, IdentityStore},
+    identity::ClusterMerge,
     lifecycle::facts::ProcessPhase,
     time::{WRITTEN_UNIX_MS, unix_ms},
 };
@@ -26,34 +28,24 @@ use ringmaster_shared::{
     key::PARTITION_COUNT_DEFAULT,
 };
 
-use super::{
+use crate::{
     SharedNode,
-    address_book::Addresses,
-    adopt, cluster_merge, departure, duplicate,
-    entry::{self, Entered, addresses, ring_members},
-    first_quorum, lookup,
-    next_step::{Known, StartRefusal, Step, next_step},
+    data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
+    lookup,
+    membership::{
+        address_book::Addresses,
+        auto_merge, departure, duplicates,
+        entry::{self, Entered, addresses, ring_members},
+        merge,
+        next_step::{Known, StartRefusal, Step, next_step},
+    },
+    peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
+    restart::shutdown_cause::Started,
     running::Running,
     watchers,
 };
-use crate::peer_server::{
-    FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written,
-};
-
-/// Subdirectory of the data directory for the store.
-pub const STORE_DIR: &str = "store";
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-
-/// How a start ended.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Started {
-    Runs,
-    /// A step is done; the next one needs a new process.
-    Again {
-        why: String,
-    },
-}
 
 pub async fn start(
     node: &SharedNode,
@@ -79,7 +71,7 @@ pub async fn start(
     let store = open_store(node).await?;
     // before other nodes can connect: they must not read data of the old cluster
     if let Step::Push(route) = step {
-        return adopt::push(node, &store, route).await;
+        return merge::push(node, &store, route).await;
     }
     let seeds = known.seeds().to_vec();
     node.seeds.send_replace(seeds.clone());
@@ -105,7 +97,7 @@ pub async fn start(
         .cluster_id()
         .ok_or_else(|| Failure::Failed("a bug: no cluster after joining".into()))?;
     peers.set_cluster(cluster_id.clone());
-    adopt::arrived(node).await?;
+    merge::arrived(node).await?;
     let connected = Connected {
         store,
         peers,
@@ -142,24 +134,24 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
             ..known(node, seeds.clone())
         };
         match next_step(&known) {
-            Step::SetAside => return duplicate::set_aside(node).await.map(Prepared::Ends),
+            Step::SetAside => return duplicates::set_aside(node).await.map(Prepared::Ends),
             Step::AskNamesake(address) => {
-                namesake = Some(duplicate::answers_at(node, &address).await);
+                namesake = Some(duplicates::answers_at(node, &address).await);
             }
             Step::AskSeeds {
                 seeds,
                 patience,
                 ordered,
-            } => match adopt::ask_about_merge(node, &seeds, patience, ordered).await? {
+            } => match merge::ask_about_merge(node, &seeds, patience, ordered).await? {
                 Some(again) => return Ok(Prepared::Ends(again)),
                 None => stays = true,
             },
-            Step::Wipe(route) => adopt::wipe(node, &route).await?,
+            Step::Wipe(route) => merge::wipe(node, &route).await?,
             Step::Refuse(refusal) => {
                 let id = &node.facts.id;
                 return Err(match refusal {
-                    StartRefusal::Outdated(successor) => duplicate::outdated(id, &successor),
-                    StartRefusal::Copy(original) => duplicate::copied(node, &original),
+                    StartRefusal::Outdated(successor) => duplicates::outdated(id, &successor),
+                    StartRefusal::Copy(original) => duplicates::copied(node, &original),
                     StartRefusal::Departed(departure) => departure::refusal(id, &departure),
                 });
             }
@@ -208,8 +200,7 @@ const STORE_QUIET: Duration = Duration::from_secs(10);
 
 /// A store whose disk was missing at an earlier start, while the node copied its data to another one.
 async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
-    let dir = node.config.data_dir.join(STORE_DIR);
-    let found = Store::marked_id(&dir);
+    let found = Store::marked_id(&node.config.data_dir.join(STORE_DIR));
     if found.is_none()
         || node
             .identity
@@ -218,10 +209,7 @@ async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
     {
         return Ok(());
     }
-    let moved = tokio::task::spawn_blocking(move || Store::set_aside(&dir)).await;
-    let moved = moved
-        .map_err(|e| Failure::Failed(format!("setting the store aside failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("cannot set the outdated store aside: {e}")))?;
+    let moved = set_store_aside(node).await?;
     let message = format!(
         "this store is older than the one that {} used last; set it aside in {}",
         node.facts.id,
@@ -296,25 +284,6 @@ fn repair_settings(node: &SharedNode) -> RepairSettings {
         tombstone_grace: node.config.storage.tombstone_grace,
         hint_max_age: node.config.storage.hint_max_age,
     }
-}
-
-pub async fn mark_data_lost(node: &SharedNode, why: &str) -> Result<(), Failure> {
-    let message = format!("{why}; its data is copied back from the other replicas");
-    node.events
-        .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
-    on_disk(node, IdentityStore::mark_data_lost).await
-}
-
-/// Runs a change of the identity file off the async threads.
-pub async fn on_disk<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
-    node: &SharedNode,
-    change: impl FnOnce(&IdentityStore) -> Result<T, E> + Send + 'static,
-) -> Result<T, Failure> {
-    let identity = node.identity.clone();
-    tokio::task::spawn_blocking(move || change(&identity))
-        .await
-        .map_err(|e| Failure::Failed(format!("writing the identity failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("{e:#}")))
 }
 
 /// Other nodes can connect from here on.
@@ -439,7 +408,7 @@ fn run_parts(
     };
     first_quorum::spawn(&running);
     watchers::spawn_running(&running);
-    cluster_merge::spawn(&running);
+    auto_merge::spawn(&running);
     let message = format!(
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation

@@ -10,7 +10,7 @@ use ringmaster_shared::{member::Lifecycle, topology::Topology};
 use crate::{
     Build,
     access::AccessSnapshot,
-    view::{NodeFacts, NodeSnapshot},
+    status::view::{NodeFacts, NodeSnapshot},
 };
 
 pub fn facts() -> NodeFacts {

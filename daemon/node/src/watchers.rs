@@ -24,11 +24,16 @@ use ringmaster_shared::{
 };
 use tokio::time::sleep;
 
-use super::{SharedNode, departure, duplicate, processes, running::Running, wrong_clock};
 use crate::{
-    health::{QuorumChange, QuorumSummary, QuorumWatch},
-    orders::Order,
-    view::{Views, same_members, same_status},
+    SharedNode,
+    membership::{departure, duplicates, processes},
+    restart::orders::Order,
+    running::Running,
+    status::{
+        health::{QuorumChange, QuorumSummary, QuorumWatch},
+        view::{Views, same_members, same_status},
+        wrong_clock,
+    },
 };
 
 /// Poll interval while the live feed has readers.
@@ -300,9 +305,9 @@ pub fn spawn_running(running: &Running) {
     running.gossip.set_lifecycle(running.lifecycle.get());
     spawn_ring(running);
     departure::spawn(running);
-    duplicate::spawn_directory_watch(running);
-    duplicate::spawn_introductions(running);
-    duplicate::spawn_contests(running);
+    duplicates::spawn_directory_watch(running);
+    duplicates::spawn_introductions(running);
+    duplicates::spawn_contests(running);
     spawn_remember(running);
     processes::spawn(running);
 }

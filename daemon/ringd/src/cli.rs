@@ -13,10 +13,10 @@ use std::{io::Write, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
-    Build, adopt,
+    Build,
     config::{Config, Environment, Layers, LogConfig},
-    shutdown_cause::End,
-    ticket::StandbyTicket,
+    membership::merge,
+    restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
 
 use crate::{exec::Program, parent_watch, run, signals::Signals};
@@ -100,7 +100,7 @@ fn keep_running(config: &Config, program: &Program) -> Result<ExitCode, Failure>
                 if let Some(why) = signals.asked() {
                     tracing::info!("does not start again: {why}");
                     if adopts {
-                        adopt::cancel_after_exit(&config.data_dir, &config.node_id);
+                        merge::cancel_after_exit(&config.data_dir, &config.node_id);
                     }
                     return Ok(ExitCode::SUCCESS);
                 }

@@ -16,7 +16,7 @@ use std::{
 };
 
 use ringd_base::identity;
-use ringd_node::ticket::{self, StandbyTicket};
+use ringd_node::restart::ticket::{self, StandbyTicket};
 use tokio::{io::AsyncReadExt, time::timeout};
 
 use crate::cli;

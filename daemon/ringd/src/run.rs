@@ -19,13 +19,15 @@ use ringd_node::{
     Node, SharedNode,
     access::{self, Access},
     config::Config,
-    entry,
-    orders::{self, OrderReceiver},
-    shutdown_cause::{Cause, End, NextProcess},
-    standby::{self, StandbyEnd},
-    start::{self, Started},
-    ticket::StandbyTicket,
-    watchers,
+    data_dir::STORE_DIR,
+    membership::entry,
+    restart::{
+        orders::{self, OrderReceiver},
+        shutdown_cause::{Cause, End, NextProcess, Started},
+        standby::{self, StandbyEnd},
+        ticket::StandbyTicket,
+    },
+    start, watchers,
 };
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::Store;
@@ -89,7 +91,7 @@ async fn run_node(
     let sockets = bind::bind(config.bind, config.port).await?;
     // first, because opening the identity writes to disk
     Store::make_room(
-        &config.data_dir.join(start::STORE_DIR),
+        &config.data_dir.join(STORE_DIR),
         config.storage.reserve_bytes,
     );
     let identity = IdentityStore::open(&config.data_dir, &config.node_id)?;

@@ -12,7 +12,7 @@ use std::{
     time::Instant,
 };
 
-use ringd_node::orders::{Order, OrderSender};
+use ringd_node::restart::orders::{Order, OrderSender};
 use ringmaster_shared::signals::{is_ignored, is_new_request};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},

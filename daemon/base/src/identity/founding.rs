@@ -1,7 +1,7 @@
 //! The founding claim on disk: at most one for each node that belongs to no cluster.
 //!
 //! A claim is written before it is announced, and a withdrawal before it is reported. The rules
-//! that need this are in `node/formation/rules.rs`.
+//! that need this are in `node/membership/formation/rules.rs`.
 
 use ringmaster_shared::id::{ClusterId, NodeId};
 use serde::{Deserialize, Serialize};

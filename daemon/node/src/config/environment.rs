@@ -17,7 +17,7 @@ use super::{
     layers::{Given, Layer, Origin},
     settings::{self, SETTINGS, Setting},
 };
-use crate::ticket::VARIABLE as STANDBY_VARIABLE;
+use crate::restart::ticket::VARIABLE as STANDBY_VARIABLE;
 
 const PREFIX: &str = "RINGD_";
 const CONFIG: &str = "RINGD_CONFIG";

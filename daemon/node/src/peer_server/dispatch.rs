@@ -24,7 +24,7 @@ use ringmaster_shared::{
 use tokio::sync::Semaphore;
 
 use super::{PeerServer, reachability_check};
-use crate::{health::SETTLE_MS, join_refusal::JoinRefusal, keys};
+use crate::{keys, membership::join_refusal::JoinRefusal, status::health::SETTLE_MS};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A node that was stopped on purpose returns within this time if it restarts.

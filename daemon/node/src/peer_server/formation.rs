@@ -13,7 +13,7 @@ use ringd_rpc::frames::{
 use tokio::sync::watch;
 
 use super::{PeerServer, reachability_check::ReceivedDatagrams};
-use crate::orders::{Order, OrderSender};
+use crate::restart::orders::{Order, OrderSender};
 
 /// Maximum number of seeds in a merge request.
 const MERGE_SEEDS_MAX: usize = 16;
@@ -31,7 +31,7 @@ impl FormationParts {
     pub fn for_tests() -> Self {
         Self {
             seeds: Arc::new(watch::Sender::new(Vec::new())),
-            orders: crate::orders::channel().0,
+            orders: crate::restart::orders::channel().0,
             arrived: ReceivedDatagrams::default(),
         }
     }

@@ -41,8 +41,8 @@ use crate::{
     Build, Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
-    orders,
-    seeds::{WaitMode, join_through},
+    membership::seeds::{WaitMode, join_through},
+    restart::orders,
 };
 
 const THEIRS: &str = "11111111-2f43-4a52-9f7e-3c1de9c0a111";

@@ -18,7 +18,7 @@ use ringd_rpc::{
 use tokio::{sync::watch, time::timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::join_refusal::JoinRefusal;
+use crate::membership::join_refusal::JoinRefusal;
 
 /// Timeout of TCP connect and handshake. The joining node waits three seconds in all.
 const CONNECT: Duration = Duration::from_millis(1200);

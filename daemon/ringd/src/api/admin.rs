@@ -9,10 +9,9 @@ use axum::{
 use ringd_base::{lifecycle::facts::ProcessPhase, time};
 use ringd_node::{
     Node, SharedNode,
-    adopt::{self, Declined},
     config::seeds,
-    orders::Order,
-    ticket::StandbyTicket,
+    membership::merge::{self, Declined},
+    restart::{orders::Order, ticket::StandbyTicket},
 };
 use ringmaster_shared::{
     api::admin::{
@@ -205,7 +204,7 @@ pub async fn adopt(
         reason(order.reason.as_deref())
     );
     let checked = tokio::select! {
-        checked = adopt::check_request(&node, &others) => checked,
+        checked = merge::check_request(&node, &others) => checked,
         // a stopping node refuses the request anyway, and waiting for seeds would delay its exit
         () = stops(&node) => return Err(conflict(&node, STOPPING)),
     };

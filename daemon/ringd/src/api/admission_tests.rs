@@ -9,7 +9,7 @@ use ringd_node::{
     Build, Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
-    orders,
+    restart::orders,
 };
 use ringd_replication::testing::lab::{TestCluster, Wire, cluster, settled, until};
 use ringmaster_shared::member::Lifecycle;

@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
-use ringd_node::metrics::Metrics;
+use ringd_node::status::metrics::Metrics;
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, HEADER_RING_EPOCH},
     error::ErrorCode,

@@ -147,7 +147,7 @@ mod tests {
         Build,
         access::Access,
         config::{Config, layers::Layers},
-        orders,
+        restart::orders,
     };
     use ringmaster_shared::api::keys::KeyringInfo;
 

@@ -1,7 +1,7 @@
 //! Whether this node reaches the others, before an operator relies on it.
 
 use axum::{Json, extract::State};
-use ringd_node::{SharedNode, processes};
+use ringd_node::{SharedNode, membership::processes};
 use ringmaster_shared::api::admin::PathsResponse;
 
 use super::query::{NoParameters, Query};

@@ -1,7 +1,7 @@
-//! The lease of a restart procedure on this node. `daemon/node/src/procedure.rs` decides what it allows.
+//! The lease of a restart procedure on this node. `daemon/node/src/restart/procedure.rs` decides what it allows.
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
-use ringd_node::{Node, SharedNode, procedure::LeaseRefusal};
+use ringd_node::{Node, SharedNode, restart::procedure::LeaseRefusal};
 use ringmaster_shared::{
     api::procedure::{
         HEADER_PROCEDURE, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, LeaseResponse, Procedure,

@@ -8,7 +8,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use ringd_node::{SharedNode, view};
+use ringd_node::{SharedNode, status::view};
 use ringd_rpc::frames::MemberState;
 use ringd_topology::{
     RingChangeError,

@@ -27,7 +27,7 @@ use axum::{
 };
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use ringd_node::metrics::Metrics;
+use ringd_node::status::metrics::Metrics;
 use ringd_rpc::{
     accept::PEER_PATH,
     tls::{Accepted, Tls},

@@ -8,7 +8,7 @@ use axum::{
 };
 use jiff::Timestamp;
 use ringd_gossip::GossipHandle;
-use ringd_node::{SharedNode, metrics::text_format};
+use ringd_node::{SharedNode, status::metrics::text_format};
 use ringd_replication::coordinator::Coordinator;
 use ringd_storage::Store;
 use ringmaster_shared::{

@@ -7,7 +7,7 @@ use std::{net::TcpListener, path::Path};
 
 use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_gossip::encryption;
-use ringd_node::{access::Access, config::Config, duplicate};
+use ringd_node::{access::Access, config::Config, membership::duplicates};
 use ringd_storage::free_bytes;
 
 /// The sentence of a successful check contains it. Nodes look for it, so it must stay.
@@ -25,7 +25,7 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     let recorded = IdentityStore::check(&config.data_dir, &config.node_id)?;
     let successor = recorded.successor;
     if let Some(successor) = successor.filter(|s| s.address != config.advertise && !config.adopt) {
-        return Err(duplicate::outdated(&config.node_id, &successor));
+        return Err(duplicates::outdated(&config.node_id, &successor));
     }
     let keyring = config.encryption.keyring_file.as_deref();
     let has_keys = encryption::check_files(keyring, &config.data_dir);

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, time};
 use ringd_node::{
-    SharedNode, adopt, duplicate,
-    orders::{Order, OrderReceiver},
-    shutdown_cause::{Cause, End, NextProcess},
-    ticket::StandbyTicket,
+    SharedNode,
+    membership::{duplicates, merge},
+    restart::{
+        orders::{Order, OrderReceiver},
+        shutdown_cause::{Cause, End, NextProcess},
+        ticket::StandbyTicket,
+    },
 };
 use ringd_replication::coordinator::Coordinator;
 use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
@@ -37,7 +40,7 @@ pub async fn shutdown(
         cause,
     };
     ending.during(finish_requests(node)).await;
-    ending.during(duplicate::introduce(node)).await;
+    ending.during(duplicates::introduce(node)).await;
     ending.during(send_leave_message(node)).await;
     // a node that restarts keeps its registration
     if let Some(lookup) = node.lookup.get()
@@ -100,13 +103,13 @@ impl Ending<'_> {
         self.drain_orders();
         if let Some(seeds) = self.merge_seeds() {
             let node = self.node;
-            self.during(adopt::persist_request(node, seeds)).await;
+            self.during(merge::persist_request(node, seeds)).await;
             self.drain_orders();
             if self.merge_seeds().is_none() {
-                adopt::cancel_request(self.node).await;
+                merge::cancel_request(self.node).await;
             }
         } else {
-            adopt::log_pending_request(self.node);
+            merge::log_pending_request(self.node);
         }
         self.cause
     }
@@ -140,7 +143,7 @@ impl Ending<'_> {
             let events = &self.node.events;
             events.info(EventCode::NodeStopping, Some(id), message);
             if adopts {
-                adopt::report_cancelled(self.node, "it was told to stop before it had restarted");
+                merge::report_cancelled(self.node, "it was told to stop before it had restarted");
             }
         }
     }

@@ -1,5 +1,5 @@
 //! Messages between nodes while a cluster forms: which node may found it, and which of two clusters
-//! is kept. The rules are in `node/formation/rules.rs` and `node/cluster_merge.rs`.
+//! is kept. The rules are in `node/membership/formation/rules.rs` and `auto_merge.rs`.
 
 use ringd_base::identity::FoundingClaim;
 use ringmaster_shared::id::{ClusterId, Generation, NodeId};

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use ringd_base::time;
-use ringd_node::{Node, admission::AdmissionSlot, metrics::rates::Kind};
+use ringd_node::{Node, admission::AdmissionSlot, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
     Condition, Coordinator, ReadOutcome, ReplicationError, WriteOutcome, WriteRequest,
 };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use ringd_node::view::{Views, same_members, same_status, without_table};
+use ringd_node::status::view::{Views, same_members, same_status, without_table};
 use ringmaster_shared::{
     api::ring::RingResponse,
     event::Event,
@@ -108,9 +108,8 @@ mod tests {
     use ringd_base::events::Events;
     use ringd_gossip::testing::{id, topology};
     use ringd_node::{
-        health::history::HealthHistory,
+        status::{health::history::HealthHistory, view::build},
         testing::{facts, look},
-        view::build,
     };
     use ringmaster_shared::event::EventCode;
 

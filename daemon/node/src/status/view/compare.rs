@@ -45,9 +45,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        health::history::HealthHistory,
+        status::{health::history::HealthHistory, view::build},
         testing::{facts, look},
-        view::build,
     };
 
     #[test]

@@ -9,9 +9,11 @@ use ringd_base::time;
 
 use crate::{
     SharedNode,
-    orders::{Order, OrderReceiver},
-    shutdown_cause::Cause,
-    ticket::StandbyTicket,
+    restart::{
+        orders::{Order, OrderReceiver},
+        shutdown_cause::Cause,
+        ticket::StandbyTicket,
+    },
 };
 
 /// How the standby ended.

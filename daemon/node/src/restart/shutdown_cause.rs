@@ -2,7 +2,7 @@
 
 use ringd_base::failure::Failure;
 
-use crate::{orders::Order, ticket::StandbyTicket};
+use crate::restart::{orders::Order, ticket::StandbyTicket};
 
 /// How the node ended without failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +100,16 @@ impl Cause {
             Self::Fail(_) => "a fatal error occurred".to_owned(),
         }
     }
+}
+
+/// How a start ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Started {
+    Runs,
+    /// A step is done; the next one needs a new process.
+    Again {
+        why: String,
+    },
 }
 
 #[cfg(test)]

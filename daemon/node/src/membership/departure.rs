@@ -11,8 +11,7 @@ use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{event::EventCode, id::NodeId, topology::Topology};
 
-use super::running::Running;
-use crate::orders::Order;
+use crate::{restart::orders::Order, running::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -27,8 +27,8 @@ use super::{
 };
 use crate::{
     SharedNode,
-    seeds::{WaitReporter, pause},
-    start::on_disk,
+    data_dir::on_disk,
+    membership::seeds::{WaitReporter, pause},
 };
 
 /// Bytes of records read at once; a single larger record still fits.
@@ -45,10 +45,10 @@ pub async fn everything(
     let (route, seen) = find(node, route).await?;
     let stats = store.stats();
     let hints: u64 = store.pending_hints().values().sum();
-    let carrier = RecordPusher::new(node, &route, seen, stats.keys + stats.tombstones + hints);
+    let pusher = RecordPusher::new(node, &route, seen, stats.keys + stats.tombstones + hints);
     tracing::info!(
         "pushing about {} records into cluster {}",
-        thousands(carrier.total),
+        thousands(pusher.total),
         route.into
     );
     let mut damaged = Damaged::default();
@@ -63,30 +63,30 @@ pub async fn everything(
             for (key, _) in page.damaged {
                 damaged.record(store, key);
             }
-            carrier.push(node, page.entries).await;
+            pusher.push(node, page.entries).await;
             match page.next {
                 Some(next) => after = Some(next),
                 None => break,
             }
         }
     }
-    push_hints(node, store, &carrier, &mut damaged).await?;
-    damaged.settle(node, &carrier).await?;
+    push_hints(node, store, &pusher, &mut damaged).await?;
+    damaged.settle(node, &pusher).await?;
     let message = format!(
         "pushed {} records into cluster {}",
-        thousands(carrier.pushed()),
+        thousands(pusher.pushed()),
         route.into
     );
     node.events
         .info(EventCode::ClusterAdopted, Some(&node.facts.id), message);
-    Ok(carrier.addresses())
+    Ok(pusher.addresses())
 }
 
 /// Pending hints may be the only copy of a write.
 async fn push_hints(
     node: &SharedNode,
     store: &Store,
-    carrier: &RecordPusher,
+    pusher: &RecordPusher,
     damaged: &mut Damaged,
 ) -> Result<(), Failure> {
     for target in store.pending_hints().into_keys() {
@@ -107,7 +107,7 @@ async fn push_hints(
             let batch = page.found;
             let done = batch.iter().map(|(k, r)| (k.clone(), r.fingerprint()));
             let done = done.collect();
-            carrier.push(node, batch).await;
+            pusher.push(node, batch).await;
             let removed = store.hints_done(&target, done).await;
             removed.map_err(|e| Failure::Failed(e.to_string()))?;
         }
@@ -129,7 +129,7 @@ async fn read<T: Send + 'static>(
 /// A member of the cluster to push into: that of the route or, when the operator names other seeds with
 /// `--adopt`, theirs.
 async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, Seen), Failure> {
-    let scout = ClusterReader::new(node);
+    let reader = ClusterReader::new(node);
     let mut addresses = Vec::new();
     if node.config.adopt {
         addresses.extend(node.config.other_seeds());
@@ -139,7 +139,7 @@ async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, S
     for attempt in 0_u32.. {
         let mut reasons = Vec::new();
         for address in &addresses {
-            let seen = match scout.fetch(address).await {
+            let seen = match reader.fetch(address).await {
                 Ok(seen) => seen,
                 Err(why) => {
                     reasons.push(why);

@@ -3,7 +3,7 @@
 //!
 //! Guarantees: a cluster of one node without data ends, and its node joins the other cluster; a node
 //! with data never leaves its cluster by itself. Of two such clusters exactly one ends: [`course`] gives
-//! the same result on both sides. The merge takes the steps of [`super::adopt`], so a key that a client
+//! the same result on both sides. The merge takes the steps of [`crate::membership::merge`], so a key that a client
 //! writes at the last moment is copied too.
 
 use std::time::Duration;
@@ -16,12 +16,16 @@ use ringd_rpc::{
 use ringmaster_shared::{id::NodeId, topology::Topology};
 use tokio::{sync::watch, time::timeout};
 
-use super::{
-    SharedNode, adopt,
-    formation::{formation, signed, standing},
+use crate::{
+    SharedNode,
+    membership::{
+        formation::{formation, signed, standing},
+        merge,
+    },
+    restart::orders::Order,
     running::Running,
+    status::health::SETTLE_MS,
 };
-use crate::{health::SETTLE_MS, orders::Order};
 
 /// What happens to the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -140,7 +144,7 @@ async fn has_namesake(
 /// forever.
 pub async fn merge_ours(node: &SharedNode, address: &str) -> MergeOutcome {
     let seeds = vec![address.to_owned()];
-    match adopt::refused(node, &seeds).await {
+    match merge::refused(node, &seeds).await {
         Some(why) => MergeOutcome::Refused(why),
         None => MergeOutcome::Order(Order::Restart {
             why: format!("it is alone and holds no data: it joins the cluster of {address}"),

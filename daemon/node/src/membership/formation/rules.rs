@@ -19,7 +19,7 @@
 //! which nodes were asked. `model.rs` searches for exceptions.
 //!
 //! A node that founded apart from the others, because no seed led to them, holds no data and merges
-//! later (`node/cluster_merge.rs`).
+//! later (`membership/auto_merge.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ use ringd_base::identity::FoundingClaim;
 use ringd_rpc::frames::Standing;
 use ringmaster_shared::id::{Generation, NodeId};
 
-use crate::join_refusal::JoinRefusal;
+use crate::membership::join_refusal::JoinRefusal;
 
 /// The node that decides.
 #[derive(Debug, Clone, Copy)]

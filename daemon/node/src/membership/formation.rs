@@ -5,7 +5,7 @@
 //! the node waits for.
 
 #[cfg(test)]
-#[path = "../tests/formation_model/mod.rs"]
+#[path = "../../tests/formation_model/mod.rs"]
 mod model;
 pub mod rules;
 
@@ -28,13 +28,15 @@ use ringd_rpc::{
 use ringmaster_shared::id::{ClusterId, NodeId};
 
 use self::rules::{Next, Own, SeedAnswer};
-use super::{
+use crate::{
     SharedNode,
     config::{Config, seeds::leads_here},
-    join_refusal::{IdConflict, JoinRefusal},
+    data_dir::on_disk,
     lookup::{Decision, Lookup},
-    seeds::{self, NotAdmitted, WaitReporter, Welcome, pause},
-    start::on_disk,
+    membership::{
+        join_refusal::{IdConflict, JoinRefusal},
+        seeds::{self, NotAdmitted, WaitReporter, Welcome, pause},
+    },
 };
 
 /// For one request to one node.

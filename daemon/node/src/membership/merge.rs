@@ -30,12 +30,12 @@ use self::{
     cluster_reader::ClusterReader,
     plan::{Seen, Us, Verdict, judge},
 };
-use super::{
+use crate::{
     SharedNode,
-    seeds::{WaitReporter, pause},
-    start::{Started, on_disk},
+    data_dir::{STORE_DIR, on_disk},
+    membership::seeds::{WaitReporter, pause},
+    restart::{orders::Order, shutdown_cause::Started},
 };
-use crate::orders::Order;
 
 /// Subdirectory of the store with files that were set aside for the operator; never deleted.
 const SET_ASIDE: &str = "set-aside";
@@ -106,12 +106,7 @@ pub async fn arrived(node: &SharedNode) -> Result<(), Failure> {
     if !matches!(node.identity.adopting(), Some(ClusterMerge::Joining(_))) {
         return Ok(());
     }
-    let identity = node.identity.clone();
-    let done = tokio::task::spawn_blocking(move || identity.finish_merge()).await;
-    let route = done
-        .map_err(|e| Failure::Failed(format!("writing the identity failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("{e:#}")))?;
-    if let Some(route) = route {
+    if let Some(route) = on_disk(node, IdentityStore::finish_merge).await? {
         let message = format!(
             "{} has left cluster {} for {}, which has all its data",
             node.facts.id, route.from, route.into
@@ -238,14 +233,14 @@ async fn ask_seeds(
     patience: Option<Duration>,
     trigger: Trigger,
 ) -> Outcome {
-    let scout = ClusterReader::new(node);
+    let reader = ClusterReader::new(node);
     let until = patience.map(|p| Instant::now() + p);
     let mut reporter = WaitReporter::default();
     for attempt in 0_u32.. {
         let mut reasons = Vec::new();
         let mut nothing = None;
         for seed in seeds {
-            let verdict = match scout.fetch(seed).await {
+            let verdict = match reader.fetch(seed).await {
                 Ok(seen) if trigger == Trigger::Flag && has_left(node, &seen) => {
                     Verdict::Wait(format!(
                         "{seed}: belongs to the cluster this node has left; only an explicit request merges back into it"
@@ -333,7 +328,7 @@ async fn leave_cluster(node: &SharedNode, route: MergeRoute) -> Result<Started, 
 }
 
 pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> {
-    let dir = node.config.data_dir.join(super::start::STORE_DIR);
+    let dir = node.config.data_dir.join(STORE_DIR);
     let shown = dir.display().to_string();
     let wiped = tokio::task::spawn_blocking(move || wipe_store(&dir)).await;
     wiped

@@ -59,27 +59,27 @@ impl Damaged {
     }
 
     /// Fails unless the other cluster has all of them.
-    pub async fn settle(self, node: &SharedNode, carrier: &RecordPusher) -> Result<(), Failure> {
+    pub async fn settle(self, node: &SharedNode, pusher: &RecordPusher) -> Result<(), Failure> {
         let mut missing = Vec::new();
         let total = self.found.len();
         for (at, (key, seen)) in self.found.into_iter().enumerate() {
-            carrier.show_text(node, |_| progress_text(at, total, missing.len()));
+            pusher.show_text(node, |_| progress_text(at, total, missing.len()));
             let tries = if missing.len() < NAMED { TRIES } else { 1 };
-            if !carrier.is_superseded(&key, seen.as_ref(), tries).await {
+            if !pusher.is_superseded(&key, seen.as_ref(), tries).await {
                 missing.push(key);
             }
         }
         if missing.is_empty() && self.more == 0 {
             return Ok(());
         }
-        let into = &carrier.route.into;
-        let count = carrier.route.partition_count;
+        let into = &pusher.route.into;
+        let count = pusher.route.partition_count;
         let text = sentence(
             &missing,
             self.more,
             count,
             into.as_str(),
-            carrier.is_former_member(),
+            pusher.is_former_member(),
         );
         Err(Failure::Failed(text))
     }
@@ -180,9 +180,9 @@ mod tests {
     use crate::{
         Node,
         access::Access,
-        adopt::plan::Seen,
         config::{Config, layers::Layers},
-        orders,
+        membership::merge::plan::Seen,
+        restart::orders,
     };
 
     /// A node that was removed from its cluster, of which no member answers.
@@ -222,20 +222,20 @@ mod tests {
             topology,
             members: Vec::new(),
         };
-        let carrier = RecordPusher::new(&node, &route, seen, 0);
-        (node, carrier)
+        let pusher = RecordPusher::new(&node, &route, seen, 0);
+        (node, pusher)
     }
 
     #[tokio::test]
     async fn a_removed_node_reports_progress_and_that_acknowledged_writes_are_safe() {
         let dir = tempfile::tempdir().expect("temp dir");
-        let (node, carrier) = removed(dir.path());
+        let (node, pusher) = removed(dir.path());
         let key = Key::new("k").expect("valid");
         let damaged = Damaged {
             found: vec![(key, Some(VersionVector::default()))],
             more: 0,
         };
-        let Err(Failure::Failed(why)) = damaged.settle(&node, &carrier).await else {
+        let Err(Failure::Failed(why)) = damaged.settle(&node, &pusher).await else {
             panic!("no replica has it");
         };
         assert!(

@@ -1,7 +1,7 @@
 //! How a node enters its cluster: it founds one, joins one through seeds, or rejoins its own.
 //!
 //! Guarantees: a second cluster is never founded by accident, and an interrupted entry resumes.
-//! [`super::start`] assembles the parts that run afterwards.
+//! [`crate::start`] assembles the parts that run afterwards.
 
 use std::time::Duration;
 
@@ -19,17 +19,18 @@ use ringmaster_shared::{
     topology::{RingMember, Topology},
 };
 
-use super::{
-    SharedNode, adopt,
-    cluster_merge::{self, MergeOutcome},
-    formation::{self, Formed, new_cluster_id},
-    running::Running,
-    seeds::{self, Foreign, JoinRefused, WaitMode, Welcome},
-    start::{mark_data_lost, on_disk},
-};
 use crate::{
+    SharedNode,
     config::{Config, seeds::without_self},
-    orders::Order,
+    data_dir::{mark_data_lost, on_disk},
+    membership::{
+        auto_merge::{self, MergeOutcome},
+        formation::{self, Formed, new_cluster_id},
+        merge,
+        seeds::{self, Foreign, JoinRefused, WaitMode, Welcome},
+    },
+    restart::orders::Order,
+    running::Running,
 };
 
 /// Between two requests to a seed whose cluster should merge into this node's.
@@ -261,15 +262,15 @@ async fn contact_seeds(running: &Running, mut seeds: Vec<String>) {
                 seeds.retain(|seed| *seed != foreign.seed);
             }
             Err(JoinRefused::Foreign(foreign)) if node.config.adopt => {
-                let order = adopt::restart_to_merge(node, &foreign.seed).await;
+                let order = merge::restart_to_merge(node, &foreign.seed).await;
                 let _ = node.orders.send(order).await;
                 return;
             }
             Err(JoinRefused::Foreign(foreign)) => {
-                let mut met = cluster_merge::compare_clusters(running, &foreign.seed, true).await;
+                let mut met = auto_merge::compare_clusters(running, &foreign.seed, true).await;
                 let vacant = || running.server.standing().vacant;
                 if matches!(met, MergeOutcome::Silent) && silent == MERGE_ATTEMPTS && vacant() {
-                    met = cluster_merge::merge_ours(node, &foreign.seed).await;
+                    met = auto_merge::merge_ours(node, &foreign.seed).await;
                 }
                 match met {
                     MergeOutcome::Order(order) => {

@@ -13,7 +13,7 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{event::EventCode, id::ClusterId, topology::Topology};
 
-use crate::{SharedNode, join_refusal::IdConflict};
+use crate::{SharedNode, membership::join_refusal::IdConflict};
 
 /// How long a seed has to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);

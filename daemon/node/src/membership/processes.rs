@@ -19,7 +19,7 @@ use ringmaster_shared::{
 };
 use tokio::time::{sleep, timeout};
 
-use super::{Node, running::Running, start::on_disk, watchers::is_unseen};
+use crate::{Node, data_dir::on_disk, running::Running, watchers::is_unseen};
 
 const EVERY: Duration = Duration::from_secs(2);
 /// Between two rounds while the member list changes.

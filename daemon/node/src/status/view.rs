@@ -33,7 +33,7 @@ use ringmaster_shared::{
 use crate::{
     Build,
     access::AccessSnapshot,
-    health::{
+    status::health::{
         HealthInput, QuorumSummary, available, findings,
         history::{HealthHistory, KnownRing},
     },

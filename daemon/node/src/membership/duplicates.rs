@@ -13,7 +13,6 @@ use ringd_base::{
 };
 use ringd_gossip::{GossipHandle, GossipNotice};
 use ringd_rpc::peers::Peers;
-use ringd_storage::Store;
 use ringmaster_shared::{
     event::EventCode,
     id::{Generation, NodeId},
@@ -22,12 +21,12 @@ use ringmaster_shared::{
 
 use tokio::time::timeout;
 
-use super::{
+use crate::{
     SharedNode,
+    data_dir::{on_disk, set_store_aside},
+    restart::{orders::Order, shutdown_cause::Started},
     running::Running,
-    start::{STORE_DIR, Started, on_disk},
 };
-use crate::orders::Order;
 
 /// For an answer at the address where the cluster last knew this node.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
@@ -61,11 +60,7 @@ pub fn copied(node: &SharedNode, original: &str) -> Failure {
 
 /// Sets the outdated store aside. The next process joins the cluster again.
 pub async fn set_aside(node: &SharedNode) -> Result<Started, Failure> {
-    let store = node.config.data_dir.join(STORE_DIR);
-    let moved = tokio::task::spawn_blocking(move || Store::set_aside(&store)).await;
-    let moved = moved
-        .map_err(|e| Failure::Failed(format!("setting the store aside failed: {e}")))?
-        .map_err(|e| Failure::Failed(format!("cannot set the outdated store aside: {e}")))?;
+    let moved = set_store_aside(node).await?;
     on_disk(node, IdentityStore::become_empty).await?;
     let why = format!(
         "this data directory is outdated: it misses writes that {} acknowledged. Its store was set \

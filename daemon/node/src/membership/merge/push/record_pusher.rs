@@ -31,8 +31,10 @@ use tokio::{
 
 use crate::{
     SharedNode,
-    adopt::{cluster_reader::ClusterReader, plan::Seen},
-    seeds::pause,
+    membership::{
+        merge::{cluster_reader::ClusterReader, plan::Seen},
+        seeds::pause,
+    },
 };
 
 /// Records in flight at once.
@@ -85,7 +87,7 @@ enum WriteError {
 pub(super) struct RecordPusher {
     pub(super) me: NodeId,
     pub(super) route: MergeRoute,
-    scout: ClusterReader,
+    reader: ClusterReader,
     pub(super) peers: Peers,
     book: Arc<Book>,
     topology: Mutex<Arc<Topology>>,
@@ -111,7 +113,7 @@ impl RecordPusher {
         Self {
             me: node.facts.id.clone(),
             route: route.clone(),
-            scout: ClusterReader::new(node),
+            reader: ClusterReader::new(node),
             peers,
             book,
             topology: Mutex::new(Arc::new(seen.topology)),
@@ -267,7 +269,7 @@ impl RecordPusher {
     /// Fetches the current ring from all known members.
     pub(super) async fn refresh(&self) {
         for address in self.addresses() {
-            let Ok(seen) = self.scout.fetch(&address).await else {
+            let Ok(seen) = self.reader.fetch(&address).await else {
                 continue;
             };
             if seen.topology.cluster_id == self.route.into {

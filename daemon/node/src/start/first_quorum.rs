@@ -7,7 +7,7 @@ use ringd_base::lifecycle::{Control, facts::ProcessPhase};
 use ringd_gossip::Members;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{health::SETTLE_MS, running::Running};
+use crate::{running::Running, status::health::SETTLE_MS};
 
 /// The node runs, and serves as soon as it knows a quorum. If there is none, it serves after a moment and
 /// reports that: clients then get the reason, and this node takes part in the cluster like any other.

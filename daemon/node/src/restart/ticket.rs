@@ -3,7 +3,7 @@
 use ringmaster_shared::api::admin::{STANDBY_SECONDS_DEFAULT, STANDBY_SECONDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use super::procedure::CarriedLease;
+use crate::restart::procedure::CarriedLease;
 
 /// Carries the ticket across one `exec`.
 pub const VARIABLE: &str = "RINGD_STANDBY";

@@ -1,7 +1,7 @@
 //! What a start does next: the one decision on how this node gets into a cluster. Pure.
 //!
-//! [`super::start`] collects what is known, takes the step, and asks again until the node can open its store
-//! for good. Which of several new nodes founds a cluster is decided in [`super::formation::rules`].
+//! [`crate::start`] collects what is known, takes the step, and asks again until the node can open its store
+//! for good. Which of several new nodes founds a cluster is decided in [`crate::membership::formation::rules`].
 //!
 //! Guarantees: a node that belongs to a cluster returns to it, and asks no other node for that unless its
 //! address has changed. An outdated data directory, a copy, or one of a removed node never serves. A merge
@@ -12,9 +12,9 @@ use std::time::Duration;
 use ringd_base::identity::{ClusterMerge, Departure, MergeRoute, Successor};
 
 /// How long a node that could serve asks the seeds before it serves.
-const LOOK_BEFORE_SERVING: Duration = Duration::from_secs(10);
+const ADOPT_FLAG_SEED_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a requested merge is tried before it is cancelled.
-const LOOK_AS_ORDERED: Duration = Duration::from_secs(60);
+const MERGE_SEED_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is known when a step is decided.
 #[derive(Debug, Clone, Default)]
@@ -126,14 +126,14 @@ fn merge(known: &Known) -> Option<Step> {
         _ if known.stays => None,
         Some(ClusterMerge::Ordered { seeds }) => Some(Step::AskSeeds {
             seeds: seeds.clone(),
-            patience: Some(LOOK_AS_ORDERED),
+            patience: Some(MERGE_SEED_TIMEOUT),
             ordered: true,
         }),
         None if known.adopt && known.has_cluster && !known.seeds.is_empty() => {
             let could_serve = known.listed_at.is_some() && known.successor.is_none();
             Some(Step::AskSeeds {
                 seeds: known.seeds.clone(),
-                patience: could_serve.then_some(LOOK_BEFORE_SERVING),
+                patience: could_serve.then_some(ADOPT_FLAG_SEED_TIMEOUT),
                 ordered: false,
             })
         }

@@ -1,0 +1,15 @@
+//! How a node enters a cluster, stays in it and leaves it.
+//!
+//! Begin with [`next_step`]: it decides whether a start founds, joins, returns, merges or refuses.
+
+pub(crate) mod address_book;
+pub(crate) mod auto_merge;
+pub(crate) mod departure;
+pub mod duplicates;
+pub mod entry;
+pub mod formation;
+pub(crate) mod join_refusal;
+pub mod merge;
+pub(crate) mod next_step;
+pub mod processes;
+pub mod seeds;
