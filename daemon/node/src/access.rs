@@ -9,12 +9,13 @@ pub mod tokens;
 use std::{
     net::IpAddr,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use arc_swap::ArcSwap;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_rpc::tls::{Certificates, Tls, TlsFiles};
 use ringmaster_shared::{api::health::AccessStatus, event::EventCode, text};
@@ -182,7 +183,8 @@ impl Access {
         let read = TlsFiles::read(&watched.path).map_err(|e| e.to_string());
         let load = |files: &TlsFiles| better(tls, files);
         let new = watched
-            .renewal()
+            .renewal
+            .lock()
             .look(read, at_once, Timestamp::now(), load)?;
         let expires = timestamp(*new.validity.end());
         tls.replace(new);
@@ -196,7 +198,8 @@ impl Access {
         let load = |bytes: &Vec<u8>| login.file.parse(bytes);
         let new = login
             .file
-            .renewal()
+            .renewal
+            .lock()
             .look(read, at_once, Timestamp::now(), load);
         if let Some(mut new) = new {
             login.tokens.load().replace_by(&mut new);
@@ -228,12 +231,8 @@ impl<C: PartialEq> Watched<C> {
         }
     }
 
-    fn renewal(&self) -> MutexGuard<'_, Renewal<C>> {
-        self.renewal.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn not_loaded(&self) -> Option<NotLoaded> {
-        self.renewal().not_loaded.clone()
+        self.renewal.lock().not_loaded.clone()
     }
 
     fn error(&self, why: &dyn std::fmt::Display) -> String {

@@ -8,10 +8,11 @@ mod controller;
 mod pacing;
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use ringd_base::{events::Events, failpoints::broken};
 use ringmaster_shared::event::{EventCode, Severity};
 use serde_json::json;
@@ -79,7 +80,7 @@ impl AdmissionSlot {
 impl Drop for AdmissionSlot {
     fn drop(&mut self) {
         let now = self.admission.started.elapsed();
-        let mut controller = self.admission.controller();
+        let mut controller = self.admission.controller.lock();
         controller.leave(self.cost, self.took, now);
     }
 }
@@ -97,14 +98,14 @@ impl Admission {
 
     /// Refuses what would not be admitted now. Takes no slot: that is [`enter`](Self::enter).
     pub fn check(&self, bytes: usize) -> Result<(), Overloaded> {
-        let room = self.controller().room(Cost::of_bytes(bytes));
+        let room = self.controller.lock().room(Cost::of_bytes(bytes));
         room.or_else(|refusal| self.refuse(refusal))
     }
 
     /// Takes a slot for an operation with a value of so many bytes (0 for reads).
     pub fn enter(self: &Arc<Self>, bytes: usize) -> Result<AdmissionSlot, Overloaded> {
         let cost = Cost::of_bytes(bytes);
-        let entered = self.controller().enter(cost);
+        let entered = self.controller.lock().enter(cost);
         entered.or_else(|refusal| self.refuse(refusal))?;
         Ok(AdmissionSlot {
             admission: self.clone(),
@@ -116,12 +117,12 @@ impl Admission {
     /// How long the response to a refused request waits before it is sent: see [`pacing`].
     pub fn refusal_wait(&self) -> Duration {
         let now = self.started.elapsed();
-        self.refusals().pacing.wait(now)
+        self.refusals.lock().pacing.wait(now)
     }
 
     pub fn pressure(&self) -> Pressure {
-        let load = self.controller().load();
-        let refusals = self.refusals();
+        let load = self.controller.lock().load();
+        let refusals = self.refusals.lock();
         Pressure {
             load,
             refused: refusals.total,
@@ -135,7 +136,7 @@ impl Admission {
         }
         let now = Instant::now();
         let due = {
-            let mut refusals = self.refusals();
+            let mut refusals = self.refusals.lock();
             refusals.total += 1;
             refusals.unreported += 1;
             refusals.last = Some(now);
@@ -155,7 +156,7 @@ impl Admission {
     }
 
     fn report(&self, count: u64, full: &str) {
-        let load = self.controller().load();
+        let load = self.controller.lock().load();
         let message = format!(
             "overloaded: {full}; requests refused since the last such message: {count}. Clients can retry them shortly; they stored nothing"
         );
@@ -166,16 +167,6 @@ impl Admission {
         });
         let (code, severity) = (EventCode::Overloaded, Severity::Warning);
         self.events.emit(code, severity, None, message, details);
-    }
-
-    fn controller(&self) -> MutexGuard<'_, Controller> {
-        let guard = self.controller.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
-        let guard = self.refusals.lock();
-        guard.unwrap_or_else(PoisonError::into_inner)
     }
 }
 

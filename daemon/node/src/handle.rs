@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringd_base::{
     events::Events,
     failure::Failure,
@@ -218,7 +219,7 @@ impl Node {
 
     pub fn views(&self) -> Views {
         let look = self.snapshot();
-        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock();
         view::build(&self.facts, &look, &mut history)
     }
 
@@ -280,15 +281,13 @@ impl Node {
         let (rates, stats) = (self.metrics.rates.summary(now_s), self.store_stats());
         let load = self.load_from(rates, &stats);
         let sample = LoadSample::new(&load, rates.refused_per_s, stats.recent_sync_us);
-        let history = self.load_history.lock();
-        let mut history = history.unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.load_history.lock();
         history.record(now_s, sample);
         load
     }
 
     pub fn load_history(&self) -> LoadHistory {
-        let history = self.load_history.lock();
-        history.unwrap_or_else(PoisonError::into_inner).clone()
+        self.load_history.lock().clone()
     }
 
     /// The load summary of the seconds before `now_s`.

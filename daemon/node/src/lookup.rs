@@ -6,10 +6,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use ringd_base::{failure::Failure, identity::FoundingClaim};
 use ringd_gossip::GossipHandle;
 use tokio::{task::JoinHandle, time::timeout};
@@ -67,12 +67,12 @@ impl Lookup {
 
     /// Takes the result of a lookup: whether the service answered and listed any node.
     fn lists(&self, any: bool) {
-        let mut since = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.listed.lock();
         *since = since.filter(|_| any).or_else(|| any.then(Instant::now));
     }
 
     fn listed(&self) -> Option<Instant> {
-        *self.listed.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.listed.lock()
     }
 
     /// What a node waits for before it may found a cluster. A DNS name that lists no node, not even
@@ -134,8 +134,7 @@ impl Lookup {
     /// Removes the registration of a node that stops.
     pub async fn remove(&self) {
         self.stop.cancel();
-        let registration = self.registration.lock();
-        let task = registration.map_or(None, |mut task| task.take());
+        let task = self.registration.lock().take();
         if let Some(task) = task
             && timeout(REMOVAL, task).await.is_err()
         {
@@ -161,9 +160,7 @@ pub fn spawn(node: &SharedNode, configured: Vec<String>) -> Result<(), Failure> 
         .discovery
         .clone()
         .keep_registered(me, lookup.stop.clone());
-    if let Ok(mut registration) = lookup.registration.lock() {
-        *registration = Some(tokio::spawn(kept));
-    }
+    *lookup.registration.lock() = Some(tokio::spawn(kept));
     let node = node.clone();
     tokio::spawn(async move {
         let mut report = Report::default();
@@ -300,7 +297,7 @@ mod tests {
         assert!(waits(&lookup).ends_with("to list a node"));
         lookup.lists(true);
         assert!(waits(&lookup).ends_with("to list other nodes"));
-        *lookup.listed.lock().expect("unpoisoned") = Instant::now().checked_sub(ALONE_AFTER);
+        *lookup.listed.lock() = Instant::now().checked_sub(ALONE_AFTER);
         lookup.lists(true);
         assert_eq!(lookup.waits_for(true), None);
         // it fails, or lists no node any more: another one may have started in the meantime

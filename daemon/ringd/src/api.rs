@@ -7,6 +7,7 @@ mod accept;
 mod admin;
 #[cfg(test)]
 mod admission_tests;
+mod audit;
 mod body;
 mod browser_guard;
 mod data;
@@ -31,29 +32,22 @@ mod state;
 mod status;
 
 use axum::{
-    Router,
+    Json, Router,
     extract::{Request, State},
-    http::{HeaderValue, Method, StatusCode, Uri, header},
+    http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
     routing::{any, get},
 };
-use ringd_base::lifecycle::LifecycleState;
-use ringd_node::{Node, SharedNode};
+use ringd_node::SharedNode;
 use ringd_rpc::{accept::PEER_PATH, peers::handshake::add_identity_headers};
-use ringmaster_shared::error::ErrorCode;
+use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::exec::Program;
-use body::BodyBudget;
+use error::not_serving;
 use forwarding::Forwarder;
-use keys::Keyrings;
-use observations::Observations;
+use query::{NoParameters, Query};
 use state::ApiState;
-
-pub use error::ApiError;
-
-/// What handlers return.
-type ApiResult<T> = Result<T, ApiError>;
 
 /// All paths of one node.
 #[expect(
@@ -106,7 +100,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(status::status))
         .routes(routes!(status::cluster))
         .routes(routes!(status::history))
-        .routes(routes!(openapi::document))
+        .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))
         .routes(routes!(admin::repair))
@@ -148,6 +142,13 @@ fn data_keys() -> OpenApiRouter<ApiState> {
         .routes(routes!(data::batch::put))
 }
 
+/// `GET /api/v1/openapi.json`.
+#[utoipa::path(get, path = "/api/v1/openapi.json", tag = "health", security(("token" = ["observe"])),
+    responses((status = 200, description = "This document", body = serde_json::Value)))]
+pub async fn document(_: Query<NoParameters>) -> Json<OpenApi> {
+    Json(openapi::finished(public().into_openapi()))
+}
+
 /// Other nodes connect here; they are answered once the store is open.
 async fn peer(State(node): State<SharedNode>, request: Request) -> Response {
     let Some(server) = node.peer_server.get() else {
@@ -162,43 +163,4 @@ async fn peer(State(node): State<SharedNode>, request: Request) -> Response {
         answer.headers_mut().insert(header::ALLOW, get);
     }
     answer
-}
-
-/// The error of a node that does not serve.
-fn not_serving(node: &Node) -> ApiError {
-    not_in(node, &node.lifecycle.state())
-}
-
-fn not_in(node: &Node, state: &LifecycleState) -> ApiError {
-    let sentence = state.sentence(&node.facts.id);
-    let details = serde_json::json!({
-        "node_id": node.facts.id, "lifecycle": state.lifecycle,
-    });
-    ApiError::new(
-        ErrorCode::NotServing,
-        format!("{sentence}; ask another node or try again"),
-    )
-    .details(details)
-    .retry_after(1)
-}
-
-async fn no_such_path(method: Method, uri: Uri) -> ApiError {
-    let path: String = uri.path().chars().take(200).collect();
-    let hint = if path.starts_with("/api/v1/data/") {
-        "; a '/' inside a key is written %2F"
-    } else {
-        "; /api/v1/openapi.json lists all paths"
-    };
-    ApiError::new(
-        ErrorCode::NotFound,
-        format!("there is nothing at {method} {path}{hint}"),
-    )
-}
-
-async fn wrong_method(method: Method, uri: Uri) -> ApiError {
-    let path: String = uri.path().chars().take(200).collect();
-    ApiError::new(
-        ErrorCode::MethodNotAllowed,
-        format!("{path} does not support {method}; the Allow header lists the supported methods"),
-    )
 }

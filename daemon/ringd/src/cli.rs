@@ -7,30 +7,18 @@
 
 mod arguments;
 mod check;
-mod logging;
 
 use std::{io::Write, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
-    Build,
     config::{Config, Environment, Layers, LogConfig},
     membership::merge,
     restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
 
-use crate::{exec::Program, parent_watch, run, signals::Signals};
+use crate::{exec::Program, logging, parent_watch, run, signals::Signals};
 use arguments::{Flags, Invocation};
-
-pub use arguments::CHECK;
-pub use check::CAN_START;
-pub use logging::{dropped_lines, flush as flush_log, latest_lines as latest_log_lines};
-
-/// Shown by `--version` and `/api/v1/status`.
-pub const BUILD: Build = Build {
-    version: env!("CARGO_PKG_VERSION"),
-    commit: env!("RINGD_COMMIT"),
-};
 
 pub fn main() -> ExitCode {
     match run() {

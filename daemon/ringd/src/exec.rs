@@ -19,8 +19,10 @@ use ringd_base::identity;
 use ringd_node::restart::ticket::{self, StandbyTicket};
 use tokio::{io::AsyncReadExt, time::timeout};
 
-use crate::cli;
-
+/// The flag by which a running node tests the program on disk.
+pub const CHECK: &str = "check";
+/// The sentence of a successful check contains it. Nodes look for it, so it must stay.
+pub const CAN_START: &str = "can start";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 /// This version reads data directories of format 1 only.
@@ -85,7 +87,7 @@ impl Program {
         is_executable_format(&self.path)
             .map_err(|why| format!("{program} cannot be executed: {why}"))?;
         let mut command = self.command();
-        command.arg(format!("--{}", cli::CHECK)).args(&self.args);
+        command.arg(format!("--{CHECK}")).args(&self.args);
         let (printed, complaint) = self.output(command).await?;
         match verdict(&printed, &complaint) {
             Verdict::Passes => Ok(()),
@@ -158,9 +160,9 @@ enum Verdict<'a> {
 fn verdict<'a>(printed: &str, complaint: &'a str) -> Verdict<'a> {
     let why = complaint.lines().last().unwrap_or_default();
     let why = why.strip_prefix("ringd: ").unwrap_or(why);
-    if printed.contains(cli::CAN_START) {
+    if printed.contains(CAN_START) {
         Verdict::Passes
-    } else if why.starts_with(&format!("unknown flag --{}", cli::CHECK)) {
+    } else if why.starts_with(&format!("unknown flag --{CHECK}")) {
         Verdict::HasNoCheck
     } else {
         Verdict::Fails(why)
@@ -228,7 +230,7 @@ mod tests {
 
     #[test]
     fn the_output_of_a_check_decides() {
-        let passes = format!("node-1 {} with these settings\n", cli::CAN_START);
+        let passes = format!("node-1 {CAN_START} with these settings\n");
         assert_eq!(verdict(&passes, ""), Verdict::Passes);
         let complaint = "ringd: /etc/ringd.toml: unknown key \"request\"\n";
         let why = "/etc/ringd.toml: unknown key \"request\"";

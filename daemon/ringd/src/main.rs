@@ -7,6 +7,7 @@ mod api;
 mod child_reaper;
 mod cli;
 mod exec;
+mod logging;
 mod parent_watch;
 mod run;
 mod signals;

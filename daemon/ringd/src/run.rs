@@ -16,7 +16,7 @@ use ringd_base::{
 };
 use ringd_gossip::encryption::Encryption;
 use ringd_node::{
-    Node, SharedNode,
+    Build, Node, SharedNode,
     access::{self, Access},
     config::Config,
     data_dir::STORE_DIR,
@@ -38,9 +38,14 @@ use crate::{
         self,
         server::{Server, ServerLimits, ServerParts},
     },
-    cli,
     exec::Program,
     signals::Signals,
+};
+
+/// Shown by `--version` and `/api/v1/status`.
+const BUILD: Build = Build {
+    version: env!("CARGO_PKG_VERSION"),
+    commit: env!("RINGD_COMMIT"),
 };
 
 /// How long tasks may take to end before they are aborted.
@@ -125,7 +130,7 @@ async fn run_node(
         access,
         orders,
         phase,
-        cli::BUILD,
+        BUILD,
     )?;
     if let Some(lease) = ticket.as_ref().and_then(|ticket| ticket.lease.as_ref()) {
         node.leases.resume(lease, time::unix_ms());

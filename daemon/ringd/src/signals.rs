@@ -117,7 +117,7 @@ impl Signals {
             sender.send_replace(Some(caught.first().await));
             let (signal, name) = caught.second().await;
             tracing::warn!("stopping at once (a second signal: {name}); acknowledged data is safe");
-            crate::cli::flush_log();
+            crate::logging::flush();
             // the exit code that shells use for a process killed by this signal
             std::process::exit(128 + signal.as_raw_value());
         };

@@ -1,13 +1,10 @@
 //! Requests that the token of their client does not allow: counted for the operator, logged once a minute for
 //! each address.
 
-use std::{
-    collections::BTreeMap,
-    net::IpAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use ringmaster_shared::api::health::InsufficientToken;
 
 use super::tokens::Need;
@@ -72,7 +69,7 @@ impl Refusals {
         enforced: bool,
         now: Timestamp,
     ) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state
             .kinds
             .retain(|_, last| now.duration_since(*last) < KEPT_FOR);
@@ -104,7 +101,7 @@ impl Refusals {
     }
 
     pub fn list(&self) -> Vec<InsufficientToken> {
-        let state = self.state();
+        let state = self.0.lock();
         let kinds = state.kinds.iter();
         let listed = kinds.map(|((token, address, missing), last)| InsufficientToken {
             token: token.clone(),
@@ -113,10 +110,6 @@ impl Refusals {
             last: *last,
         });
         listed.collect()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

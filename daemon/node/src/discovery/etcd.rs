@@ -4,13 +4,11 @@
 //! zero or empty fields are omitted. The endpoints are members of one etcd cluster; the one that responded
 //! last is tried first.
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use hyper::{Method, header::HeaderValue};
+use parking_lot::Mutex;
 use ringd_base::failure::Failure;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -239,10 +237,10 @@ impl Etcd {
         let Some(login) = &self.login else {
             return self.ask_any(path, body, None).await;
         };
-        let old = login.token().clone();
+        let old = login.token.lock().clone();
         if let Some(token) = old {
             match self.ask_any(path, body, Some(token)).await {
-                Err(Problem::Refused { .. }) => *login.token() = None,
+                Err(Problem::Refused { .. }) => *login.token.lock() = None,
                 answer => return answer,
             }
         }
@@ -256,7 +254,7 @@ impl Etcd {
         };
         let token = secret(&answer.json::<Token>()?.token)
             .ok_or_else(|| Problem::BadAnswer("its token is not usable".into()))?;
-        *login.token() = Some(token.clone());
+        *login.token.lock() = Some(token.clone());
         self.ask_any(path, body, Some(token)).await
     }
 
@@ -294,12 +292,6 @@ impl Etcd {
             }
         }
         Err(Problem::Unreachable(failures.join("; ")))
-    }
-}
-
-impl Login {
-    fn token(&self) -> std::sync::MutexGuard<'_, Option<HeaderValue>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,9 +4,10 @@ use std::{
     fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// How often the file is looked at.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -61,7 +62,7 @@ impl Program {
     /// Whether another program is at its path. A missing one is not: it is being replaced, or the disk is
     /// not mounted.
     pub fn is_replaced(&self) -> bool {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.0.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
             let there = Version::of(&self.path);
             *last = (
@@ -104,7 +105,7 @@ mod tests {
         let program = now();
         assert!(!program.is_replaced());
         let recheck = |program: &Program| {
-            program.last.lock().expect("one thread").0 = None;
+            program.last.lock().0 = None;
             program.is_replaced()
         };
         fs::remove_file(&path).expect("removed");

@@ -19,12 +19,13 @@ use ringmaster_shared::{
         RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
     error::ErrorCode,
-    event::EventCode,
     member::Lifecycle,
 };
 
 use super::{
-    ApiError, ApiResult, login, not_serving, procedure,
+    audit::{log_request, reason},
+    error::{ApiError, ApiResult, not_serving},
+    procedure,
     query::{NoParameters, Query},
 };
 use crate::api::state::{Api, SharedApi};
@@ -35,8 +36,6 @@ type Accepted = ApiResult<(StatusCode, Json<OrderResponse>)>;
 /// Seeds that one merge request may name.
 const ADOPT_SEEDS_MAX: usize = 16;
 const STOPPING: &str = "is stopping already";
-/// Longest reason kept, characters.
-const REASON_MAX: usize = 200;
 
 /// Forwards client requests to other nodes; replicas are still served.
 #[utoipa::path(post, path = "/api/v1/admin/drain", tag = "operating", security(("token" = ["operate"])), request_body = Option<DrainOrder>,
@@ -337,23 +336,6 @@ pub async fn repair(
         message: message.to_owned(),
     };
     Ok((StatusCode::ACCEPTED, Json(body)))
-}
-
-pub(super) fn reason(given: Option<&str>) -> String {
-    let text: String = given
-        .unwrap_or("no reason given")
-        .chars()
-        .filter(|c| !c.is_control())
-        .take(REASON_MAX)
-        .collect();
-    text
-}
-
-pub(super) fn log_request(node: &Node, what: &str) {
-    let operator = login::client().unwrap_or_else(|| "an operator".to_owned());
-    let message = format!("requested by {operator}: {what}");
-    node.events
-        .info(EventCode::OrderReceived, Some(&node.facts.id), message);
 }
 
 /// Refuses an order after which this node would not come back.

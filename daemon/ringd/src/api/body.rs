@@ -14,7 +14,7 @@ use ringmaster_shared::{error::ErrorCode, json_text::rejection_reason, text};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{ApiError, ApiResult};
+use super::error::{ApiError, ApiResult};
 
 /// Largest body of an operator's command, bytes.
 pub const ORDER_BYTES_MAX: usize = 64 * 1024;
@@ -113,35 +113,35 @@ impl BodyBudget {
         Ok(body)
     }
 
-    /// Reads the whole body of at most `most` bytes.
+    /// Reads the whole body of at most `max_bytes` bytes.
     pub async fn read(
         &self,
         headers: &HeaderMap,
         body: Body,
-        most: usize,
+        max_bytes: usize,
     ) -> ApiResult<BufferedBody> {
         let announced = announced(headers);
         if let Err(refusal) = whole_and_plain(headers) {
             let length = announced.unwrap_or(u64::MAX);
             return Err(refused(body, length, refusal).await);
         }
-        if let Some(length) = announced.filter(|n| *n > most as u64) {
-            return Err(refused(body, length, too_large(most)).await);
+        if let Some(length) = announced.filter(|n| *n > max_bytes as u64) {
+            return Err(refused(body, length, too_large(max_bytes)).await);
         }
         // without a length, the largest size allowed
-        let share = announced.unwrap_or(most as u64).div_ceil(1024).max(1) as u32;
+        let share = announced.unwrap_or(max_bytes as u64).div_ceil(1024).max(1) as u32;
         let share = self
             .budget
             .clone()
             .try_acquire_many_owned(share)
             .map_err(|_| busy("the memory for request bodies is full").close())?;
-        let whole = Limited::new(body, most).collect();
+        let whole = Limited::new(body, max_bytes).collect();
         match tokio::time::timeout(self.deadline, whole).await {
             Ok(Ok(bytes)) => Ok(BufferedBody {
                 bytes: bytes.to_bytes(),
                 share,
             }),
-            Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large(most).close()),
+            Ok(Err(e)) if e.is::<LengthLimitError>() => Err(too_large(max_bytes).close()),
             Ok(Err(_)) => Err(ApiError::new(ErrorCode::BadBody, "the body ended early").close()),
             Err(_) => Err(ApiError::new(
                 ErrorCode::RequestTimeout,
@@ -307,12 +307,12 @@ pub fn busy(why: &str) -> ApiError {
     ApiError::new(ErrorCode::TooBusy, format!("{why}; try again shortly")).retry_after(1)
 }
 
-fn too_large(most: usize) -> ApiError {
+fn too_large(max_bytes: usize) -> ApiError {
     ApiError::new(
         ErrorCode::TooLarge,
-        format!("the body is larger than the {most} bytes allowed here"),
+        format!("the body is larger than the {max_bytes} bytes allowed here"),
     )
-    .details(serde_json::json!({"limit_bytes": most}))
+    .details(serde_json::json!({"limit_bytes": max_bytes}))
 }
 
 fn announced(headers: &HeaderMap) -> Option<u64> {

@@ -25,7 +25,7 @@ use ringmaster_shared::{
     error::ErrorCode,
 };
 
-use super::ApiError;
+use super::error::ApiError;
 
 /// Characters of a refused header that the error shows.
 const SHOWN_MAX: usize = 100;

@@ -2,7 +2,7 @@
 
 pub mod batch;
 mod conditions;
-mod key;
+pub mod key;
 pub mod records;
 mod service;
 mod value;
@@ -31,8 +31,9 @@ use serde_json::json;
 
 use self::{conditions::Form, service::DataService};
 use super::{
-    ApiError, ApiResult, accept,
+    accept,
     body::{self, Media},
+    error::{ApiError, ApiResult},
     login::{self, Permit},
     openapi::RawBytes,
     query::{NoParameters, Query, page_size},
@@ -41,17 +42,6 @@ use crate::api::state::SharedApi;
 
 /// Bytes allowed for the context and the white space around a value.
 const ENVELOPE_BYTES: usize = 64 * 1024;
-/// The only route on which something follows the key.
-const REPLICAS: &str = "/api/v1/data/{key}/replicas";
-
-/// The key that a path of this route names, if it is valid.
-pub fn key_in(path: &str, route: &str) -> Option<String> {
-    let path = match route {
-        REPLICAS => path.strip_suffix("/replicas")?,
-        _ => path,
-    };
-    key::from_path(path).ok().map(|key| key.to_string())
-}
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -163,7 +153,7 @@ pub async fn write(
 ) -> ApiResult<Response> {
     let key = key::from_path(uri.path())?;
     let media = body::media_type(&headers)?;
-    let most = node.config.limits.value_bytes;
+    let max_bytes = node.config.limits.value_bytes;
     let envelope = if media == Media::Json {
         ENVELOPE_BYTES
     } else {
@@ -171,11 +161,11 @@ pub async fn write(
     };
     let bodies = &api.bodies;
     let body = bodies.if_room(&node.admission, &headers, body).await?;
-    let held = bodies.read(&headers, body, most + envelope).await?;
+    let held = bodies.read(&headers, body, max_bytes + envelope).await?;
     // after the body was read, because the connection could not be reused otherwise
     let service = DataService::open(&node)?;
     let put = match media {
-        Media::Json => value::parse_put(&held.bytes, most)?,
+        Media::Json => value::parse_put(&held.bytes, max_bytes)?,
         Media::Raw => value::Put {
             value: Value::Raw(held.bytes.clone()),
             context: None,
@@ -278,7 +268,7 @@ pub async fn list(
     let limit = page_size(page.limit)?;
     let after = page.cursor.as_deref().map(cursor_key).transpose()?;
     let service = DataService::open(&node)?;
-    let _place = service.admission_slot()?;
+    let _slot = service.admission_slot()?;
     let timeout = node.config.limits.request_timeout;
     let found = service
         .coordinator
@@ -309,7 +299,7 @@ pub async fn replicas(
     let path = uri.path().strip_suffix("/replicas").unwrap_or_default();
     let key = key::from_path(path)?;
     let service = DataService::open(&node)?;
-    let _place = service.admission_slot()?;
+    let _slot = service.admission_slot()?;
     let timeout = node.config.limits.request_timeout;
     let (partition, replicas) = service.coordinator.replicas(&key, timeout).await;
     Ok(Json(ReplicasResponse {

@@ -6,9 +6,14 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use ringd_base::lifecycle::LifecycleState;
+use ringd_node::Node;
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 use ringmaster_shared::error::{ErrorBody, ErrorCode};
 use serde_json::{Value, json};
+
+/// What handlers return.
+pub type ApiResult<T> = Result<T, ApiError>;
 
 /// Boxed, so that results stay small.
 #[derive(Debug, Clone)]
@@ -119,6 +124,24 @@ impl ApiError {
         }
         response
     }
+}
+
+/// The error of a node that does not serve.
+pub fn not_serving(node: &Node) -> ApiError {
+    not_in(node, &node.lifecycle.state())
+}
+
+pub fn not_in(node: &Node, state: &LifecycleState) -> ApiError {
+    let sentence = state.sentence(&node.facts.id);
+    let details = json!({
+        "node_id": node.facts.id, "lifecycle": state.lifecycle,
+    });
+    ApiError::new(
+        ErrorCode::NotServing,
+        format!("{sentence}; ask another node or try again"),
+    )
+    .details(details)
+    .retry_after(1)
 }
 
 impl IntoResponse for ApiError {

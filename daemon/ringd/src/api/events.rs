@@ -6,7 +6,7 @@ use ringmaster_shared::api::admin::EventsResponse;
 use serde::Deserialize;
 
 use super::{
-    ApiResult,
+    error::ApiResult,
     query::{Query, page_size},
 };
 

@@ -31,8 +31,8 @@ use tokio_tungstenite::tungstenite::{self, error::ProtocolError};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApiError, ApiResult,
     body::busy,
+    error::{ApiError, ApiResult},
     login::Permit,
     query::{NoParameters, Query},
     server::SendingHalf,
@@ -72,7 +72,7 @@ pub async fn connect(
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> ApiResult<Response> {
     let upgrade = upgrade.map_err(|e| not_a_websocket(&node, &headers, &e))?;
-    let place = api
+    let slot = api
         .feeds
         .clone()
         .try_acquire_owned()
@@ -98,7 +98,7 @@ pub async fn connect(
             };
             feed.run().await;
             // frees the slot of the connection
-            drop((place, extensions));
+            drop((slot, extensions));
         })
         .into_response())
 }

@@ -36,7 +36,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use utoipa::openapi::OpenApi;
 
 use self::hop::{Hop, Target};
-use super::{ApiResult, data::batch, not_serving};
+use super::{
+    data::batch,
+    error::{ApiResult, not_serving},
+};
 use crate::api::state::ApiState;
 
 /// Between two searches for a node that serves; doubles each time, up to the maximum.
@@ -138,7 +141,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let (parts, body) = request.into_parts();
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
-    let _place = node.admission.enter(body.len())?;
+    let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
     let mut pause = PAUSE;
     loop {

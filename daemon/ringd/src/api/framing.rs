@@ -10,7 +10,7 @@ use std::{
 use axum::{
     Router,
     extract::{MatchedPath, Request, State},
-    http::{HeaderName, HeaderValue, Method, StatusCode, header},
+    http::{HeaderName, HeaderValue, Method, StatusCode, Uri, header},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -22,10 +22,7 @@ use ringmaster_shared::{
     id::Epoch,
 };
 
-use super::{
-    ApiError, browser_guard::BrowserGuard, forwarding::Forwarder, login::Login, no_such_path,
-    wrong_method,
-};
+use super::{browser_guard::BrowserGuard, error::ApiError, forwarding::Forwarder, login::Login};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static(HEADER_REQUEST_ID);
 const RING_EPOCH: HeaderName = HeaderName::from_static(HEADER_RING_EPOCH);
@@ -48,6 +45,27 @@ pub fn wrap(routes: Router, frame: Frame) -> Router {
         .fallback(no_such_path)
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(Arc::new(frame), around))
+}
+
+async fn no_such_path(method: Method, uri: Uri) -> ApiError {
+    let path: String = uri.path().chars().take(200).collect();
+    let hint = if path.starts_with("/api/v1/data/") {
+        "; a '/' inside a key is written %2F"
+    } else {
+        "; /api/v1/openapi.json lists all paths"
+    };
+    ApiError::new(
+        ErrorCode::NotFound,
+        format!("there is nothing at {method} {path}{hint}"),
+    )
+}
+
+async fn wrong_method(method: Method, uri: Uri) -> ApiError {
+    let path: String = uri.path().chars().take(200).collect();
+    ApiError::new(
+        ErrorCode::MethodNotAllowed,
+        format!("{path} does not support {method}; the Allow header lists the supported methods"),
+    )
 }
 
 async fn around(State(frame): State<Arc<Frame>>, mut request: Request, next: Next) -> Response {

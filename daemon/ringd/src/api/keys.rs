@@ -3,13 +3,11 @@
 //! Concurrent requests share one round of queries to the members (`rounds.rs`), but none gets an answer
 //! from before it came.
 
-use std::{sync::Arc, time::Duration};
-
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use ringd_base::lifecycle::facts::ProcessPhase;
 use ringd_gossip::encryption::{GossipKey, KeyringChange};
 use ringd_node::{
-    Node, SharedNode,
+    SharedNode,
     keys::{self, MemberKeyring},
 };
 use ringd_rpc::frames::Fingerprint;
@@ -20,27 +18,12 @@ use ringmaster_shared::{
 use zeroize::Zeroizing;
 
 use super::{
-    ApiError, ApiResult,
-    admin::{log_request, running_only},
+    admin::running_only,
+    audit::log_request,
+    error::{ApiError, ApiResult},
     query::{NoParameters, Query},
-    rounds::Rounds,
 };
 use crate::api::state::SharedApi;
-
-/// Which member has which keys, as of the last query.
-pub struct Keyrings(Rounds<Vec<MemberKeyring>>);
-
-impl Default for Keyrings {
-    fn default() -> Self {
-        Self(Rounds::new(Duration::ZERO))
-    }
-}
-
-impl Keyrings {
-    async fn of(&self, node: &Node) -> Arc<Vec<MemberKeyring>> {
-        self.0.recent(keys::query_keyrings(node)).await
-    }
-}
 
 type NoQuery = Query<NoParameters>;
 
@@ -52,7 +35,7 @@ pub async fn list(
     State(api): State<SharedApi>,
     _: NoQuery,
 ) -> Json<KeysResponse> {
-    let keyrings = api.keyrings.of(&node).await;
+    let keyrings = api.keyrings.recent(keys::query_keyrings(&node)).await;
     let nodes: Vec<NodeKeys> = keyrings.iter().cloned().map(MemberKeyring::info).collect();
     Json(KeysResponse {
         current_node: node.facts.id.clone(),
@@ -95,7 +78,7 @@ pub async fn change(
         return Err(ApiError::new(ErrorCode::Conflict, why));
     };
     let key = change.about();
-    let keyrings = api.keyrings.of(&node).await;
+    let keyrings = api.keyrings.recent(keys::query_keyrings(&node)).await;
     if let Some(why) = keys::objection(&keyrings, operation, key) {
         return Err(ApiError::new(ErrorCode::Conflict, why));
     }
@@ -144,7 +127,7 @@ mod tests {
     use ringd_base::identity::IdentityStore;
     use ringd_gossip::testing::id;
     use ringd_node::{
-        Build,
+        Build, Node,
         access::Access,
         config::{Config, layers::Layers},
         restart::orders,
@@ -186,7 +169,7 @@ mod tests {
             )
         };
         let names = |answer: Json<KeysResponse>| answer.0.nodes.len();
-        let mut asking = Box::pin(api.keyrings.0.recent(std::future::pending()));
+        let mut asking = Box::pin(api.keyrings.recent(std::future::pending()));
         assert!((&mut asking).now_or_never().is_none());
         assert!(ask().now_or_never().is_none());
         drop(asking);

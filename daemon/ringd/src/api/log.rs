@@ -6,10 +6,10 @@ use ringmaster_shared::api::log::LogResponse;
 use serde::Deserialize;
 
 use super::{
-    ApiResult,
+    error::ApiResult,
     query::{Query, page_size},
 };
-use crate::cli;
+use crate::logging;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +30,6 @@ pub async fn log(
     Ok(Json(LogResponse {
         node_id: node.facts.id.clone(),
         generation: node.facts.generation,
-        lines: cli::latest_log_lines(page.after, page_size(page.limit)?),
+        lines: logging::latest_lines(page.after, page_size(page.limit)?),
     }))
 }

@@ -22,7 +22,7 @@ use ringd_rpc::accept::PEER_PATH;
 use ringmaster_shared::error::ErrorCode;
 use utoipa::openapi::{OpenApi, path::Operation, security::SecurityRequirement};
 
-use super::{ApiError, data, server::ClientConnection};
+use super::{data::key, error::ApiError, server::ClientConnection};
 
 /// Name of the security scheme in the `OpenAPI` document.
 pub const SCHEME: &str = "token";
@@ -99,7 +99,7 @@ impl Login {
             Right::None => {}
             Right::Observe => permit.check(Need::Observe)?,
             Right::Operate => permit.check(Need::Operate)?,
-            right @ (Right::Read | Right::Write) => match data::key_in(path, route) {
+            right @ (Right::Read | Right::Write) => match key::of_route(path, route) {
                 Some(key) if right == Right::Read => permit.check(Need::Read(&key))?,
                 Some(key) => permit.check(Need::Write(&key))?,
                 None => permit.check(Need::Observe)?,

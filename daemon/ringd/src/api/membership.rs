@@ -20,9 +20,8 @@ use ringmaster_shared::{
 };
 
 use super::{
-    ApiError, ApiResult,
-    admin::log_request,
-    not_serving,
+    audit::log_request,
+    error::{ApiError, ApiResult, not_serving},
     query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;

@@ -1,10 +1,10 @@
 //! `GET /api/v1/observations`: asks the members how they see each other.
 //!
-//! However many clients ask, the members are queried at most once in [`FRESH`] (see `rounds.rs`), at
+//! However many clients ask, the members are queried at most once in half a second (see `rounds.rs`), at
 //! most [`OBSERVERS_MAX`] of them, and all within [`ROUND_TIME`]. A member that does not answer is
 //! listed with the reason. `assemble.rs` (pure) builds the response.
 
-mod assemble;
+pub mod assemble;
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ use ringmaster_shared::{api::membership::ObservationsResponse, id::NodeId};
 use serde::Deserialize;
 use tokio::time::timeout_at;
 
-use super::{query::Query, rounds::Rounds};
+use super::query::Query;
 use crate::api::state::SharedApi;
 use assemble::{ObserverAnswer, Round, Shown, choose};
 
@@ -40,8 +40,6 @@ const ROUND_TIME: Duration = Duration::from_millis(1500);
 const OBSERVE_AT_ONCE: usize = 64;
 /// Members queried in one round, at most.
 const OBSERVERS_MAX: usize = 256;
-/// How long the result of a round is reused.
-const FRESH: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,15 +51,6 @@ pub struct Wanted {
 #[serde(rename_all = "snake_case")]
 enum Only {
     Trouble,
-}
-
-/// Runs one round at a time, and keeps the last result.
-pub struct Observations(Rounds<Round>);
-
-impl Default for Observations {
-    fn default() -> Self {
-        Self(Rounds::new(FRESH))
-    }
 }
 
 /// How the members see each other. Also asks those that are marked dead.
@@ -78,7 +67,7 @@ pub async fn observations(
         Some(Only::Trouble) => Shown::Trouble,
         None => Shown::All,
     };
-    let round = api.observations.0.recent(ask_all(&node)).await;
+    let round = api.observations.recent(ask_all(&node)).await;
     Json(round.response(shown)).into_response()
 }
 

@@ -3,7 +3,6 @@
 //! `#[utoipa::path]` on each handler describes its operation, and `routes!` in `api.rs` collects them
 //! with the routes. This file adds what all operations have in common.
 
-use axum::Json;
 use ringmaster_shared::{
     api::{HEADER_COORDINATOR, HEADER_REQUEST_ID, HEADER_RING_EPOCH, data::Consistency},
     error::ErrorBody,
@@ -19,10 +18,7 @@ use utoipa::{
     },
 };
 
-use super::{
-    login,
-    query::{NoParameters, Query},
-};
+use super::login;
 
 #[derive(utoipa::OpenApi)]
 #[openapi(
@@ -104,15 +100,8 @@ pub fn outline() -> OpenApi {
     Outline::openapi()
 }
 
-/// `GET /api/v1/openapi.json`.
-#[utoipa::path(get, path = "/api/v1/openapi.json", tag = "health", security(("token" = ["observe"])),
-    responses((status = 200, description = "This document", body = serde_json::Value)))]
-pub async fn document(_: Query<NoParameters>) -> Json<OpenApi> {
-    Json(finished(super::public().into_openapi()))
-}
-
 /// Adds what all paths have in common.
-fn finished(mut document: OpenApi) -> OpenApi {
+pub fn finished(mut document: OpenApi) -> OpenApi {
     // each path states its own right
     document.security = Some(Vec::new());
     for item in document.paths.paths.values_mut() {

@@ -10,8 +10,8 @@ use ringmaster_shared::{
 };
 
 use super::{
-    ApiError, ApiResult,
-    admin::{log_request, reason},
+    audit::{log_request, reason},
+    error::{ApiError, ApiResult},
     query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;

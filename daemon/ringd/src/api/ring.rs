@@ -28,9 +28,8 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    ApiError, ApiResult,
-    admin::log_request,
-    not_serving,
+    audit::log_request,
+    error::{ApiError, ApiResult, not_serving},
     query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;
@@ -66,12 +65,12 @@ pub async fn locate(
 }
 
 /// A snapshot of what a plan depends on.
-struct Present {
+struct RingSnapshot {
     topology: Arc<Topology>,
     members: Vec<MemberState>,
 }
 
-impl Present {
+impl RingSnapshot {
     fn of(node: &SharedNode) -> ApiResult<Self> {
         let look = node.snapshot();
         let Some(topology) = look.topology.clone() else {
@@ -84,7 +83,7 @@ impl Present {
         })
     }
 
-    fn picture(&self) -> PlanInput<'_> {
+    fn plan_input(&self) -> PlanInput<'_> {
         PlanInput {
             topology: &self.topology,
             members: &self.members,
@@ -103,8 +102,10 @@ pub async fn plan(
     body: Body,
 ) -> ApiResult<Json<PlanResponse>> {
     let order: PlanRequest = api.bodies.json(&headers, body).await?;
-    let present = Present::of(&node)?;
-    Ok(Json(plan::plan(&present.picture(), &order.change).response))
+    let snapshot = RingSnapshot::of(&node)?;
+    Ok(Json(
+        plan::plan(&snapshot.plan_input(), &order.change).response,
+    ))
 }
 
 /// Starts the change of a plan; responds when its first epoch is committed.
@@ -120,10 +121,10 @@ pub async fn apply(
     body: Body,
 ) -> ApiResult<(StatusCode, Json<ApplyResponse>)> {
     let order: ApplyRequest = api.bodies.json(&headers, body).await?;
-    let present = Present::of(&node)?;
-    let resumed = plan::resume(&present.picture(), &order.plan_id);
+    let snapshot = RingSnapshot::of(&node)?;
+    let resumed = plan::resume(&snapshot.plan_input(), &order.plan_id);
     let (plan, next) = resumed.map_err(refusal)?;
-    let epoch = begin(&node, &present.topology, &plan, &next).await?;
+    let epoch = begin(&node, &snapshot.topology, &plan, &next).await?;
     let response = ApplyResponse {
         epoch,
         message: format!("committed as epoch {epoch}: {}", plan.response.summary),
@@ -134,15 +135,15 @@ pub async fn apply(
 
 /// Plans and applies the leave of this node, which hands over all its data first.
 pub async fn leave_now(node: &SharedNode) -> ApiResult<(StatusCode, Json<PlanResponse>)> {
-    let present = Present::of(node)?;
+    let snapshot = RingSnapshot::of(node)?;
     let change = ringmaster_shared::api::ring::Change::Leave {
         node: node.facts.id.clone(),
     };
-    let plan = plan::plan(&present.picture(), &change);
+    let plan = plan::plan(&snapshot.plan_input(), &change);
     let obstacles = plan.response.obstacles.clone();
     match &plan.next {
         Some(next) if obstacles.is_empty() => {
-            begin(node, &present.topology, &plan, next).await?;
+            begin(node, &snapshot.topology, &plan, next).await?;
             Ok((StatusCode::ACCEPTED, Json(plan.response)))
         }
         _ => Err(refusal(PlanError::Obstacles(obstacles))),

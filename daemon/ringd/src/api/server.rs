@@ -40,7 +40,7 @@ use tokio::{
 use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
 use tower::ServiceExt;
 
-use super::ApiError;
+use super::error::ApiError;
 use connection_slots::{ConnectionSlot, ConnectionSlots};
 use entrance::Entrance;
 use next_head::HeadTimer;

@@ -1,13 +1,16 @@
 //! What the handlers share beside the node: limits on what clients do at once, and rounds of queries.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::extract::FromRef;
-use ringd_node::{SharedNode, backup_pace::BackupPace};
+use ringd_node::{SharedNode, backup_pace::BackupPace, keys::MemberKeyring};
 use tokio::sync::Semaphore;
 
-use super::{BodyBudget, Keyrings, Observations};
+use super::{body::BodyBudget, observations::assemble::Round, rounds::Rounds};
 use crate::exec::Program;
+
+/// How long the result of a round of observations is reused.
+const OBSERVATIONS_MAX_AGE: Duration = Duration::from_millis(500);
 
 /// The state of the router. Handlers extract the part that they need.
 #[derive(Clone)]
@@ -24,8 +27,8 @@ pub struct Api {
     pub answers: BodyBudget,
     pub backup: BackupPace,
     pub feeds: Arc<Semaphore>,
-    pub observations: Observations,
-    pub keyrings: Keyrings,
+    pub observations: Rounds<Round>,
+    pub keyrings: Rounds<Vec<MemberKeyring>>,
     /// What this node becomes when it restarts.
     pub program: Program,
 }
@@ -39,8 +42,8 @@ impl ApiState {
             answers: bodies(),
             backup: BackupPace::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
-            observations: Observations::default(),
-            keyrings: Keyrings::default(),
+            observations: Rounds::new(OBSERVATIONS_MAX_AGE),
+            keyrings: Rounds::new(Duration::ZERO),
             program,
         });
         Self { node, shared }

@@ -19,7 +19,8 @@ use ringmaster_shared::{
 };
 
 use super::{
-    ApiError, ApiResult, accept, not_in,
+    accept,
+    error::{ApiError, ApiResult, not_in},
     query::{NoParameters, Query},
 };
 
@@ -65,7 +66,7 @@ pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQu
     let gossip = node.gossip.get().map(GossipHandle::status);
     node.metrics.set_pressure(&node.admission.pressure());
     node.metrics
-        .set_dropped_log_lines(crate::cli::dropped_lines());
+        .set_dropped_log_lines(crate::logging::dropped_lines());
     let repair = node.coordinator.get().map(Coordinator::repair_status);
     let repair = repair.unwrap_or_default();
     let text = node

@@ -11,6 +11,8 @@ use clap_complete::Shell;
 use ringd_base::failure::Failure;
 use ringd_node::config::settings::{SETTINGS, Setting};
 
+use crate::exec::CHECK;
+
 const LONG_VERSION: &str = concat!(
     env!("CARGO_PKG_VERSION"),
     " (commit ",
@@ -41,8 +43,6 @@ pub struct Flags {
     pub exit_with_parent: bool,
 }
 
-/// Tests everything that can be known before a start.
-pub const CHECK: &str = "check";
 const COMPLETIONS: &str = "completions";
 /// Not in the help.
 const EXIT_WITH_PARENT: &str = "exit-with-parent";

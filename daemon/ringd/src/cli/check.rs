@@ -10,8 +10,7 @@ use ringd_gossip::encryption;
 use ringd_node::{access::Access, config::Config, membership::duplicates};
 use ringd_storage::free_bytes;
 
-/// The sentence of a successful check contains it. Nodes look for it, so it must stay.
-pub const CAN_START: &str = "can start";
+use crate::exec::CAN_START;
 
 /// Returns a sentence about the success.
 pub fn check(config: &Config) -> Result<String, Failure> {

@@ -1,10 +1,9 @@
 //! Requests per second and their 99th percentile over the last ten seconds. Requests that failed count apart, as
 //! some end at once and others by their timeout.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Whole seconds in the window; the current one does not count.
 const WINDOW_S: u64 = 10;
@@ -79,7 +78,7 @@ impl Rates {
     }
 
     fn count(&self, now_s: u64, add: impl FnOnce(&mut Slot)) {
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         let slot = &mut slots[(now_s % SLOTS as u64) as usize];
         if slot.second != now_s {
             *slot = Slot::new(now_s);
@@ -88,7 +87,7 @@ impl Rates {
     }
 
     pub fn summary(&self, now_s: u64) -> Summary {
-        let slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = self.slots.lock();
         let recent = || {
             slots
                 .iter()

@@ -30,8 +30,8 @@ use tokio::sync::Semaphore;
 
 use super::{ENVELOPE_BYTES, Level, absent, key, service::DataService, value};
 use crate::api::{
-    ApiError, ApiResult,
     body::BufferedBody,
+    error::{ApiError, ApiResult},
     login::{self, Permit},
     query::Query,
     state::{Api, SharedApi},

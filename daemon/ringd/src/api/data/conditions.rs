@@ -7,15 +7,11 @@ use axum::{
 use ringd_replication::coordinator::Condition;
 use ringmaster_shared::{api::HEADER_SIBLINGS, key::Key, version::VersionVector};
 
-use super::service::DataService;
-use crate::api::{ApiError, ApiResult};
+use super::service::{DataService, RAW_SUFFIX};
+use crate::api::error::{ApiError, ApiResult};
 
 /// The context of raw bytes, in requests and responses.
 const HEADER_CONTEXT: HeaderName = HeaderName::from_static("x-ring-context");
-
-/// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
-/// context contains a dot.
-pub const RAW_SUFFIX: &str = ".raw";
 
 /// The form in which a value is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,9 +3,20 @@
 use percent_encoding::percent_decode_str;
 use ringmaster_shared::{error::ErrorCode, key::Key};
 
-use crate::api::{ApiError, ApiResult};
+use crate::api::error::{ApiError, ApiResult};
 
 const PREFIX: &str = "/api/v1/data/";
+/// The only route on which something follows the key.
+const REPLICAS: &str = "/api/v1/data/{key}/replicas";
+
+/// The key that a path of this route names, if it is valid.
+pub fn of_route(path: &str, route: &str) -> Option<String> {
+    let path = match route {
+        REPLICAS => path.strip_suffix("/replicas")?,
+        _ => path,
+    };
+    from_path(path).ok().map(|key| key.to_string())
+}
 
 /// The key in the last segment of a path.
 pub fn from_path(path: &str) -> ApiResult<Key> {

@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use super::{service::DataService, value::shown};
 use crate::api::{
-    ApiError, ApiResult,
+    error::{ApiError, ApiResult},
     login::{self, Permit},
     query::Query,
     state::SharedApi,
@@ -72,7 +72,7 @@ pub async fn records(
         )));
     }
     let read = |max_bytes| async move {
-        let _place = service.admission_slot()?;
+        let _slot = service.admission_slot()?;
         let (coordinator, timeout) = (service.coordinator, service.timeout());
         let page = coordinator.records(page.partition, page.after, max_bytes, timeout);
         ApiResult::Ok(page.await?)

@@ -17,8 +17,11 @@ use ringmaster_shared::{
     version::{Value, VersionVector},
 };
 
-use super::conditions::RAW_SUFFIX;
-use crate::api::{ApiError, ApiResult, not_serving};
+use crate::api::error::{ApiError, ApiResult, not_serving};
+
+/// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
+/// context contains a dot.
+pub const RAW_SUFFIX: &str = ".raw";
 
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
@@ -53,15 +56,15 @@ impl<'a> DataService<'a> {
     }
 
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
-        let place = self.admission_slot()?;
+        let slot = self.admission_slot()?;
         let began = Instant::now();
         let timeout = self.node.config.limits.request_timeout;
         let outcome = self.coordinator.read(key.clone(), level, timeout).await;
         self.count(Kind::Get, began, outcome.as_ref().err());
         match &outcome {
             // larger values take longer on an idle node too
-            Ok(done) => place.ended(began.elapsed() / large(&done.record.siblings)),
-            Err(ReplicationError::Deadline { .. }) => place.ended(began.elapsed()),
+            Ok(done) => slot.ended(began.elapsed() / size_factor(&done.record.siblings)),
+            Err(ReplicationError::Deadline { .. }) => slot.ended(began.elapsed()),
             Err(_) => {}
         }
         outcome.map_err(|error| self.refusal(key, error))
@@ -75,15 +78,15 @@ impl<'a> DataService<'a> {
             ));
         }
         let bytes = request.value.as_ref().map_or(0, Value::len);
-        let place = self.enter(bytes)?;
+        let slot = self.enter(bytes)?;
         let began = Instant::now();
         let key = request.key.clone();
         // the slot is taken until the write has ended, even if the client disconnects before
         let ended = move |outcome: &Result<WriteOutcome, _>| match outcome {
             // waiting for other writes of the same key says nothing about the load
-            Ok(done) => place.ended(began.elapsed().saturating_sub(done.waited)),
-            Err(ReplicationError::Deadline { .. }) => place.ended(began.elapsed()),
-            Err(_) => drop(place),
+            Ok(done) => slot.ended(began.elapsed().saturating_sub(done.waited)),
+            Err(ReplicationError::Deadline { .. }) => slot.ended(began.elapsed()),
+            Err(_) => drop(slot),
         };
         let outcome = self.coordinator.write_then(request, ended).await;
         self.count(Kind::Put, began, outcome.as_ref().err());
@@ -142,7 +145,7 @@ fn is_answer(error: &ReplicationError) -> bool {
 }
 
 /// How many times as long as a small read one of these values may take.
-fn large(siblings: &[ringmaster_shared::version::Sibling]) -> u32 {
+fn size_factor(siblings: &[ringmaster_shared::version::Sibling]) -> u32 {
     let values = siblings.iter().filter_map(|s| s.value.as_ref());
     let bytes: usize = values.map(Value::len).sum();
     1 + u32::try_from(bytes / (256 * 1024)).unwrap_or(u32::MAX - 1)

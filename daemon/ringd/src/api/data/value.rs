@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::api::{
-    ApiError, ApiResult,
     body::{bad_json, object},
+    error::{ApiError, ApiResult},
 };
 
 /// A parsed `PUT`.
@@ -42,30 +42,33 @@ struct PutBody<'a> {
     context: Option<String>,
 }
 
-/// `most`: bytes a value may have.
-pub fn parse_put(body: &[u8], most: usize) -> ApiResult<Put> {
+/// `max_bytes`: bytes a value may have.
+pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
     if strip_bom(body).trim_ascii().is_empty() {
         let why = "the body is empty; send {\"value\": ...}";
         return Err(ApiError::new(ErrorCode::BadBody, why));
     }
     let put: PutBody = object(body)?;
     Ok(Put {
-        value: kept(put.value, most)?,
+        value: kept(put.value, max_bytes)?,
         context: put.context,
     })
 }
 
 /// A JSON value as it is stored.
-pub fn kept(value: &RawValue, most: usize) -> ApiResult<Value> {
+pub fn kept(value: &RawValue, max_bytes: usize) -> ApiResult<Value> {
     // refuses what no client could parse again (nesting, lone surrogates, overflow)
     serde_json::from_str::<serde_json::Value>(value.get()).map_err(|e| bad_json(&e))?;
     let text = compact(value.get());
-    if text.len() > most {
+    if text.len() > max_bytes {
         return Err(ApiError::new(
             ErrorCode::TooLarge,
-            format!("the value has {} bytes, {most} are allowed", text.len()),
+            format!(
+                "the value has {} bytes, {max_bytes} are allowed",
+                text.len()
+            ),
         )
-        .details(serde_json::json!({"limit_bytes": most})));
+        .details(serde_json::json!({"limit_bytes": max_bytes})));
     }
     Ok(Value::Json(Bytes::from(text)))
 }

@@ -29,7 +29,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::ApiError;
+use crate::api::error::ApiError;
 
 /// For connecting to a node.
 const CONNECT: Duration = Duration::from_secs(1);

@@ -13,11 +13,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -66,13 +67,13 @@ impl ConnectionSlots {
         let open = if let Ok(open) = free {
             open
         } else {
-            if let Some((_, oldest)) = self.taken().newcomers.pop_first() {
+            if let Some((_, oldest)) = self.taken.lock().newcomers.pop_first() {
                 oldest.cancel();
             }
             self.open.clone().acquire_owned().await.ok()?
         };
         let dropped = CancellationToken::new();
-        let mut taken = self.taken();
+        let mut taken = self.taken.lock();
         let number = taken.next;
         taken.next += 1;
         taken.newcomers.insert(number, dropped.clone());
@@ -86,10 +87,6 @@ impl ConnectionSlots {
             _open: open,
         })
     }
-
-    fn taken(&self) -> MutexGuard<'_, Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ConnectionSlot {
@@ -98,9 +95,9 @@ impl ConnectionSlot {
     pub fn admit_client(&self) -> bool {
         if self.is_client() {
             let was_idle = self.is_idle.swap(false, Ordering::Relaxed);
-            return !was_idle || self.places.taken().idle.remove(&self.number).is_some();
+            return !was_idle || self.places.taken.lock().idle.remove(&self.number).is_some();
         }
-        let mut taken = self.places.taken();
+        let mut taken = self.places.taken.lock();
         // a newcomer that is being dropped was removed already
         if !taken.newcomers.contains_key(&self.number) {
             return false;
@@ -126,7 +123,7 @@ impl ConnectionSlot {
     pub fn set_idle(&self) {
         if self.is_client() && !self.is_idle.swap(true, Ordering::Relaxed) {
             let dropped = self.dropped.clone();
-            self.places.taken().idle.insert(self.number, dropped);
+            self.places.taken.lock().idle.insert(self.number, dropped);
         }
     }
 
@@ -138,7 +135,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let mut taken = self.places.taken();
+        let mut taken = self.places.taken.lock();
         if self.dropped.is_cancelled() {
             return; // the slot belongs to another connection
         }
@@ -212,7 +209,7 @@ mod tests {
             "all are busy"
         );
         drop((second, next, busy));
-        assert_eq!(places.taken().clients, 0);
+        assert_eq!(places.taken.lock().clients, 0);
     }
 
     #[test]

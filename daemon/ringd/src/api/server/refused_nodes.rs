@@ -4,9 +4,10 @@ use std::{
     collections::HashMap,
     io,
     net::IpAddr,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 const EVERY: Duration = Duration::from_secs(60);
 /// Addresses remembered; an attacker may have many.
@@ -23,7 +24,7 @@ impl RefusedNodes {
     }
 
     fn is_due(&self, from: IpAddr, now: Instant) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         logged.retain(|_, at| now.duration_since(*at) < EVERY);
         if logged.contains_key(&from) || logged.len() >= ADDRESSES_MAX {
             return false;

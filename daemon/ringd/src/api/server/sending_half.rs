@@ -7,10 +7,11 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, ReadBuf, ReadHalf},
     net::{TcpStream, tcp::OwnedReadHalf},
@@ -67,7 +68,7 @@ impl SendingHalf {
     /// Returns when the client closes this half or the connection breaks.
     pub async fn closed(&self) {
         poll_fn(|cx| {
-            match ready!(self.half().poll_peek(cx)) {
+            match ready!(self.0.lock().poll_peek(cx)) {
                 // the rest of the body or another request; reading it wakes this task again
                 Ok(1..) => Poll::Pending,
                 Ok(0) | Err(_) => Poll::Ready(()),
@@ -81,10 +82,6 @@ impl SendingHalf {
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(1..) = self.read(&mut buffer).await {}
     }
-
-    fn half(&self) -> MutexGuard<'_, Half> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl AsyncRead for SendingHalf {
@@ -93,6 +90,6 @@ impl AsyncRead for SendingHalf {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.half().poll_read(cx, buf)
+        self.0.lock().poll_read(cx, buf)
     }
 }

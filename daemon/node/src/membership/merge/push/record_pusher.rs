@@ -6,11 +6,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError, RwLock},
+    sync::Arc,
     time::Duration,
 };
 
 use futures_util::{StreamExt, stream};
+use parking_lot::{Mutex, RwLock};
 use ringd_base::{identity::MergeRoute, time::unix_ms};
 use ringd_replication::replica::weight;
 use ringd_rpc::{
@@ -59,7 +60,7 @@ struct Book(RwLock<BTreeMap<NodeId, String>>);
 
 impl AddressBook for Book {
     fn address_of(&self, node: &NodeId) -> Option<String> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.0.read();
         known.get(node).cloned()
     }
 }
@@ -67,7 +68,7 @@ impl AddressBook for Book {
 impl Book {
     /// Addresses from gossip replace those in the ring.
     fn learn(&self, seen: &Seen) {
-        let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.write();
         for member in &seen.topology.members {
             known.insert(member.id.clone(), member.address.clone());
         }
@@ -135,7 +136,7 @@ impl RecordPusher {
             .map(|(key, record)| self.write(node, key, record))
             .buffer_unordered(IN_FLIGHT);
         while in_flight.next().await.is_some() {
-            self.progress().pushed += 1;
+            self.progress.lock().pushed += 1;
             self.show(node);
         }
         sleep(PAGE_PAUSE).await;
@@ -148,7 +149,7 @@ impl RecordPusher {
         loop {
             let why = match self.try_write(&key, &record).await {
                 Ok(()) => {
-                    self.progress().trouble = None;
+                    self.progress.lock().trouble = None;
                     return;
                 }
                 Err(WriteError::RingChanged) if moves < MOVES_MAX => {
@@ -158,7 +159,7 @@ impl RecordPusher {
                 Err(WriteError::RingChanged) => "the ring changes too often".to_owned(),
                 Err(WriteError::Failed(why)) => why,
             };
-            self.progress().trouble = Some(why);
+            self.progress.lock().trouble = Some(why);
             self.show(node);
             moves = 0;
             attempt += 1;
@@ -281,7 +282,7 @@ impl RecordPusher {
 
     /// Takes the ring over unless a newer one is known; returns whether it is a valid one of that cluster.
     pub(super) fn take_over(&self, topology: Topology) -> bool {
-        let mut known = self.topology.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.topology.lock();
         let ours = topology.cluster_id == self.route.into
             && topology.is_well_formed()
             && topology.partition_count() == self.route.partition_count;
@@ -294,8 +295,7 @@ impl RecordPusher {
     }
 
     pub(super) fn topology(&self) -> Arc<Topology> {
-        let known = self.topology.lock();
-        known.unwrap_or_else(PoisonError::into_inner).clone()
+        self.topology.lock().clone()
     }
 
     /// Where to ask for the ring: its members first.
@@ -316,12 +316,7 @@ impl RecordPusher {
     }
 
     pub(super) fn pushed(&self) -> u64 {
-        self.progress().pushed
-    }
-
-    fn progress(&self) -> std::sync::MutexGuard<'_, Progress> {
-        let progress = self.progress.lock();
-        progress.unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock().pushed
     }
 
     fn show(&self, node: &SharedNode) {
@@ -332,7 +327,7 @@ impl RecordPusher {
 
     /// Puts the progress into the status and, less often, into the log.
     pub(super) fn show_text(&self, node: &SharedNode, text: impl FnOnce(&Progress) -> String) {
-        let mut progress = self.progress();
+        let mut progress = self.progress.lock();
         if progress.shown.is_some_and(|at| at.elapsed() < SHOW_EVERY) {
             return;
         }

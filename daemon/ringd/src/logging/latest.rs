@@ -3,12 +3,10 @@
 //! Guarantee: the number of lines and their bytes are bounded, whatever is logged. A thread that logs
 //! does not wait while lines are copied for a client.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use ringmaster_shared::api::log::{LogLevel, LogLine};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::{
@@ -46,10 +44,6 @@ impl LatestLines {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn push(&self, level: LogLevel, mut text: String) {
         if text.len() > LINE_BYTES_MAX {
             let mut end = LINE_BYTES_MAX - CUT.len_utf8();
@@ -60,7 +54,7 @@ impl LatestLines {
             text.push(CUT);
         }
         text.shrink_to_fit();
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         kept.last += 1;
         kept.bytes += text.len();
         let line = LogLine {
@@ -78,7 +72,7 @@ impl LatestLines {
 
     /// At most `limit` lines, oldest first: the first ones after line `after`, or else the latest.
     pub fn read(&self, after: Option<u64>, limit: usize) -> Vec<LogLine> {
-        let kept = self.lock();
+        let kept = self.0.lock();
         let count = kept.lines.len();
         let dropped = kept.last - count as u64;
         let skipped = match after {
@@ -95,7 +89,7 @@ impl LatestLines {
 
     /// The next line has number 1 again.
     pub fn clear(&self) {
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         (kept.bytes, kept.last) = (0, 0);
         kept.lines.clear();
     }
@@ -173,7 +167,7 @@ mod tests {
         assert!(kept[0].text.ends_with("é…"));
         let bytes: usize = kept.iter().map(|line| line.text.len()).sum();
         assert!((BYTES_MAX - LINE_BYTES_MAX..=BYTES_MAX).contains(&bytes));
-        assert_eq!(latest.lock().bytes, bytes);
+        assert_eq!(latest.0.lock().bytes, bytes);
 
         let whole = "x".repeat(LINE_BYTES_MAX);
         assert_eq!(lines([whole.clone()]).read(None, 1)[0].text, whole);
@@ -184,7 +178,7 @@ mod tests {
 
     impl Write for TextLog {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("whole").write(line)
+            self.0.lock().write(line)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -209,7 +203,7 @@ mod tests {
         let found = latest.read(None, 9);
         let text = "no quorum for 4 partitions code=QUORUM_LOST by=[\"node-2\"]";
         assert_eq!((found[0].level, &*found[0].text), (LogLevel::Warn, text));
-        let written = String::from_utf8(log.0.lock().expect("whole").clone()).expect("text");
+        let written = String::from_utf8(log.0.lock().clone()).expect("text");
         let after_level = written
             .lines()
             .zip([" WARN ", "TRACE "])

@@ -5,12 +5,11 @@
 
 use std::{
     io::{self, Write},
-    sync::{
-        Condvar, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
+
+use parking_lot::{Condvar, Mutex};
 
 /// Thousands of lines: more than a node logs while a person scrolls through a terminal.
 const BYTES_MAX: usize = 1 << 20;
@@ -64,12 +63,8 @@ impl LogQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, QueueState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn push(&self, line: &[u8]) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let batch = &mut state.waiting;
         // a shorter line may still fit, but would hide where the gap is
         if batch.dropped > 0 || batch.bytes.len() + line.len() > BYTES_MAX {
@@ -91,8 +86,8 @@ impl LogQueue {
     /// Waits until all queued lines are written, but not longer than `limit`.
     pub fn flush(&self, limit: Duration) {
         let pending = |state: &mut QueueState| state.writing || !state.waiting.is_empty();
-        let waited = self.written.wait_timeout_while(self.lock(), limit, pending);
-        drop(waited);
+        self.written
+            .wait_while_for(&mut self.state.lock(), pending, limit);
     }
 
     /// Writes all lines, forever. `warn` logs how many lines are missing.
@@ -112,15 +107,15 @@ impl LogQueue {
                 missing += batch.lines;
                 self.dropped.fetch_add(batch.lines, Ordering::Relaxed);
             }
-            self.lock().writing = false;
+            self.state.lock().writing = false;
             self.written.notify_all();
         }
     }
 
     fn take(&self) -> Batch {
         let nothing = |state: &mut QueueState| state.waiting.is_empty();
-        let waited = self.queued.wait_while(self.lock(), nothing);
-        let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.queued.wait_while(&mut state, nothing);
         state.writing = true;
         std::mem::replace(&mut state.waiting, Batch::new())
     }
@@ -155,7 +150,7 @@ mod tests {
     impl Write for Reader {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             let _ = self.reads.recv();
-            self.log.lock().expect("whole").extend_from_slice(bytes);
+            self.log.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
 
@@ -199,7 +194,7 @@ mod tests {
         queue.flush(LONG);
         queue.push(b"after\n");
         queue.flush(LONG);
-        let log = String::from_utf8(log.lock().expect("whole").clone()).expect("text");
+        let log = String::from_utf8(log.lock().clone()).expect("text");
         let written = log.lines().filter(|line| line.starts_with('x')).count();
         let missing = log.lines().filter_map(|l| l.strip_suffix(" missing"));
         let missing: u64 = missing.map(|n| n.parse::<u64>().expect("a number")).sum();
