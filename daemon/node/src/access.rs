@@ -281,35 +281,35 @@ fn timestamp(unix_s: u64) -> Option<Timestamp> {
 }
 
 /// Loads new files while the node runs; at once after `reload`.
-pub fn watch(node: &SharedNode, mut reload: watch::Receiver<()>) {
+pub(crate) async fn watch(node: SharedNode, mut reload: watch::Receiver<()>) {
     if node.access.tls.is_none() {
         return;
     }
-    let node = node.clone();
-    tokio::spawn(async move {
-        loop {
-            let at_once = tokio::select! {
-                () = node.stop.cancelled() => return,
-                () = sleep(EVERY) => false,
-                Ok(()) = reload.changed() => true,
-            };
-            let looking = node.clone();
-            let look = move || {
-                looking.access.look_at_tokens(at_once);
-                looking.access.look_at_certificates(at_once)
-            };
-            let loaded = tokio::task::spawn_blocking(look).await.ok().flatten();
-            let retries = node.access.tls.as_ref().is_some_and(Tls::retries);
-            if let Some(peers) = node.peers.get().filter(|_| retries || loaded.is_some()) {
-                peers.reconnect();
-            }
-            if let Some(expires) = loaded {
-                let message = format!("new certificates are in use, valid until {expires}");
-                node.events
-                    .info(EventCode::CertificateLoaded, None, message);
-            }
+    loop {
+        let at_once = tokio::select! {
+            () = sleep(EVERY) => false,
+            Ok(()) = reload.changed() => true,
+        };
+        let looking = node.clone();
+        let look = move || {
+            looking.access.look_at_tokens(at_once);
+            looking.access.look_at_certificates(at_once)
+        };
+        let loaded = tokio::task::spawn_blocking(look).await.ok().flatten();
+        let retries = node.access.tls.as_ref().is_some_and(Tls::retries);
+        if let Some(opened) = node
+            .stage()
+            .opened()
+            .filter(|_| retries || loaded.is_some())
+        {
+            opened.peers.reconnect();
         }
-    });
+        if let Some(expires) = loaded {
+            let message = format!("new certificates are in use, valid until {expires}");
+            node.events
+                .info(EventCode::CertificateLoaded, None, message);
+        }
+    }
 }
 
 #[cfg(test)]

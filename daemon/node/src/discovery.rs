@@ -12,6 +12,7 @@ mod consul;
 mod dns;
 mod etcd;
 mod http;
+pub mod lookup;
 mod registration;
 pub mod service;
 #[cfg(test)]

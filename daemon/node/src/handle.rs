@@ -1,10 +1,11 @@
-//! The parts of a running node, for handlers and watchers. Each part is set while the node starts.
+//! What a node has from the opening of its port until it stops. The parts that come later are in its [`Stage`].
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
+use arc_swap::ArcSwap;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringd_base::{
@@ -14,12 +15,9 @@ use ringd_base::{
     lifecycle::{Control, LifecycleHandle, facts::ProcessPhase},
     time::unix_ms,
 };
-use ringd_gossip::{GossipHandle, encryption::Encryption};
-use ringd_replication::{coordinator::Coordinator, is_reachable};
-use ringd_rpc::{
-    frames::MemberState,
-    peers::{LocalPeer, Peers},
-};
+use ringd_gossip::encryption::Encryption;
+use ringd_replication::is_reachable;
+use ringd_rpc::{frames::MemberState, peers::LocalPeer};
 use ringd_storage::{Store, StoreStats};
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::{
@@ -37,13 +35,12 @@ use crate::{
     access::Access,
     admission::{Admission, Bounds},
     config::{Config, JoinMode},
-    lookup::Lookup,
-    peer_server::PeerServer,
     restart::{
-        orders::OrderSender,
+        orders::{Order, OrderSender},
         procedure::Leases,
         program::{self, Program},
     },
+    stage::{Running, Stage},
     status::{
         health::history::HealthHistory,
         metrics::{Metrics, rates::Summary},
@@ -72,13 +69,7 @@ pub struct Node {
     pub admission: Arc<Admission>,
     /// The seeds in use, without this node.
     pub seeds: Arc<watch::Sender<Vec<String>>>,
-    /// The discovery service, if one is configured.
-    pub lookup: OnceLock<Lookup>,
-    pub store: OnceLock<Store>,
-    pub peers: OnceLock<Peers>,
-    pub peer_server: OnceLock<Arc<PeerServer>>,
-    pub gossip: Arc<OnceLock<GossipHandle>>,
-    pub coordinator: OnceLock<Coordinator>,
+    stage: ArcSwap<Stage>,
     /// The latest views, published at most four times a second.
     pub published_views: watch::Sender<Arc<Views>>,
     history: Mutex<HealthHistory>,
@@ -167,12 +158,7 @@ impl Node {
             orders,
             admission,
             seeds: Arc::new(watch::Sender::new(Vec::new())),
-            lookup: OnceLock::new(),
-            store: OnceLock::new(),
-            peers: OnceLock::new(),
-            peer_server: OnceLock::new(),
-            gossip: Arc::new(OnceLock::new()),
-            coordinator: OnceLock::new(),
+            stage: ArcSwap::default(),
             published_views: watch::Sender::new(Arc::new(first)),
             history: Mutex::new(history),
             load_history: Mutex::default(),
@@ -183,19 +169,44 @@ impl Node {
         }))
     }
 
+    pub fn stage(&self) -> Arc<Stage> {
+        self.stage.load_full()
+    }
+
+    /// `None` until the node belongs to a cluster.
+    pub fn running(&self) -> Option<Arc<Running>> {
+        self.stage.load().running().cloned()
+    }
+
+    pub(crate) fn enter(&self, stage: Stage) {
+        self.stage.store(Arc::new(stage));
+    }
+
+    /// Runs `task` in the background. It is dropped at whatever it awaits when the node stops.
+    pub(crate) fn spawn_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Gives this process an order. That fails only when the node has stopped already.
+    pub(crate) async fn order(&self, order: Order) {
+        let _ = self.orders.send(order).await;
+    }
+
     /// A snapshot of all parts.
     pub fn snapshot(&self) -> NodeSnapshot {
         let topology = self.topology.current();
         let cluster = topology.as_ref().map(|t| t.cluster_id.clone());
-        let repair = self.coordinator.get().map(Coordinator::repair_status);
+        let stage = self.stage();
+        let running = stage.running();
+        let repair = running.map(|r| r.coordinator.repair_status());
         let repair = repair.unwrap_or_default();
         NodeSnapshot {
             now: Timestamp::now(),
             cluster_id: cluster.or_else(|| self.identity.cluster_id()),
             lifecycle: self.lifecycle.state(),
             topology,
-            members: self.gossip.get().map(GossipHandle::members),
-            store: self.store.get().map(|s| StoreSnapshot {
+            members: running.map(|r| r.gossip.members()),
+            store: stage.store().map(|s| StoreSnapshot {
                 stats: s.stats(),
                 pending_hints: s.pending_hints(),
                 poisoned: s.poisoned(),
@@ -206,9 +217,9 @@ impl Node {
             copying: repair.copying,
             votes_forgotten: self.topology.acceptor_state_lost(),
             overloaded: self.admission.pressure().overloaded,
-            gossip: self.gossip.get().map(GossipHandle::health),
+            gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
-            unreached: self.peers.get().map(Peers::unreached).unwrap_or_default(),
+            unreached: running.map(|r| r.peers.unreached()).unwrap_or_default(),
             processes: self.processes.borrow().clone(),
             refused_per_s: self.metrics.rates.summary(unix_ms() / 1000).refused_per_s,
             program_replaced: self.program.is_replaced(),
@@ -225,10 +236,10 @@ impl Node {
 
     /// Whether this node is cut off from the quorums of all keys. Suspected members may still answer.
     pub fn lacks_all_quorums(&self) -> bool {
-        let (Some(topology), Some(gossip)) = (self.topology.current(), self.gossip.get()) else {
+        let (Some(topology), Some(running)) = (self.topology.current(), self.running()) else {
             return false;
         };
-        let members = gossip.members();
+        let members = running.gossip.members();
         let reachable = members.iter().filter(|m| is_reachable(m));
         let reachable: BTreeSet<NodeId> = reachable.map(|m| m.state.id.clone()).collect();
         partition_counts(&topology, &reachable).quorum == 0
@@ -251,7 +262,7 @@ impl Node {
     /// This node as a member, for gossip and join requests.
     pub fn member_state(&self) -> MemberState {
         // gossip may have raised the generation, and members refuse a lower one
-        let raised = self.gossip.get().map(GossipHandle::generation);
+        let raised = self.running().map(|r| r.gossip.generation());
         MemberState {
             id: self.facts.id.clone(),
             address: self.facts.address.clone(),
@@ -295,13 +306,16 @@ impl Node {
         self.load_from(self.metrics.rates.summary(now_s), &self.store_stats())
     }
 
-    fn store_stats(&self) -> StoreStats {
-        self.store.get().map(Store::stats).unwrap_or_default()
+    /// All zero until the store is open.
+    pub fn store_stats(&self) -> StoreStats {
+        self.stage().store().map(Store::stats).unwrap_or_default()
     }
 
     fn load_from(&self, rates: Summary, stats: &StoreStats) -> Load {
-        let store = self.store.get();
-        let hints: u64 = store.map_or(0, |s| s.pending_hints().values().sum());
+        let hints: u64 = self
+            .stage()
+            .store()
+            .map_or(0, |s| s.pending_hints().values().sum());
         Load {
             keys: stats.keys,
             bytes_on_disk: stats.data_bytes,

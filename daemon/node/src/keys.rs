@@ -11,7 +11,7 @@ use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use ringd_base::{events::Events, time::unix_ms};
 use ringd_gossip::{
-    GossipHandle, claim,
+    claim,
     encryption::{Encryption, KeyringChange, KeyringChangeError, Purpose},
 };
 use ringd_rpc::{
@@ -114,9 +114,8 @@ pub async fn query_keyrings(node: &Node) -> Vec<MemberKeyring> {
         },
     };
     let members = node
-        .gossip
-        .get()
-        .map(GossipHandle::members)
+        .running()
+        .map(|running| running.gossip.members())
         .unwrap_or_default();
     let others = members
         .iter()
@@ -163,10 +162,11 @@ const NO_KEYRING: &str = "has no keyring: start it with gossip.keyring_file";
 
 async fn ask(node: &Node, id: NodeId, status: MemberStatus) -> MemberKeyring {
     let silent = |why: String| Err(unanswered(status, why));
-    let state = match node.peers.get() {
-        Some(peers) if status.is_reachable() => {
+    let state = match node.running() {
+        Some(running) if status.is_reachable() => {
             let request = Request::Keyring;
-            match peers
+            match running
+                .peers
                 .call(&id, Class::Control, 0, request, ANSWER_TIME)
                 .await
             {
@@ -294,7 +294,7 @@ async fn send_change(
     ours: &[Fingerprint],
     change: &KeyringChange,
 ) -> (KeyOutcome, Option<String>) {
-    let (Some(peers), Some(cluster)) = (node.peers.get(), node.identity.cluster_id()) else {
+    let (Some(running), Some(cluster)) = (node.running(), node.identity.cluster_id()) else {
         return (
             KeyOutcome::Unreachable,
             Some("this node is not running".into()),
@@ -315,7 +315,7 @@ async fn send_change(
             Some("cannot encode the command".into()),
         );
     };
-    send(peers, id, encrypted).await
+    send(&running.peers, id, encrypted).await
 }
 
 /// Encrypts the command with that key. It may contain a key, so it is encoded into a fixed buffer that

@@ -12,4 +12,8 @@ pub(crate) mod join_refusal;
 pub mod merge;
 pub(crate) mod next_step;
 pub mod processes;
+pub(crate) mod remembered;
+pub(crate) mod seed_contact;
+pub(crate) mod seed_refresh;
+mod seed_step;
 pub mod seeds;

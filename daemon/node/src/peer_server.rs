@@ -27,13 +27,14 @@ use ringd_rpc::{
 use ringd_storage::Store;
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::{api::health::ProcessInfo, id::NodeId};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
 
 pub use self::formation::FormationParts;
 
-/// Everything needed to answer other nodes. `gossip` is set once this node has a cluster.
+/// Everything needed to answer other nodes.
 pub struct PeerServer {
     pub node_id: NodeId,
     pub identity: IdentityStore,
@@ -52,7 +53,8 @@ pub struct PeerServer {
     pub grace_ms: u64,
     /// What other members have written.
     pub marks: Arc<WrittenMarks>,
-    pub gossip: Arc<std::sync::OnceLock<GossipHandle>>,
+    /// `None` until this node has a cluster. Connections from before that stay open.
+    pub gossip: watch::Receiver<Option<GossipHandle>>,
     pub formation: FormationParts,
     /// How this process was started.
     pub process: Arc<ProcessInfo>,
@@ -71,6 +73,10 @@ pub fn written(identity: &IdentityStore, store: &Store) -> Option<Written> {
 }
 
 impl PeerServer {
+    fn gossip(&self) -> Option<GossipHandle> {
+        self.gossip.borrow().clone()
+    }
+
     /// Handles `GET /internal/peer` with `Upgrade: ringmaster-peer/1`: checks cluster and target,
     /// then serves frames until the connection ends or `stop`.
     #[expect(clippy::unused_async, reason = "called as an axum handler")]
@@ -86,7 +92,7 @@ impl PeerServer {
         };
         // gossip sees no message of a node that is refused here, so count it here
         if let (Some(gossip), Some((caller_id, theirs))) = (
-            self.gossip.get(),
+            self.gossip(),
             handshake.caller_of_other_cluster(request.headers()),
         ) {
             gossip.report_foreign_node(&caller_id, &theirs);

@@ -1,12 +1,12 @@
 //! From an open port to a running member: store, cluster, gossip, coordinator.
 
 mod first_quorum;
+mod store;
 
-use std::{net::UdpSocket, sync::Arc, time::Duration};
+use std::{net::UdpSocket, sync::Arc};
 
 use ringd_base::{
     failure::Failure,
-    identity::ClusterMerge,
     lifecycle::facts::ProcessPhase,
     time::{WRITTEN_UNIX_MS, unix_ms},
 };
@@ -16,36 +16,43 @@ use ringd_replication::{
     coordinator::{Coordinator, CoordinatorParts},
     incoming_hints::IncomingHints,
     promises::Promises,
-    settings::RepairSettings,
-    transfer::dropping::drop_old_copies,
 };
-use ringd_rpc::{frames::MemberState, names, peers::Peers};
-use ringd_storage::{Store, StoreConfig};
+use ringd_rpc::{names, peers::Peers};
+use ringd_storage::Store;
 use ringd_topology::DriverParts;
 use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, Generation},
-    key::PARTITION_COUNT_DEFAULT,
 };
+use tokio::sync::watch;
 
+use self::store::{open_store, repair_settings};
 use crate::{
-    SharedNode,
-    data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
-    lookup,
+    SharedNode, access,
     membership::{
-        address_book::Addresses,
+        address_book::{GossipAddresses, RingAddresses},
         auto_merge, departure, duplicates,
         entry::{self, Entered, addresses, ring_members},
         merge,
         next_step::{Known, StartRefusal, Step, next_step},
+        processes, remembered,
+        seed_contact::contact_seeds,
+        seed_refresh,
     },
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
-    running::Running,
-    watchers,
+    stage::{Opened, Running, Stage},
+    status::{announce, poller},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
+pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
+    node.spawn_until_stopped(poller::run(node.clone()));
+    node.spawn_until_stopped(announce::lifecycle(node.clone()));
+    node.spawn_until_stopped(access::watch(node.clone(), reloads));
+}
 
 pub async fn start(
     node: &SharedNode,
@@ -69,23 +76,32 @@ pub async fn start(
     node.control
         .update(|facts| facts.waiting_for = Some(starting));
     let store = open_store(node).await?;
+    node.enter(Stage::Isolated(store.clone()));
     // before other nodes can connect: they must not read data of the old cluster
     if let Step::Push(route) = step {
         return merge::push(node, &store, route).await;
     }
     let seeds = known.seeds().to_vec();
     node.seeds.send_replace(seeds.clone());
-    lookup::spawn(node, seeds.clone())?;
+    let lookup = seed_refresh::spawn(node, seeds.clone())?;
     let arrived = ReceivedDatagrams::default();
-    let (peers, server) = accept_peers(node, &store, &arrived);
+    let gossip_started = watch::Sender::new(None);
+    let (peers, server) = accept_peers(node, &store, &arrived, gossip_started.subscribe());
+    let opened = Opened {
+        store,
+        peers,
+        server,
+        lookup,
+    };
+    node.enter(Stage::Opened(opened.clone()));
     let members = match &step {
-        Step::Found => entry::found(node, None).await?,
+        Step::Found => entry::found(node, &opened, None).await?,
         Step::Join(through) => {
             // a member connects back before it admits this node
             let reading = arrived.listen(&udp);
             let _reading =
                 reading.map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
-            match entry::join(node, &peers, through).await? {
+            match entry::join(node, &opened, through).await? {
                 Entered::With(members) => members,
                 Entered::Again { why } => return Ok(Started::Again { why }),
             }
@@ -96,24 +112,16 @@ pub async fn start(
         .identity
         .cluster_id()
         .ok_or_else(|| Failure::Failed("a bug: no cluster after joining".into()))?;
-    peers.set_cluster(cluster_id.clone());
+    opened.peers.set_cluster(cluster_id.clone());
     merge::arrived(node).await?;
-    let connected = Connected {
-        store,
-        peers,
-        server,
-    };
-    let running = run_parts(
-        node,
-        udp,
-        &seeds,
-        known.remembered,
-        cluster_id,
-        members,
-        connected,
-    )?;
+    discard_packets(&udp).map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
+    announce::update_place(node);
+    let parts = gossip_parts(node, &opened, udp, cluster_id, &known);
+    let gossip = GossipHandle::start(parts, members);
+    gossip_started.send_replace(Some(gossip.clone()));
+    let running = run(node, opened, gossip);
     if step == Step::Return {
-        entry::spawn_seed_contact(&running, seeds);
+        node.spawn_until_stopped(contact_seeds(node.clone(), running, seeds));
     }
     Ok(Started::Runs)
 }
@@ -185,118 +193,15 @@ fn known(node: &SharedNode, seeds: Vec<String>) -> Known {
     }
 }
 
-/// Of the current ring or, during a merge, of the old cluster whose records are still stored.
-fn partition_count(node: &SharedNode) -> u16 {
-    if let Some(topology) = node.topology.current() {
-        return topology.partition_count();
-    }
-    let adopting = node.identity.adopting();
-    let route = adopting.as_ref().and_then(ClusterMerge::route);
-    route.map_or(PARTITION_COUNT_DEFAULT, |r| r.partition_count)
-}
-
-/// After so long without writes, the store prepares for a quick start after a crash.
-const STORE_QUIET: Duration = Duration::from_secs(10);
-
-/// A store whose disk was missing at an earlier start, while the node copied its data to another one.
-async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
-    let found = Store::marked_id(&node.config.data_dir.join(STORE_DIR));
-    if found.is_none()
-        || node
-            .identity
-            .store_id()
-            .is_none_or(|own| found == Some(own))
-    {
-        return Ok(());
-    }
-    let moved = set_store_aside(node).await?;
-    let message = format!(
-        "this store is older than the one that {} used last; set it aside in {}",
-        node.facts.id,
-        moved.display()
-    );
-    node.events
-        .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
-    Ok(())
-}
-
-async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
-    set_outdated_store_aside(node).await?;
-    let config = StoreConfig {
-        dir: node.config.data_dir.join(STORE_DIR),
-        partition_count: partition_count(node),
-        segment_bytes: node.config.storage.segment_bytes,
-        cache_bytes: node.config.storage.cache_bytes,
-        hint_bytes_max: node.config.storage.hint_bytes_max,
-        reserve_bytes: node.config.storage.reserve_bytes,
-        min_free_bytes: node.config.storage.min_free_bytes,
-        quiet: STORE_QUIET,
-    };
-    let dir = config.dir.clone();
-    let opened = tokio::task::spawn_blocking(move || Store::open(config)).await;
-    let (store, report) = opened
-        .map_err(|e| Failure::Failed(format!("opening the store failed: {e}")))?
-        .map_err(|e| Failure::Failed(e.to_string()))?;
-    for aside in &report.set_aside {
-        let message = format!("set aside unusable data: {aside}");
-        node.events
-            .warn(EventCode::StorageRecovered, Some(&node.facts.id), message);
-    }
-    if report.replayed > 0 || report.torn_bytes > 0 {
-        let message = format!(
-            "replayed {} records of the commit log, truncated {} bytes of an incomplete one",
-            report.replayed, report.torn_bytes
-        );
-        node.events
-            .info(EventCode::StorageRecovered, Some(&node.facts.id), message);
-    }
-    let settings = repair_settings(node);
-    node.topology
-        .before_gaining(drop_old_copies(store.clone(), settings));
-    if report.lost_data {
-        mark_data_lost(node, "its stored data could not be used").await?;
-    } else if report.empty && node.identity.had_store() {
-        mark_data_lost(node, "its store was wiped").await?;
-    }
-    if report.lost_data || report.empty {
-        // the tombstone GC watermarks were lost as well, and delayed writes may arrive before the data
-        // is back. Not earlier: a store with entries does not count as wiped
-        let count = node.topology.current().map_or(0, |t| t.partition_count());
-        let floor = settings.initial_gc_watermark(unix_ms());
-        let floors = (0..count).map(|p| (p, floor)).collect();
-        let raised = store.raise_gc_watermarks(floors).await;
-        raised.map_err(|e| Failure::Failed(e.to_string()))?;
-    }
-    // in this order, so that the next start after a crash still detects the loss
-    let new = report.lost_data || report.empty;
-    on_disk(node, move |identity| {
-        let id = identity.own_store(new)?;
-        anyhow::Ok(Store::mark_in_use(&dir, &id)?)
-    })
-    .await?;
-    // set once: `start` runs once per process
-    let _ = node.store.set(store.clone());
-    Ok(store)
-}
-
-fn repair_settings(node: &SharedNode) -> RepairSettings {
-    RepairSettings {
-        tombstone_grace: node.config.storage.tombstone_grace,
-        hint_max_age: node.config.storage.hint_max_age,
-    }
-}
-
 /// Other nodes can connect from here on.
-fn accept_peers(
+pub(crate) fn accept_peers(
     node: &SharedNode,
     store: &Store,
     arrived: &ReceivedDatagrams,
+    gossip: watch::Receiver<Option<GossipHandle>>,
 ) -> (Peers, Arc<PeerServer>) {
     let peers = Peers::new(node.local_peer());
-    peers.set_address_book(Arc::new(Addresses {
-        gossip: node.gossip.clone(),
-        topology: node.topology.clone(),
-    }));
+    peers.set_address_book(Arc::new(RingAddresses(node.topology.clone())));
     if let Some(cluster) = node.identity.cluster_id() {
         peers.set_cluster(cluster);
     }
@@ -317,7 +222,7 @@ fn accept_peers(
         own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
-        gossip: node.gossip.clone(),
+        gossip,
         formation: FormationParts {
             seeds: node.seeds.clone(),
             orders: node.orders.clone(),
@@ -326,57 +231,49 @@ fn accept_peers(
         tls: node.access.tls.clone(),
         stop: node.stop.clone(),
     };
-    let server = Arc::new(server);
-    let _ = node.peers.set(peers.clone());
-    let _ = node.peer_server.set(Arc::clone(&server));
-    (peers, server)
+    (peers, Arc::new(server))
 }
 
-/// What a node has before it belongs to a cluster.
-struct Connected {
-    store: Store,
-    peers: Peers,
-    server: Arc<PeerServer>,
-}
-
-fn run_parts(
+pub(crate) fn gossip_parts(
     node: &SharedNode,
-    udp: UdpSocket,
-    seeds: &[String],
-    mut remembered: Vec<String>,
+    opened: &Opened,
+    socket: UdpSocket,
     cluster_id: ClusterId,
-    members: Vec<MemberState>,
-    connected: Connected,
-) -> Result<Running, Failure> {
-    discard_packets(&udp).map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
-    let Connected {
-        store,
-        peers,
-        server,
-    } = connected;
+    known: &Known,
+) -> GossipParts {
+    let mut remembered = known.remembered.clone();
     if let Some(topology) = node.topology.current() {
         remembered.extend(addresses(&ring_members(&topology, node)));
     }
     remembered.sort();
     remembered.dedup();
-    watchers::update_place(node);
-    let gossip = GossipHandle::start(
-        GossipParts {
-            config: node.config.gossip.clone(),
-            cluster_id,
-            local: node.member_state(),
-            socket: udp,
-            seeds: seeds.to_vec(),
-            remembered,
-            peers: peers.clone(),
-            events: node.events.clone(),
-            round_trips: node.metrics.gossip.round_trips.clone(),
-            encryption: node.encryption.clone(),
-            stop: node.stop.clone(),
-        },
-        members,
-    );
-    let _ = node.gossip.set(gossip.clone());
+    GossipParts {
+        config: node.config.gossip.clone(),
+        cluster_id,
+        local: node.member_state(),
+        socket,
+        seeds: known.seeds().to_vec(),
+        remembered,
+        peers: opened.peers.clone(),
+        events: node.events.clone(),
+        round_trips: node.metrics.gossip.round_trips.clone(),
+        encryption: node.encryption.clone(),
+        stop: node.stop.clone(),
+    }
+}
+
+/// Starts everything that needs gossip.
+fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> {
+    let Opened {
+        store,
+        peers,
+        server,
+        ..
+    } = &opened;
+    peers.set_address_book(Arc::new(GossipAddresses {
+        gossip: gossip.clone(),
+        ring: RingAddresses(node.topology.clone()),
+    }));
     node.topology.spawn_driver(DriverParts {
         gossip: gossip.clone(),
         peers: peers.clone(),
@@ -398,24 +295,30 @@ fn run_parts(
         repair: repair_settings(node),
         stop: node.stop.clone(),
     });
-    let _ = node.coordinator.set(coordinator);
-    let running = Running {
-        node: node.clone(),
-        store,
-        peers,
-        server,
+    let running = Arc::new(Running {
+        opened,
         gossip,
-    };
-    first_quorum::spawn(&running);
-    watchers::spawn_running(&running);
-    auto_merge::spawn(&running);
+        coordinator,
+    });
+    node.enter(Stage::Running(running.clone()));
+    first_quorum::spawn(node, &running);
+    // the lifecycle may have changed since gossip started
+    running.gossip.set_lifecycle(node.lifecycle.get());
+    node.spawn_until_stopped(announce::ring(node.clone(), running.clone()));
+    node.spawn_until_stopped(departure::watch(node.clone(), running.clone()));
+    node.spawn_until_stopped(duplicates::watch_directory(node.clone(), running.clone()));
+    node.spawn_until_stopped(duplicates::keep_introducing(node.clone(), running.clone()));
+    node.spawn_until_stopped(duplicates::resolve_contests(node.clone(), running.clone()));
+    node.spawn_until_stopped(remembered::persist(node.clone(), running.clone()));
+    node.spawn_until_stopped(processes::track(node.clone(), running.clone()));
+    node.spawn_until_stopped(auto_merge::watch_foreign(node.clone(), running.clone()));
     let message = format!(
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation
     );
     node.events
         .info(EventCode::NodeStarted, Some(&node.facts.id), message);
-    Ok(running)
+    running
 }
 
 /// A warning when this node's generation is ahead of its clock. Generations never decrease, so either

@@ -1,6 +1,8 @@
 //! What a node reports about itself and its cluster: views, problems and metrics.
 
+pub(crate) mod announce;
 pub mod health;
 pub mod metrics;
+pub(crate) mod poller;
 pub mod view;
 pub(crate) mod wrong_clock;

@@ -1,17 +1,50 @@
-//! Views of a node without its parts, for tests.
+//! Views of a node without its parts, and a node around the coordinator of a test.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, net::UdpSocket, sync::Arc};
 
 use jiff::Timestamp;
 use ringd_base::lifecycle::LifecycleState;
-use ringd_gossip::{MemberView, testing::id};
+use ringd_gossip::{GossipHandle, MemberView, testing::id};
+use ringd_replication::coordinator::Coordinator;
+use ringd_storage::Store;
 use ringmaster_shared::{member::Lifecycle, topology::Topology};
+use tokio::sync::watch;
 
 use crate::{
-    Build,
+    Build, SharedNode,
     access::AccessSnapshot,
+    membership::next_step::Known,
+    peer_server::reachability_check::ReceivedDatagrams,
+    stage::{Opened, Running, Stage},
+    start::{accept_peers, gossip_parts},
     status::view::{NodeFacts, NodeSnapshot},
 };
+
+/// Puts the node into the running stage with this store and coordinator. Its gossip knows no other member.
+pub fn run_with(node: &SharedNode, store: Store, coordinator: Coordinator) {
+    let (peers, server) = accept_peers(
+        node,
+        &store,
+        &ReceivedDatagrams::default(),
+        watch::channel(None).1,
+    );
+    let opened = Opened {
+        store,
+        peers,
+        server,
+        lookup: None,
+    };
+    let socket = UdpSocket::bind(("127.0.0.1", 0)).expect("a port");
+    socket.set_nonblocking(true).expect("a socket");
+    let cluster = node.identity.cluster_id().expect("a cluster");
+    let parts = gossip_parts(node, &opened, socket, cluster, &Known::default());
+    let gossip = GossipHandle::start(parts, Vec::new());
+    node.enter(Stage::Running(Arc::new(Running {
+        opened,
+        gossip,
+        coordinator,
+    })));
+}
 
 pub fn facts() -> NodeFacts {
     NodeFacts {

@@ -151,13 +151,13 @@ pub async fn document(_: Query<NoParameters>) -> Json<OpenApi> {
 
 /// Other nodes connect here; they are answered once the store is open.
 async fn peer(State(node): State<SharedNode>, request: Request) -> Response {
-    let Some(server) = node.peer_server.get() else {
+    let Some(server) = node.stage().opened().map(|opened| opened.server.clone()) else {
         let mut answer = not_serving(&node).into_response();
         let cluster = node.identity.cluster_id();
         add_identity_headers(answer.headers_mut(), &node.facts.id, cluster.as_ref());
         return answer;
     };
-    let mut answer = server.clone().upgrade(request).await;
+    let mut answer = server.upgrade(request).await;
     if answer.status() == StatusCode::METHOD_NOT_ALLOWED {
         let get = HeaderValue::from_static("GET");
         answer.headers_mut().insert(header::ALLOW, get);

@@ -17,7 +17,7 @@ use ringd_base::{
 use ringd_gossip::encryption::Encryption;
 use ringd_node::{
     Build, Node, SharedNode,
-    access::{self, Access},
+    access::Access,
     config::Config,
     data_dir::STORE_DIR,
     membership::entry,
@@ -27,7 +27,7 @@ use ringd_node::{
         standby::{self, StandbyEnd},
         ticket::StandbyTicket,
     },
-    start, watchers,
+    start,
 };
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::Store;
@@ -153,9 +153,7 @@ async fn run_node(
         node.stop_serving.clone(),
     );
     tell_supervisor(NotifyState::Ready);
-    watchers::spawn_poller(&node);
-    watchers::spawn_lifecycle(&node);
-    access::watch(&node, signals.reloads());
+    start::spawn_watchers(&node, signals.reloads());
     let cause = start_and_wait(&node, sockets.udp, ticket, &mut received).await;
     if !matches!(cause, Cause::Replace(_)) {
         tell_supervisor(NotifyState::Stopping);

@@ -1,36 +1,38 @@
 //! Addresses of members: from gossip, otherwise from the topology.
 
-use std::sync::{Arc, OnceLock};
-
 use ringd_gossip::GossipHandle;
 use ringd_rpc::peers::AddressBook;
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::id::NodeId;
 
-pub struct Addresses {
-    pub gossip: Arc<OnceLock<GossipHandle>>,
-    pub topology: TopologyHandle,
+/// The addresses until gossip runs.
+pub struct RingAddresses(pub TopologyHandle);
+
+impl AddressBook for RingAddresses {
+    fn address_of(&self, node: &NodeId) -> Option<String> {
+        let address = self.0.current()?.member(node)?.address.clone();
+        // a copied cluster begins without addresses
+        (!address.is_empty()).then_some(address)
+    }
 }
 
-impl AddressBook for Addresses {
+pub struct GossipAddresses {
+    pub gossip: GossipHandle,
+    pub ring: RingAddresses,
+}
+
+impl AddressBook for GossipAddresses {
     fn address_of(&self, node: &NodeId) -> Option<String> {
-        let members = self.gossip.get().map(GossipHandle::members);
-        let gossiped = members
-            .iter()
-            .flat_map(|m| m.iter())
-            .find(|m| &m.state.id == node)
-            .map(|m| m.state.address.clone());
-        let committed = || Some(self.topology.current()?.member(node)?.address.clone());
-        // a copied cluster begins without addresses
-        gossiped.or_else(|| committed().filter(|address| !address.is_empty()))
+        match self.gossip.members().iter().find(|m| &m.state.id == node) {
+            Some(member) => Some(member.state.address.clone()),
+            None => self.ring.address_of(node),
+        }
     }
 
     fn is_at(&self, node: &NodeId, address: &str) -> bool {
-        let members = self.gossip.get().map(GossipHandle::members);
-        let mut gossiped = members.iter().flat_map(|m| m.iter());
-        match gossiped.find(|m| &m.state.id == node) {
+        match self.gossip.members().iter().find(|m| &m.state.id == node) {
             Some(member) => member.state.address == address,
-            None => self.address_of(node).as_deref() == Some(address),
+            None => self.ring.is_at(node, address),
         }
     }
 }

@@ -6,11 +6,11 @@
 //! the same result on both sides. The merge takes the steps of [`crate::membership::merge`], so a key that a client
 //! writes at the last moment is copied too.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ringd_gossip::Members;
 use ringd_rpc::{
-    frames::{FormationRequest, FormationResponse, Standing},
+    frames::{FormationRequest, Standing},
     peers::Peers,
 };
 use ringmaster_shared::{id::NodeId, topology::Topology};
@@ -19,11 +19,11 @@ use tokio::{sync::watch, time::timeout};
 use crate::{
     SharedNode,
     membership::{
-        formation::{formation, signed, standing},
+        formation::{agreed, formation, signed, standing},
         merge,
     },
     restart::orders::Order,
-    running::Running,
+    stage::Running,
     status::health::SETTLE_MS,
 };
 
@@ -70,55 +70,48 @@ pub fn course(us: Side, them: Side) -> MergeDecision {
     }
 }
 
-/// The result of comparing the clusters.
-pub enum MergeOutcome {
-    /// This node ends its cluster.
-    Order(Order),
-    /// The other node was asked to end its cluster; it restarts, or says why not.
-    Asked(Result<(), String>),
-    /// The other node does not report its state: it is starting or stopping, or is of an earlier
-    /// version.
-    Silent,
-    /// The other cluster would never admit this node; the reason.
-    Refused(String),
-    Apart,
+/// Decides which cluster continues. An address that is not a seed counts only if a member of this node's ring
+/// answers there: it has lost its data directory.
+///
+/// `None` if the other node does not report its state: it is starting or stopping, or is of an earlier version.
+pub async fn compare_clusters(
+    node: &SharedNode,
+    running: &Running,
+    address: &str,
+    is_seed: bool,
+) -> Option<MergeDecision> {
+    let Some(ring) = node.topology.current() else {
+        return Some(MergeDecision::Apart);
+    };
+    let ours = running.server.standing();
+    let theirs = standing(&outside_peers(node), address).await.ok()?;
+    let id = &theirs.node_id;
+    Some(match course(Side::of(&ours), Side::of(&theirs)) {
+        _ if !is_seed && !ring.contains(id) => MergeDecision::Apart,
+        MergeDecision::MergeTheirs
+            if has_namesake(running.gossip.watch(), &ring, id, address).await =>
+        {
+            MergeDecision::Apart
+        }
+        decision => decision,
+    })
 }
 
-/// Decides which cluster continues, and asks the other node to merge if that is its part. An address
-/// that is not a seed counts only if a member of this node's ring answers there: it has lost its data
-/// directory.
-pub async fn compare_clusters(node: &Running, address: &str, is_seed: bool) -> MergeOutcome {
-    // without a cluster id, or the other node would refuse the connection
-    let peers = Peers::new(node.local_peer());
-    let Some(ring) = node.topology.current() else {
-        return MergeOutcome::Apart;
+/// Without a cluster id, or the other node would refuse the connection.
+fn outside_peers(node: &SharedNode) -> Peers {
+    Peers::new(node.local_peer())
+}
+
+/// Asks the node at `address` to end its cluster and join this one. It restarts, or says why not.
+pub async fn merge_theirs(node: &SharedNode, address: &str) -> Result<(), String> {
+    let request = FormationRequest::Merge {
+        seeds: vec![node.facts.address.clone()],
+        from: signed(node),
     };
-    let ours = node.server.standing();
-    let Ok(theirs) = standing(&peers, address).await else {
-        return MergeOutcome::Silent;
-    };
-    if !is_seed && !ring.contains(&theirs.node_id) {
-        return MergeOutcome::Apart;
-    }
-    match course(Side::of(&ours), Side::of(&theirs)) {
-        MergeDecision::MergeOurs => merge_ours(&node.node, address).await,
-        MergeDecision::MergeTheirs => {
-            if has_namesake(node.gossip.watch(), &ring, &theirs.node_id, address).await {
-                return MergeOutcome::Apart;
-            }
-            let request = FormationRequest::Merge {
-                seeds: vec![node.facts.address.clone()],
-                from: signed(&node.node),
-            };
-            MergeOutcome::Asked(match formation(&peers, address, request).await {
-                Ok(FormationResponse::Agreed) => Ok(()),
-                Ok(FormationResponse::Declined { reason }) => Err(format!("{address}: {reason}")),
-                Ok(FormationResponse::Standing(_)) => Err(format!("{address}: unexpected answer")),
-                Err(why) => Err(why),
-            })
-        }
-        MergeDecision::Apart => MergeOutcome::Apart,
-    }
+    agreed(
+        address,
+        formation(&outside_peers(node), address, request).await?,
+    )
 }
 
 /// Whether a reachable member elsewhere has the id of the node at `address`, so that this cluster cannot
@@ -142,57 +135,51 @@ async fn has_namesake(
 /// Restarts this node to join the cluster of `address`; its own cluster holds no data and ends. If the
 /// other cluster would never admit it, the node stays: it would come back unchanged, and try again
 /// forever.
-pub async fn merge_ours(node: &SharedNode, address: &str) -> MergeOutcome {
+pub async fn merge_ours(node: &SharedNode, address: &str) -> Result<(), String> {
     let seeds = vec![address.to_owned()];
-    match merge::refused(node, &seeds).await {
-        Some(why) => MergeOutcome::Refused(why),
-        None => MergeOutcome::Order(Order::Restart {
-            why: format!("it is alone and holds no data: it joins the cluster of {address}"),
-            adopt: Some(seeds),
-        }),
+    if let Some(why) = merge::refused(node, &seeds).await {
+        return Err(why);
     }
+    let why = format!("it is alone and holds no data: it joins the cluster of {address}");
+    let adopt = Some(seeds);
+    node.order(Order::Restart { why, adopt }).await;
+    Ok(())
 }
 
 /// Handles nodes of other clusters that gossip finds at the address of a seed or a member.
-pub fn spawn(running: &Running) {
-    let (node, mut foreign) = (running.clone(), running.gossip.foreign());
-    tokio::spawn(async move {
-        loop {
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                changed = foreign.changed() => if changed.is_err() { return },
-            }
+pub fn watch_foreign(node: SharedNode, running: Arc<Running>) -> impl Future<Output = ()> {
+    // before the task runs, so that it misses none
+    let mut foreign = running.gossip.foreign();
+    async move {
+        while foreign.changed().await.is_ok() {
             let address = foreign.borrow_and_update().clone();
-            let Some(address) = address else { continue };
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                () = meet_by_gossip(&node, &address) => {}
+            if let Some(address) = address {
+                meet_by_gossip(&node, &running, &address).await;
             }
         }
-    });
+    }
 }
 
-async fn meet_by_gossip(node: &Running, address: &str) {
+async fn meet_by_gossip(node: &SharedNode, running: &Running, address: &str) {
     let is_seed = node.seeds.borrow().iter().any(|seed| seed == address);
-    match compare_clusters(node, address, is_seed).await {
-        MergeOutcome::Order(order) => {
-            let _ = node.orders.send(order).await;
+    match compare_clusters(node, running, address, is_seed).await {
+        Some(MergeDecision::MergeOurs) => {
+            if let Err(why) = merge_ours(node, address).await {
+                tracing::debug!("no merge: {why}");
+            }
         }
-        MergeOutcome::Asked(Ok(())) => {
-            tracing::info!(
+        Some(MergeDecision::MergeTheirs) => match merge_theirs(node, address).await {
+            Ok(()) => tracing::info!(
                 "{address} founded a cluster of its own and holds no data; it joins this one"
-            );
-        }
-        MergeOutcome::Asked(Err(why)) => tracing::debug!("no merge yet: {why}"),
-        MergeOutcome::Refused(why) => tracing::debug!("no merge: {why}"),
-        MergeOutcome::Silent | MergeOutcome::Apart => {}
+            ),
+            Err(why) => tracing::debug!("no merge yet: {why}"),
+        },
+        Some(MergeDecision::Apart) | None => {}
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use ringd_gossip::testing::{id, member_view, topology};
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
     use tokio::time::Instant;

@@ -4,14 +4,14 @@
 //! was removed or replaced while it was down. Before it exits it sends the new ring to the members. Its
 //! data directory does not start as a member again.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{failure::Failure, identity::Departure};
 use ringd_rpc::{frames::Request, peers::Class};
 use ringmaster_shared::{event::EventCode, id::NodeId, topology::Topology};
 
-use crate::{restart::orders::Order, running::Running};
+use crate::{Node, SharedNode, restart::orders::Order, stage::Running};
 
 /// For sending the new ring to each member; gossip reaches those that miss it.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,27 +49,23 @@ pub fn refusal(id: &NodeId, departure: &Departure) -> Failure {
 }
 
 /// Stops the node once it is out of the ring.
-pub fn spawn(running: &Running) {
-    let node = running.clone();
-    tokio::spawn(async move {
-        let mut rings = node.topology.watch();
-        loop {
-            let ring = rings.borrow_and_update().clone();
-            if let (Some(departure), Some(ring)) = (node.identity.departure(), ring) {
-                return end(&node, &departure, &ring).await;
-            }
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                changed = rings.changed() => if changed.is_err() { return },
-            }
+pub async fn watch(node: SharedNode, running: Arc<Running>) {
+    let mut rings = node.topology.watch();
+    loop {
+        let ring = rings.borrow_and_update().clone();
+        if let (Some(departure), Some(ring)) = (node.identity.departure(), ring) {
+            push_ring(&running, &ring).await;
+            return end(&node, &departure).await;
         }
-    });
+        if rings.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
-async fn end(node: &Running, departure: &Departure, ring: &Topology) {
+async fn end(node: &Node, departure: &Departure) {
     let id = &node.facts.id;
     let reason = sentence(id, departure);
-    push_ring(node, ring).await;
     let order = if departure.as_asked {
         let why = reason.clone();
         node.events.info(EventCode::MemberLeft, Some(id), reason);
@@ -81,13 +77,12 @@ async fn end(node: &Running, departure: &Departure, ring: &Topology) {
             "{reason}; an operator removed or replaced it while it was down; {REJOIN}"
         )))
     };
-    // fails only when the node has stopped already
-    let _ = node.orders.send(order).await;
+    node.order(order).await;
 }
 
 /// Sends the ring to all reachable members, in case this node is among the first to have it.
-async fn push_ring(node: &Running, ring: &Topology) {
-    let reachable: BTreeSet<NodeId> = node
+async fn push_ring(running: &Running, ring: &Topology) {
+    let reachable: BTreeSet<NodeId> = running
         .gossip
         .members()
         .iter()
@@ -100,7 +95,8 @@ async fn push_ring(node: &Running, ring: &Topology) {
             let push = Request::PushTopology {
                 topology: ring.clone(),
             };
-            node.peers
+            running
+                .peers
                 .call(id, Class::Control, ring.epoch, push, PUSH_TIMEOUT)
         })
         .collect();

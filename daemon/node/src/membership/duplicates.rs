@@ -4,7 +4,10 @@
 //! on, whatever is started beside it. An outdated data directory serves nothing: its node copies the data
 //! anew, or exits with 2 if the member runs elsewhere, because no restart can change that.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_base::{
@@ -22,10 +25,10 @@ use ringmaster_shared::{
 use tokio::time::timeout;
 
 use crate::{
-    SharedNode,
+    Node, SharedNode,
     data_dir::{on_disk, set_store_aside},
     restart::{orders::Order, shutdown_cause::Started},
-    running::Running,
+    stage::Running,
 };
 
 /// For an answer at the address where the cluster last knew this node.
@@ -83,28 +86,21 @@ pub fn outdated(id: &NodeId, successor: &Successor) -> Failure {
     ))
 }
 
-/// Tells the voters from time to time how far this node's log is on disk. They refuse it when it returns
+/// Reports to the voters from time to time how far this node's log is on disk. They refuse it when it returns
 /// with less.
-pub fn spawn_introductions(running: &Running) {
-    let node = running.clone();
-    tokio::spawn(async move {
-        let mut told = None;
-        loop {
-            let lsn = node.store.last_lsn();
-            if told != Some(lsn) {
-                introduce(&node.node).await;
-                told = Some(lsn);
-            }
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                () = tokio::time::sleep(INTRODUCE_EVERY) => {}
-            }
+pub(crate) async fn keep_introducing(node: SharedNode, running: Arc<Running>) {
+    let mut reported = None;
+    loop {
+        let lsn = running.store.last_lsn();
+        if reported.replace(lsn) != Some(lsn) {
+            introduce(&node, &running.peers).await;
         }
-    });
+        tokio::time::sleep(INTRODUCE_EVERY).await;
+    }
 }
 
-pub async fn introduce(node: &SharedNode) {
-    let (Some(peers), Some(ring)) = (node.peers.get(), node.topology.current()) else {
+pub async fn introduce(node: &Node, peers: &Peers) {
+    let Some(ring) = node.topology.current() else {
         return;
     };
     let voters = ring.voters().into_iter().filter(|id| *id != node.facts.id);
@@ -125,8 +121,8 @@ fn is_at_home(ring: Option<&Topology>, id: &NodeId, address: &str) -> bool {
 
 /// Records that the store was set back to an earlier state, as another node knows. `was_at_home`: when this process
 /// started. If the others know the node elsewhere by then, it was moved, and this is the directory that it left.
-async fn await_set_back(node: &Running, was_at_home: bool) {
-    let mut set_back = node.peers.set_back();
+async fn await_set_back(node: &Node, peers: &Peers, was_at_home: bool) {
+    let mut set_back = peers.set_back();
     let known = set_back.wait_for(Option::is_some).await;
     let Ok(known) = known.map(|known| known.clone()) else {
         return std::future::pending().await;
@@ -139,9 +135,7 @@ async fn await_set_back(node: &Running, was_at_home: bool) {
         address: elsewhere.unwrap_or_else(|| node.facts.address.clone()),
         epoch: node.epoch(),
     };
-    let written = on_disk(&node.node, move |identity| {
-        identity.set_successor(successor)
-    });
+    let written = on_disk(node, move |identity| identity.set_successor(successor));
     if let Err(why) = written.await {
         tracing::error!("cannot record that the store was set back: {why}");
         tokio::time::sleep(PAUSE).await;
@@ -149,11 +143,11 @@ async fn await_set_back(node: &Running, was_at_home: bool) {
 }
 
 /// Stops the node when another data directory has taken the place of its own, or its store was set back.
-pub fn spawn_directory_watch(running: &Running) {
-    let node = running.clone();
+pub(crate) fn watch_directory(node: SharedNode, running: Arc<Running>) -> impl Future<Output = ()> {
+    // before the task runs: a later ring may list another address
     let ring = node.topology.current();
     let was_at_home = is_at_home(ring.as_deref(), &node.facts.id, &node.facts.address);
-    tokio::spawn(async move {
+    async move {
         let mut rings = node.topology.watch();
         let successor = loop {
             rings.mark_unchanged();
@@ -161,9 +155,8 @@ pub fn spawn_directory_watch(running: &Running) {
                 break successor;
             }
             tokio::select! {
-                () = node.stop.cancelled() => return,
                 changed = rings.changed() => if changed.is_err() { return },
-                () = await_set_back(&node, was_at_home) => {}
+                () = await_set_back(&node, &running.peers, was_at_home) => {}
             }
         };
         let order = if successor.address == node.facts.address {
@@ -175,9 +168,8 @@ pub fn spawn_directory_watch(running: &Running) {
             node.events.error(code, id, failure.to_string());
             Order::Fail(failure)
         };
-        // fails only when the node has stopped already
-        let _ = node.orders.send(order).await;
-    });
+        node.order(order).await;
+    }
 }
 
 /// A contest with another process that uses this node's ID.
@@ -193,38 +185,35 @@ fn goes_on(ring: Option<&Topology>, id: &NodeId, address: &str, contest: Contest
     is_at_home(ring, id, address) && !(contest.started_later && contest.lasts > CONTEST_MAX)
 }
 
-/// Settles which of two processes with this node's ID goes on.
-pub fn spawn_contests(running: &Running) {
-    let Running { node, gossip, .. } = running.clone();
+/// Decides which of two processes with this node's ID goes on.
+pub(crate) async fn resolve_contests(node: SharedNode, running: Arc<Running>) {
+    let gossip = &running.gossip;
     let mut notices = gossip.notices();
-    tokio::spawn(async move {
-        let mut first: Option<(Instant, bool)> = None;
-        loop {
-            let notice = notices.borrow_and_update().clone();
-            if let Some(GossipNotice::Superseded {
-                address,
-                generation,
-            }) = notice
-            {
-                let answers_this = generation == gossip.generation() + 1;
-                let (since, started_later) = *first.get_or_insert((Instant::now(), answers_this));
-                let contest = Contest {
-                    started_later,
-                    lasts: since.elapsed(),
-                };
-                let facts = &node.facts;
-                let ring = node.topology.current();
-                if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest) {
-                    return stop(&node, &address, generation).await;
-                }
-                outrank(&node, &gossip, &address, generation).await;
+    let mut first: Option<(Instant, bool)> = None;
+    loop {
+        let notice = notices.borrow_and_update().clone();
+        if let Some(GossipNotice::Superseded {
+            address,
+            generation,
+        }) = notice
+        {
+            let answers_this = generation == gossip.generation() + 1;
+            let (since, started_later) = *first.get_or_insert((Instant::now(), answers_this));
+            let contest = Contest {
+                started_later,
+                lasts: since.elapsed(),
+            };
+            let facts = &node.facts;
+            let ring = node.topology.current();
+            if !goes_on(ring.as_deref(), &facts.id, &facts.address, contest) {
+                return stop(&node, &address, generation).await;
             }
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                changed = notices.changed() => if changed.is_err() { return },
-            }
+            outrank(&node, gossip, &address, generation).await;
         }
-    });
+        if notices.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 async fn outrank(node: &SharedNode, gossip: &GossipHandle, address: &str, generation: Generation) {
@@ -248,8 +237,7 @@ async fn stop(node: &SharedNode, address: &str, generation: Generation) {
     let id = Some(&node.facts.id);
     node.events
         .error(EventCode::DuplicateNodeId, id, message.clone());
-    let order = Order::Fail(Failure::Usage(message));
-    let _ = node.orders.send(order).await;
+    node.order(Order::Fail(Failure::Usage(message))).await;
 }
 
 #[cfg(test)]

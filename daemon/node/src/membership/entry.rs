@@ -3,15 +3,13 @@
 //! Guarantees: a second cluster is never founded by accident, and an interrupted entry resumes.
 //! [`crate::start`] assembles the parts that run afterwards.
 
-use std::time::Duration;
-
 use ringd_base::{
     failure::Failure,
     identity::{FoundingClaim, GENERATIONS_LEASED, IdentityStore, RememberedMember},
     time::unix_ms,
 };
 use ringd_gossip::claim;
-use ringd_rpc::{frames::MemberState, peers::Peers};
+use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, Generation},
@@ -24,20 +22,11 @@ use crate::{
     config::{Config, seeds::without_self},
     data_dir::{mark_data_lost, on_disk},
     membership::{
-        auto_merge::{self, MergeOutcome},
         formation::{self, Formed, new_cluster_id},
-        merge,
-        seeds::{self, Foreign, JoinRefused, WaitMode, Welcome},
+        seeds::{self, WaitMode, Welcome},
     },
-    restart::orders::Order,
-    running::Running,
+    stage::Opened,
 };
-
-/// Between two requests to a seed whose cluster should merge into this node's.
-const MERGE_RETRY: Duration = Duration::from_secs(1);
-
-/// How often a seed of another cluster is asked for its state: it may be restarting to join this one.
-const MERGE_ATTEMPTS: u32 = 5;
 
 /// The result of joining.
 pub enum Entered {
@@ -82,9 +71,10 @@ pub fn seeds_to_use(node: &SharedNode, ordered: Option<Vec<String>>) -> Vec<Stri
 /// Founds a cluster, with the claim that the seeds support or alone.
 pub async fn found(
     node: &SharedNode,
+    opened: &Opened,
     claim: Option<FoundingClaim>,
 ) -> Result<Vec<MemberState>, Failure> {
-    let why = match (&claim, node.lookup.get()) {
+    let why = match (&claim, &opened.lookup) {
         (None, _) => "no seed was given and there was no cluster in the data directory",
         (Some(_), Some(lookup)) if lookup.decides() => {
             "the discovery service recorded this node as the founder"
@@ -112,7 +102,7 @@ pub async fn found(
         .insert(node.facts.id.clone(), directory);
     let id = cluster_id.clone();
     on_disk(node, move |identity| identity.set_cluster(id)).await?;
-    take_over(node, topology).await?;
+    apply_ring(node, topology).await?;
     let message = format!(
         "founded cluster {cluster_id} in {}: {why}",
         node.config.data_dir.display()
@@ -124,18 +114,20 @@ pub async fn found(
 
 pub async fn join(
     node: &SharedNode,
-    peers: &Peers,
+    opened: &Opened,
     through: &[String],
 ) -> Result<Entered, Failure> {
     let waits = format!("a seed to answer: {}", through.join(", "));
     node.control.update(|facts| facts.waiting_for = Some(waits));
     let welcome = if node.identity.cluster_id().is_some() {
-        let welcome = seeds::join_through(node, peers, through, WaitMode::Waits).await;
+        let welcome = seeds::join_through(node, &opened.peers, through, WaitMode::Waits).await;
         welcome.map_err(|refused| refused.failure(node))?
     } else {
-        match formation::form(node, peers).await? {
+        match formation::form(node, opened).await? {
             Formed::Joins(welcome) => *welcome,
-            Formed::Founds(claim) => return found(node, Some(claim)).await.map(Entered::With),
+            Formed::Founds(claim) => {
+                return found(node, opened, Some(claim)).await.map(Entered::With);
+            }
         }
     };
     let Welcome {
@@ -166,8 +158,8 @@ pub async fn join(
         identity.enter_cluster(id, remembered, ring)
     })
     .await?;
-    peers.set_cluster(cluster_id.clone());
-    take_over(node, topology).await?;
+    opened.peers.set_cluster(cluster_id.clone());
+    apply_ring(node, topology).await?;
     let message = format!("joined cluster {cluster_id} through {seed}");
     node.events
         .info(EventCode::ClusterJoined, Some(&node.facts.id), message);
@@ -237,114 +229,7 @@ pub fn rejoin(node: &SharedNode) -> Result<Vec<MemberState>, Failure> {
     Ok(Vec::new())
 }
 
-/// A rejoining node contacts its seeds in the background, and does not wait for them. A seed of another cluster
-/// is a mistake that must be reported.
-pub fn spawn_seed_contact(running: &Running, seeds: Vec<String>) {
-    if seeds.is_empty() {
-        return;
-    }
-    let node = running.clone();
-    tokio::spawn(async move {
-        tokio::select! {
-            () = node.stop.cancelled() => {}
-            () = contact_seeds(&node, seeds) => {}
-        }
-    });
-}
-
-async fn contact_seeds(running: &Running, mut seeds: Vec<String>) {
-    let node = &running.node;
-    let mut silent = 0;
-    while !seeds.is_empty() {
-        match seeds::join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
-            Ok(welcome) => return on_welcome(running, welcome).await,
-            Err(JoinRefused::Foreign(foreign)) if is_left_behind(node, &foreign) => {
-                seeds.retain(|seed| *seed != foreign.seed);
-            }
-            Err(JoinRefused::Foreign(foreign)) if node.config.adopt => {
-                let order = merge::restart_to_merge(node, &foreign.seed).await;
-                let _ = node.orders.send(order).await;
-                return;
-            }
-            Err(JoinRefused::Foreign(foreign)) => {
-                let mut met = auto_merge::compare_clusters(running, &foreign.seed, true).await;
-                let vacant = || running.server.standing().vacant;
-                if matches!(met, MergeOutcome::Silent) && silent == MERGE_ATTEMPTS && vacant() {
-                    met = auto_merge::merge_ours(node, &foreign.seed).await;
-                }
-                match met {
-                    MergeOutcome::Order(order) => {
-                        let _ = node.orders.send(order).await;
-                        return;
-                    }
-                    MergeOutcome::Asked(Err(why)) => tracing::warn!("{why}; asking again"),
-                    MergeOutcome::Asked(Ok(())) => {}
-                    MergeOutcome::Silent if silent < MERGE_ATTEMPTS => silent += 1,
-                    MergeOutcome::Refused(why) => {
-                        return refuse(node, JoinRefused::Broken(Failure::Failed(why))).await;
-                    }
-                    MergeOutcome::Silent | MergeOutcome::Apart
-                        if foreign.others_are_silent || has_other_members(node) =>
-                    {
-                        let message = format!(
-                            "{}; this node stays in its cluster. `ringmaster doctor` with a node of each proposes how to merge the two. --adopt would move this node into the other cluster",
-                            foreign.why
-                        );
-                        node.events
-                            .warn(EventCode::SeedRefused, Some(&node.facts.id), message);
-                        seeds.retain(|seed| *seed != foreign.seed);
-                    }
-                    MergeOutcome::Silent | MergeOutcome::Apart => {
-                        return refuse(node, JoinRefused::Foreign(foreign)).await;
-                    }
-                }
-                tokio::time::sleep(MERGE_RETRY).await;
-            }
-            Err(refused) => return refuse(node, refused).await,
-        }
-    }
-}
-
-async fn refuse(node: &SharedNode, refused: JoinRefused) {
-    let failure = refused.failure(node);
-    let message = failure.to_string();
-    node.events
-        .error(EventCode::SeedRefused, Some(&node.facts.id), message);
-    let _ = node.orders.send(Order::Fail(failure)).await;
-}
-
-async fn on_welcome(running: &Running, welcome: Welcome) {
-    if let Err(failure) = take_over(&running.node, welcome.topology).await {
-        tracing::warn!("{failure}");
-    }
-    let contact = running.gossip.contact(&welcome.seed);
-    // gossip retries by itself
-    let _ = tokio::time::timeout(Duration::from_secs(20), contact).await;
-}
-
-/// Such a node needs no seed. If it ended, one seed that lost its data and was founded anew would stop the whole
-/// cluster.
-fn has_other_members(node: &SharedNode) -> bool {
-    let ring = node.topology.current();
-    ring.is_some_and(|ring| ring.members.len() > 1)
-}
-
-/// Whether the seed belongs to the cluster that this node has left: its flags can be older than the merge.
-fn is_left_behind(node: &SharedNode, foreign: &Foreign) -> bool {
-    let left = node.identity.previous_cluster();
-    let is = left.is_some() && foreign.theirs == left;
-    if is {
-        let message = format!(
-            "the seed {} still belongs to the cluster this node has left; name another seed, or merge that node as well",
-            foreign.seed
-        );
-        node.events
-            .warn(EventCode::SeedRefused, Some(&node.facts.id), message);
-    }
-    is
-}
-
-async fn take_over(node: &SharedNode, topology: Topology) -> Result<(), Failure> {
+pub(super) async fn apply_ring(node: &SharedNode, topology: Topology) -> Result<(), Failure> {
     let adopted = node.topology.adopt(topology).await;
     adopted
         .map(|_| ())

@@ -32,11 +32,12 @@ use crate::{
     SharedNode,
     config::{Config, seeds::leads_here},
     data_dir::on_disk,
-    lookup::{Decision, Lookup},
+    discovery::lookup::{Decision, Lookup},
     membership::{
         join_refusal::{IdConflict, JoinRefusal},
         seeds::{self, NotAdmitted, WaitReporter, Welcome, pause},
     },
+    stage::Opened,
 };
 
 /// For one request to one node.
@@ -53,20 +54,23 @@ pub enum Formed {
 }
 
 /// Returns when this node is admitted, or when it is the one that founds.
-pub async fn form(node: &SharedNode, peers: &Peers) -> Result<Formed, Failure> {
+pub async fn form(node: &SharedNode, opened: &Opened) -> Result<Formed, Failure> {
     let mut reporter = WaitReporter::default();
     let mut conflict = IdConflict::default();
     let mut attempt = 0;
     loop {
         // read first: only an answer given after this node supported the claim counts
         let claim = node.identity.founding_claim();
-        let answers = match ask_all(node, peers, claim.as_ref()).await {
+        let answers = match ask_all(node, &opened.peers, claim.as_ref()).await {
             Ok(welcome) => return Ok(Formed::Joins(welcome)),
             Err(answers) => answers,
         };
         let refusals = answers.values().filter_map(|answer| answer.as_ref().err());
-        conflict.observe(refusals.map(String::as_str))?;
-        match decide(node, peers, claim, &answers).await? {
+        conflict.observe(NotAdmitted::id_in_use(refusals))?;
+        let answers = answers
+            .into_iter()
+            .map(|(address, answer)| (address, answer.map_err(NotAdmitted::into_reason)));
+        match decide(node, opened, claim, &answers.collect()).await? {
             Ok(claim) => return Ok(Formed::Founds(claim)),
             Err(waits_for) => reporter.report(node, &waits_for),
         }
@@ -81,14 +85,15 @@ type Decided = Result<FoundingClaim, String>;
 
 async fn decide(
     node: &SharedNode,
-    peers: &Peers,
+    opened: &Opened,
     claim: Option<FoundingClaim>,
     answers: &BTreeMap<String, SeedAnswer>,
 ) -> Result<Decided, Failure> {
     let follows = claim
         .as_ref()
         .is_some_and(|claim| claim.founder != node.facts.id);
-    if let Some(lookup) = node.lookup.get()
+    let lookup = opened.lookup.as_deref();
+    if let Some(lookup) = lookup
         && lookup.decides()
         && !follows
     {
@@ -100,7 +105,6 @@ async fn decide(
         generation: node.facts.generation,
         claim: claim.as_ref(),
     };
-    let lookup = node.lookup.get();
     if let Some(what) = lookup.and_then(|lookup| lookup.waits_for(rules::is_alone(own, answers))) {
         return Ok(Err(what));
     }
@@ -113,7 +117,7 @@ async fn decide(
             ))
         }
         Next::Claim { supporters } => match claim_founding(node, claim).await? {
-            Ok(claim) => Ok(ask_support(node, peers, claim, &supporters).await),
+            Ok(claim) => Ok(ask_support(node, &opened.peers, claim, &supporters).await),
             Err(why) => Ok(Err(why)),
         },
     }
@@ -151,7 +155,7 @@ async fn ask_all(
     node: &SharedNode,
     peers: &Peers,
     claim: Option<&FoundingClaim>,
-) -> Result<Box<Welcome>, BTreeMap<String, SeedAnswer>> {
+) -> Result<Box<Welcome>, BTreeMap<String, Result<Standing, NotAdmitted>>> {
     let founder = claim.map(|claim| claim.address.clone());
     let seeds = node.seeds.borrow().clone();
     let mut next: BTreeSet<String> = seeds.into_iter().chain(founder).collect();
@@ -190,9 +194,9 @@ async fn ask_all(
     Err(answers)
 }
 
-fn only_itself(address: &str) -> String {
+fn only_itself(address: &str) -> NotAdmitted {
     let address = address.to_owned();
-    JoinRefusal::OnlyItself { address }.to_string()
+    NotAdmitted::Later(JoinRefusal::OnlyItself { address }.to_string())
 }
 
 /// Whether a connection to `address` always leads to this node. Behind the address of a load balancer there
@@ -235,11 +239,11 @@ enum Asked {
     Standing(Standing),
 }
 
-async fn ask(node: &SharedNode, peers: &Peers, address: &str) -> Result<Asked, String> {
+async fn ask(node: &SharedNode, peers: &Peers, address: &str) -> Result<Asked, NotAdmitted> {
     let refused = match seeds::ask(node, peers, address).await {
         Ok(welcome) => return Ok(Asked::Welcome(Box::new(welcome))),
-        Err(NotAdmitted::Later(why)) => why,
-        Err(NotAdmitted::Never(foreign)) => return Err(foreign.why),
+        Err(never @ NotAdmitted::Never(_)) => return Err(never),
+        Err(refused) => refused,
     };
     // a member of a cluster has said why it does not admit this node
     match standing(peers, address).await {
@@ -295,11 +299,7 @@ async fn ask_support(
                 peer.node_id
             ));
         }
-        match formation_response(address, response)? {
-            FormationResponse::Agreed => Ok(()),
-            FormationResponse::Declined { reason } => Err(format!("{address}: {reason}")),
-            FormationResponse::Standing(_) => Err(format!("{address}: unexpected answer")),
-        }
+        agreed(address, formation_response(address, response)?)
     });
     let answers: Vec<Result<(), String>> = stream::iter(asked)
         .buffer_unordered(AT_ONCE)
@@ -324,6 +324,15 @@ pub async fn formation(
     let answer = peers.call_address(address, request, ANSWER_TIME).await;
     let (_, response) = answer.map_err(|error| error.to_string())?;
     formation_response(address, response)
+}
+
+/// Fails with the reason unless the node at `address` agreed.
+pub fn agreed(address: &str, response: FormationResponse) -> Result<(), String> {
+    match response {
+        FormationResponse::Agreed => Ok(()),
+        FormationResponse::Declined { reason } => Err(format!("{address}: {reason}")),
+        FormationResponse::Standing(_) => Err(format!("{address}: unexpected answer")),
+    }
 }
 
 fn formation_response(address: &str, response: Response) -> Result<FormationResponse, String> {

@@ -93,10 +93,9 @@ pub struct IdConflict {
 }
 
 impl IdConflict {
-    /// Takes what the seeds answered in one round.
-    pub fn observe<'a>(&mut self, reasons: impl Iterator<Item = &'a str>) -> Result<(), Failure> {
-        let mut in_use = reasons.filter(|reason| reason.ends_with("[ID_IN_USE]"));
-        let Some(reason) = in_use.next() else {
+    /// Takes the result of one round: the reason, if a seed said that the ID is in use.
+    pub fn observe(&mut self, in_use: Option<&str>) -> Result<(), Failure> {
+        let Some(reason) = in_use else {
             self.since = None;
             return Ok(());
         };
@@ -109,6 +108,11 @@ impl IdConflict {
 }
 
 impl JoinRefusal {
+    /// Parses a reason that a seed sent. The released wire format has the code only at the end of the text.
+    pub fn is_id_in_use(reason: &str) -> bool {
+        reason.ends_with("[ID_IN_USE]")
+    }
+
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoCluster => "NO_CLUSTER",
@@ -350,7 +354,8 @@ mod tests {
                     .checked_sub(Duration::from_secs(ago))
                     .expect("time");
             }
-            conflict.observe([reason].into_iter()).is_ok()
+            let in_use = JoinRefusal::is_id_in_use(reason).then_some(reason);
+            conflict.observe(in_use).is_ok()
         };
         assert!(observe(&in_use, 0) && observe(&in_use, 20));
         assert!(observe("seed:1: connection refused", 40) && observe(&in_use, 0));

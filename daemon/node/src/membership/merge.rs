@@ -264,7 +264,7 @@ async fn ask_seeds(
         if until.is_some_and(|until| Instant::now() + next > until) {
             return Outcome::Silent(reasons);
         }
-        if node.store.get().is_none() {
+        if node.stage().store().is_none() {
             reporter.report_seeds(node, &reasons);
         }
         sleep(next).await;

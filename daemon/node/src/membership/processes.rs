@@ -19,7 +19,9 @@ use ringmaster_shared::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{Node, data_dir::on_disk, running::Running, watchers::is_unseen};
+use crate::{
+    Node, SharedNode, data_dir::on_disk, membership::remembered::is_unseen, stage::Running,
+};
 
 const EVERY: Duration = Duration::from_secs(2);
 /// Between two rounds while the member list changes.
@@ -32,53 +34,45 @@ const AT_ONCE: usize = 8;
 /// A member starts or stops to accept connections when one of these changes.
 type Phase = (Generation, MemberStatus, Lifecycle);
 
-pub fn spawn(running: &Running) {
-    let node = running.clone();
-    tokio::spawn(async move {
-        let mut lists = node.gossip.watch();
-        let mut known: HashMap<NodeId, Phase> = HashMap::new();
-        loop {
-            let members = lists.borrow_and_update().clone();
-            let mut asked = Vec::new();
-            for (id, phase) in to_ask(&node, &members, &known) {
-                if known.insert(id.clone(), phase) != Some(phase) {
-                    // what failed before says nothing about the path
-                    node.peers.forget_path(&id);
-                }
-                asked.push(id);
+pub(crate) async fn track(node: SharedNode, running: Arc<Running>) {
+    let mut lists = running.gossip.watch();
+    let mut known: HashMap<NodeId, Phase> = HashMap::new();
+    loop {
+        let members = lists.borrow_and_update().clone();
+        let mut asked = Vec::new();
+        for (id, phase) in to_ask(&node, &running, &members, &known) {
+            if known.insert(id.clone(), phase) != Some(phase) {
+                // what failed before says nothing about the path
+                running.peers.forget_path(&id);
             }
-            let asked = asked.iter().map(|id| async {
-                // tried again while it fails
-                let _ = timeout(ANSWER_TIME, node.peers.introduce(id)).await;
-            });
-            asked.collect::<FuturesUnordered<_>>().collect::<()>().await;
-            known.retain(|id, _| members.iter().any(|m| m.state.id == *id));
-            remember(&node, &members).await;
-            tokio::select! {
-                () = node.stop.cancelled() => return,
-                () = sleep(EVERY) => {}
-                changed = lists.changed() => {
-                    if changed.is_err() {
-                        return;
-                    }
-                    sleep(PAUSE).await;
-                }
-            }
+            asked.push(id);
         }
-    });
+        let asked = asked.iter().map(|id| async {
+            // tried again while it fails
+            let _ = timeout(ANSWER_TIME, running.peers.introduce(id)).await;
+        });
+        asked.collect::<FuturesUnordered<_>>().collect::<()>().await;
+        known.retain(|id, _| members.iter().any(|m| m.state.id == *id));
+        remember(&node, &running, &members).await;
+        match timeout(EVERY, lists.changed()).await {
+            Ok(Ok(())) => sleep(PAUSE).await,
+            Ok(Err(_)) => return,
+            Err(_) => {}
+        }
+    }
 }
 
 /// Connects to all members that should accept it. Returns those that do not.
 pub async fn try_paths(node: &Node) -> Vec<UnreachedMember> {
-    let (Some(gossip), Some(peers)) = (node.gossip.get(), node.peers.get()) else {
+    let Some(running) = node.running() else {
         return Vec::new();
     };
-    let members = gossip.members();
+    let members = running.gossip.members();
     let others = members
         .iter()
         .filter(|m| m.state.id != node.facts.id && accepts_connections(m));
     let tries = others.map(|m| async {
-        let tried = timeout(ANSWER_TIME, peers.introduce(&m.state.id)).await;
+        let tried = timeout(ANSWER_TIME, running.peers.introduce(&m.state.id)).await;
         let why = match tried {
             Ok(Err(error)) if error.is_unreachable() => error.to_string(),
             // any other error is an answer
@@ -104,11 +98,12 @@ fn accepts_connections(member: &MemberView) -> bool {
 
 /// The members with a new process or state, and those that this node does not reach.
 fn to_ask(
-    node: &Running,
+    node: &Node,
+    running: &Running,
     members: &[MemberView],
     known: &HashMap<NodeId, Phase>,
 ) -> Vec<(NodeId, Phase)> {
-    let unreached = node.peers.unreached();
+    let unreached = running.peers.unreached();
     let others = members
         .iter()
         .filter(|m| m.state.id != node.facts.id && accepts_connections(m));
@@ -139,18 +134,18 @@ fn known_processes(
 }
 
 /// Publishes and persists the processes of the members, if any changed.
-async fn remember(node: &Running, members: &[MemberView]) {
+async fn remember(node: &Node, running: &Running, members: &[MemberView]) {
     let before = node.processes.borrow().clone();
     let ring = node.topology.current();
     let now = known_processes(&before, ring.as_deref(), members, |id| {
-        node.peers.process_of(id)
+        running.peers.process_of(id)
     });
     if now == *before {
         return;
     }
     let now = Arc::new(now);
     node.processes.send_replace(Arc::clone(&now));
-    let written = on_disk(&node.node, move |identity| {
+    let written = on_disk(node, move |identity| {
         identity.remember_processes((*now).clone())
     });
     if let Err(why) = written.await {

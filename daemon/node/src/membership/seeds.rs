@@ -13,7 +13,10 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{event::EventCode, id::ClusterId, topology::Topology};
 
-use crate::{SharedNode, membership::join_refusal::IdConflict};
+use crate::{
+    SharedNode,
+    membership::join_refusal::{IdConflict, JoinRefusal},
+};
 
 /// How long a seed has to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
@@ -39,7 +42,25 @@ pub struct Welcome {
 pub enum NotAdmitted {
     /// It may later.
     Later(String),
+    /// A member with this node's ID is considered alive. It may be a process that has just died.
+    IdInUse(String),
     Never(Foreign),
+}
+
+impl NotAdmitted {
+    pub fn into_reason(self) -> String {
+        match self {
+            Self::Later(why) | Self::IdInUse(why) | Self::Never(Foreign { why, .. }) => why,
+        }
+    }
+
+    /// The first reason that is a conflict of IDs.
+    pub fn id_in_use<'a>(refusals: impl IntoIterator<Item = &'a Self>) -> Option<&'a str> {
+        refusals.into_iter().find_map(|refusal| match refusal {
+            Self::IdInUse(why) => Some(why.as_str()),
+            Self::Later(_) | Self::Never(_) => None,
+        })
+    }
 }
 
 /// A seed of another cluster.
@@ -85,8 +106,7 @@ impl JoinRefused {
                         foreign.why
                     ));
                 }
-                let keys = node.store.get().map_or(0, |store| store.stats().keys);
-                foreign.failure(keys)
+                foreign.failure(node.store_stats().keys)
             }
             Self::Broken(failure) => failure,
         }
@@ -114,28 +134,29 @@ pub async fn join_through(
     let mut reporter = WaitReporter::default();
     let mut conflict = IdConflict::default();
     for attempt in 0_u32.. {
-        let mut reasons = Vec::new();
+        let mut refusals = Vec::new();
         let mut first_foreign = None;
         for seed in seeds {
             match ask(node, peers, seed).await {
                 Ok(welcome) => return Ok(welcome),
-                Err(NotAdmitted::Later(why)) => reasons.push(why),
                 Err(NotAdmitted::Never(foreign)) => {
                     first_foreign.get_or_insert(foreign);
                 }
+                Err(refusal) => refusals.push(refusal),
             }
         }
         if let Some(mut foreign) = first_foreign {
-            foreign.others_are_silent = !reasons.is_empty();
+            foreign.others_are_silent = !refusals.is_empty();
             if meanwhile == WaitMode::Serves || !foreign.others_are_silent {
                 return Err(JoinRefused::Foreign(foreign));
             }
-            reasons.push(foreign.why);
+            refusals.push(NotAdmitted::Never(foreign));
         }
         if meanwhile == WaitMode::Waits {
-            let observed = conflict.observe(reasons.iter().map(String::as_str));
+            let observed = conflict.observe(NotAdmitted::id_in_use(&refusals));
             observed.map_err(JoinRefused::Broken)?;
         }
+        let reasons: Vec<_> = refusals.into_iter().map(NotAdmitted::into_reason).collect();
         match meanwhile {
             WaitMode::Waits => reporter.report_seeds(node, &reasons.join("; ")),
             WaitMode::Serves if attempt == 0 => {
@@ -161,7 +182,7 @@ pub async fn ask(node: &SharedNode, peers: &Peers, seed: &str) -> Result<Welcome
     };
     let answer = peers.call_address(seed, request, ANSWER_TIME).await;
     let answer = answer.map(|(_, response)| response);
-    judge(seed, decrypt(seed, encryption, &proof, answer)?)
+    parse_answer(seed, decrypt(seed, encryption, &proof, answer)?)
 }
 
 /// Decrypts the answer of a seed. Refuses a plain welcome if this node requires encryption.
@@ -186,7 +207,7 @@ fn decrypt(
     }
 }
 
-fn judge(seed: &str, answer: Result<Response, PeerError>) -> Result<Welcome, NotAdmitted> {
+fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welcome, NotAdmitted> {
     match answer {
         Ok(Response::Welcome {
             cluster_id,
@@ -208,7 +229,12 @@ fn judge(seed: &str, answer: Result<Response, PeerError>) -> Result<Welcome, Not
             others_are_silent: false,
         })),
         Ok(Response::NotReady { reason } | Response::Refused { reason, .. }) => {
-            Err(NotAdmitted::Later(format!("{seed}: {reason}")))
+            let why = format!("{seed}: {reason}");
+            Err(if JoinRefusal::is_id_in_use(&reason) {
+                NotAdmitted::IdInUse(why)
+            } else {
+                NotAdmitted::Later(why)
+            })
         }
         Ok(_) => Err(NotAdmitted::Later(format!("{seed}: unexpected answer"))),
         Err(ref error @ PeerError::WrongCluster { ref theirs, .. }) => {
@@ -298,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_of_seeds_are_judged() {
+    fn answers_of_seeds_are_parsed() {
         let t = topology(&["b"]);
         let welcome = |topology: Topology| {
             Ok(Response::Welcome {
@@ -307,7 +333,7 @@ mod tests {
                 members: Vec::new(),
             })
         };
-        assert!(judge("h:1", welcome(t.clone())).is_ok());
+        assert!(parse_answer("h:1", welcome(t.clone())).is_ok());
         let mut broken = t.clone();
         broken.table = Vec::new();
         let later = [
@@ -321,14 +347,24 @@ mod tests {
             }),
         ];
         for answer in later {
-            assert!(matches!(judge("h:1", answer), Err(NotAdmitted::Later(_))));
+            assert!(matches!(
+                parse_answer("h:1", answer),
+                Err(NotAdmitted::Later(_))
+            ));
         }
+        let in_use = JoinRefusal::IdInUse {
+            id: t.members[0].id.clone(),
+            address: "h:2".into(),
+        };
+        let reason = in_use.to_string();
+        let in_use = parse_answer("h:1", Ok(Response::NotReady { reason }));
+        assert!(matches!(in_use, Err(NotAdmitted::IdInUse(_))));
         let other = Err(PeerError::WrongCluster {
             address: "h:1".into(),
             theirs: "their-id".into(),
             ours: "our-id".into(),
         });
-        let Err(NotAdmitted::Never(foreign)) = judge("h:1", other) else {
+        let Err(NotAdmitted::Never(foreign)) = parse_answer("h:1", other) else {
             panic!("another cluster is final");
         };
         let failure = foreign.failure(300);

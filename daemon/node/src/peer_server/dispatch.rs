@@ -79,7 +79,7 @@ impl Handler for Dispatch {
             Request::Join { member, proof } => {
                 self.node.join(member, &proof, caller.directory).await
             }
-            Request::Gossip { message } => self.node.gossip(caller, message).await,
+            Request::Gossip { message } => self.node.push_pull(caller, message).await,
             Request::Members => self.node.members(),
             Request::Keyring => Response::Keyring {
                 state: self.node.encryption.as_ref().map(keys::state_of),
@@ -166,7 +166,7 @@ impl PeerServer {
         let (Some(cluster_id), Some(topology), Some(gossip)) = (
             self.identity.cluster_id(),
             self.topology.current(),
-            self.gossip.get(),
+            self.gossip(),
         ) else {
             return not_ready();
         };
@@ -206,7 +206,7 @@ impl PeerServer {
     }
 
     async fn welcome(&self, member: MemberState, directory: Option<DirectoryId>) -> Response {
-        let own = self.gossip.get().map(GossipHandle::generation);
+        let own = self.gossip().map(|gossip| gossip.generation());
         let generation = own.unwrap_or_else(|| self.identity.generation());
         if let Some(refusal) = duplicate_id(&self.node_id, generation, &member) {
             return refusal;
@@ -214,14 +214,14 @@ impl PeerServer {
         let (Some(cluster_id), Some(topology), Some(gossip)) = (
             self.identity.cluster_id(),
             self.topology.current(),
-            self.gossip.get(),
+            self.gossip(),
         ) else {
             return not_ready();
         };
         let listed = topology.directories.get(&member.id);
         let is_same = listed.is_some() && listed == directory.as_ref();
         if topology.contains(&member.id)
-            && let Some(refusal) = namesake(gossip, &member, is_same)
+            && let Some(refusal) = namesake(&gossip, &member, is_same)
         {
             return Response::NotReady {
                 reason: refusal.to_string(),
@@ -246,8 +246,8 @@ impl PeerServer {
         }
     }
 
-    async fn gossip(&self, caller: &Caller, message: Vec<u8>) -> Response {
-        let Some(gossip) = self.gossip.get() else {
+    async fn push_pull(&self, caller: &Caller, message: Vec<u8>) -> Response {
+        let Some(gossip) = self.gossip() else {
             return not_ready();
         };
         match gossip.exchange(&caller.node_id, message).await {
@@ -266,7 +266,7 @@ impl PeerServer {
     }
 
     fn members(&self) -> Response {
-        match self.gossip.get() {
+        match self.gossip() {
             Some(gossip) => Response::Members {
                 members: gossip.states(),
             },
@@ -277,11 +277,11 @@ impl PeerServer {
     /// Whether the cluster has admitted this process. A node that merges into another cluster has its ID before
     /// that; members may take it for an earlier process, and push it their ring.
     fn is_admitted(&self) -> bool {
-        self.gossip.get().is_some() || self.topology.current().is_some()
+        self.gossip().is_some() || self.topology.current().is_some()
     }
 
     fn observe(&self, marks: &ViewDigest) -> Response {
-        match self.gossip.get() {
+        match self.gossip() {
             Some(gossip) => Response::Observed {
                 sighting: view_diff::diff(&gossip.members(), marks),
             },

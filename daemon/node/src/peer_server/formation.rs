@@ -3,10 +3,7 @@
 
 use std::sync::Arc;
 
-use ringd_gossip::{
-    GossipHandle,
-    encryption::joining::{self, JoinCheck},
-};
+use ringd_gossip::encryption::joining::{self, JoinCheck};
 use ringd_rpc::frames::{
     ADDRESSES_MAX, FormationRequest, FormationResponse, RefusalCode, Response, Signed, Standing,
 };
@@ -70,9 +67,7 @@ impl PeerServer {
             }
             FormationRequest::Merge { seeds, from } => self.merge(seeds, &from),
             // gossip reads the port already, and detects blocked UDP itself
-            FormationRequest::Heard { .. } if self.gossip.get().is_some() => {
-                FormationResponse::Agreed
-            }
+            FormationRequest::Heard { .. } if self.gossip().is_some() => FormationResponse::Agreed,
             FormationRequest::Heard { number } => {
                 if self.formation.arrived.wait_for(number).await {
                     FormationResponse::Agreed
@@ -104,7 +99,7 @@ impl PeerServer {
         let alone = ring.is_some_and(|ring| {
             ring.members.len() == 1 && ring.contains(&self.node_id) && ring.transition.is_none()
         });
-        let members = self.gossip.get().map(GossipHandle::members);
+        let members = self.gossip().map(|gossip| gossip.members());
         let others = members.iter().flat_map(|members| members.iter());
         let joining = others
             .filter(|m| m.state.id != self.node_id && m.state.status.is_reachable())

@@ -1,9 +1,6 @@
 //! Engines that reach each other over TCP through a real peer server. Both sides count refusals.
 
-use std::{
-    net::UdpSocket,
-    sync::{Arc, OnceLock},
-};
+use std::{net::UdpSocket, sync::Arc};
 
 use axum::{Router, extract::Request as HttpRequest, routing::any};
 use prometheus_client::metrics::histogram::Histogram;
@@ -19,7 +16,12 @@ use ringd_gossip::{
     encryption::{Encryption, Verify, joining::Proof},
     testing::{Engine, GENEROUS, cluster, id, member, quick, topology},
 };
-use ringd_replication::{clock::HybridClock, incoming_hints::IncomingHints, promises::Promises};
+use ringd_replication::{
+    clock::HybridClock,
+    incoming_hints::IncomingHints,
+    promises::Promises,
+    testing::lab::{TestCluster, settled},
+};
 use ringd_rpc::{
     accept::PEER_PATH,
     frames::{MemberState, RefusalCode, Request, Response},
@@ -33,7 +35,7 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
     topology::{RingMember, Topology},
 };
-use tokio::{net::TcpListener, task::AbortHandle};
+use tokio::{net::TcpListener, sync::watch, task::AbortHandle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{FormationParts, PeerServer};
@@ -43,6 +45,7 @@ use crate::{
     config::{Config, layers::Layers},
     membership::seeds::{WaitMode, join_through},
     restart::orders,
+    stage::{Opened, Running, Stage},
 };
 
 const THEIRS: &str = "11111111-2f43-4a52-9f7e-3c1de9c0a111";
@@ -54,6 +57,9 @@ struct TestNode {
     encryption: Option<Encryption>,
     topology: TopologyHandle,
     peers: Peers,
+    server: Arc<PeerServer>,
+    /// Provides the coordinator, which these tests do not use.
+    lab: TestCluster,
     accepting: AbortHandle,
     _stop: DropGuard,
     data_dir: tempfile::TempDir,
@@ -94,8 +100,16 @@ impl TestNode {
             Build::default(),
         )
         .expect("starts");
-        let _ = node.gossip.set(self.engine.handle.clone());
-        let _ = node.peers.set(self.peers.clone());
+        node.enter(Stage::Running(Arc::new(Running {
+            opened: Opened {
+                store: self.server.store.clone(),
+                peers: self.peers.clone(),
+                server: self.server.clone(),
+                lookup: None,
+            },
+            gossip: self.engine.handle.clone(),
+            coordinator: self.lab.node("a").coordinator.clone(),
+        })));
         node
     }
 }
@@ -176,12 +190,13 @@ async fn start_node_in(
         incoming_hints: IncomingHints::default(),
         own_writes: Arc::default(),
         grace_ms: 600_000,
-        gossip: Arc::new(OnceLock::from(handle.clone())),
+        gossip: watch::channel(Some(handle.clone())).1,
         formation: FormationParts::for_tests(),
         tls: None,
         stop: stop.clone(),
     });
-    let handler = any(move |request: HttpRequest| Arc::clone(&server).upgrade(request));
+    let shared = Arc::clone(&server);
+    let handler = any(move |request: HttpRequest| Arc::clone(&shared).upgrade(request));
     let app = Router::new().route(PEER_PATH, handler);
     let serving = tokio::spawn(async move { axum::serve(listener, app).await });
     TestNode {
@@ -196,6 +211,8 @@ async fn start_node_in(
         encryption,
         topology,
         peers,
+        server,
+        lab: TestCluster::start(&settled(1, &["a"]), &["a"]),
         accepting: serving.abort_handle(),
         _stop: stop.drop_guard(),
         data_dir,
@@ -288,12 +305,7 @@ async fn a_process_that_took_a_later_generation_is_admitted_with_it() {
             let seeds = std::slice::from_ref(seed);
             let join = tokio::time::timeout(
                 GENEROUS,
-                join_through(
-                    &node,
-                    node.peers.get().expect("set"),
-                    seeds,
-                    WaitMode::Serves,
-                ),
+                join_through(&node, &other.peers, seeds, WaitMode::Serves),
             );
             let join = join.await.expect("admitted at once");
             assert_eq!(join.expect("of this cluster").seed, *seed);
@@ -386,15 +398,10 @@ async fn a_node_with_an_earlier_generation_is_sent_the_later_one() {
         drop(identity);
         let seeds = std::slice::from_ref(&here.engine.address);
         let join = async |node: &TestNode| {
-            let node = node.shared_node();
+            let (peers, node) = (&node.peers, node.shared_node());
             let joining = tokio::time::timeout(
                 GENEROUS,
-                join_through(
-                    &node,
-                    node.peers.get().expect("set"),
-                    seeds,
-                    WaitMode::Serves,
-                ),
+                join_through(&node, peers, seeds, WaitMode::Serves),
             );
             let welcome = joining.await.expect("admitted at once");
             welcome.expect("of this cluster").members

@@ -1,7 +1,5 @@
 //! Join requests to a whole server without gossip: valid ones are answered with `NotReady`.
 
-use std::sync::OnceLock;
-
 use ringd_base::time::unix_ms;
 use ringd_gossip::encryption::Verify;
 use ringd_replication::testing::id;
@@ -56,7 +54,7 @@ impl TestServer {
             incoming_hints: IncomingHints::default(),
             own_writes: Arc::default(),
             grace_ms: 600_000,
-            gossip: Arc::new(OnceLock::new()),
+            gossip: tokio::sync::watch::channel(None).1,
             formation: FormationParts::for_tests(),
             tls: None,
             stop: CancellationToken::new(),

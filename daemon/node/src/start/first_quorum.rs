@@ -7,20 +7,20 @@ use ringd_base::lifecycle::{Control, facts::ProcessPhase};
 use ringd_gossip::Members;
 use tokio::{sync::watch, time::timeout};
 
-use crate::{running::Running, status::health::SETTLE_MS};
+use crate::{SharedNode, stage::Running, status::health::SETTLE_MS};
 
 /// The node runs, and serves as soon as it knows a quorum. If there is none, it serves after a moment and
 /// reports that: clients then get the reason, and this node takes part in the cluster like any other.
-pub fn spawn(running: &Running) {
-    let node = running.node.clone();
+pub fn spawn(node: &SharedNode, running: &Running) {
     let members = running.gossip.watch();
     let missing = node.views().quorum.awaited();
     node.control.update(|facts| {
         facts.phase = ProcessPhase::Running;
         facts.waiting_for = missing;
     });
-    tokio::spawn(async move {
-        find(&node.control, members, || node.views().quorum.awaited()).await;
+    let shared = node.clone();
+    node.spawn_until_stopped(async move {
+        find(&shared.control, members, || shared.views().quorum.awaited()).await;
     });
 }
 

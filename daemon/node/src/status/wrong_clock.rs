@@ -9,7 +9,11 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// How this clock differs from the majority of the members, if by more than timestamps may differ: then
 /// other nodes refuse this node's writes, or it refuses theirs. `ahead`: by how many ms the others are ahead.
 /// Two members cannot tell whose clock is wrong.
-pub fn judge(ring: &Topology, me: &NodeId, ahead: &HashMap<NodeId, i64>) -> Option<String> {
+pub fn offset_message(
+    ring: &Topology,
+    me: &NodeId,
+    ahead: &HashMap<NodeId, i64>,
+) -> Option<String> {
     let others = ring.members.iter().filter(|m| m.id != *me);
     let known: Vec<i64> = others.filter_map(|m| ahead.get(&m.id).copied()).collect();
     let is_far = |ms: &&i64| ms.unsigned_abs() > MAX_DRIFT_MS;
@@ -66,7 +70,7 @@ mod tests {
         for (members, ahead, wants) in cases {
             let ring = topology(members);
             let ahead = ahead.iter().map(|(name, ms)| (id(name), *ms)).collect();
-            let found = judge(&ring, &id("a"), &ahead);
+            let found = offset_message(&ring, &id("a"), &ahead);
             assert_eq!(found.is_some(), wants.is_some(), "{members:?} {ahead:?}");
             assert!(
                 found

@@ -24,7 +24,7 @@ use ringmaster_shared::{
 
 use super::{
     audit::{log_request, reason},
-    error::{ApiError, ApiResult, not_serving},
+    error::{ApiError, ApiResult, running},
     procedure,
     query::{NoParameters, Query},
 };
@@ -282,7 +282,7 @@ pub async fn refill(
         ));
     }
     running_only(&node, "refilled")?;
-    let coordinator = node.coordinator.get().ok_or_else(|| not_serving(&node))?;
+    let coordinator = &running(&node)?.coordinator;
     let why = reason(order.reason.as_deref());
     let Some(stuck) = coordinator.accept_loss() else {
         if node.topology.acceptor_state_lost().is_none() {
@@ -323,7 +323,7 @@ pub async fn repair(
     State(node): State<SharedNode>,
     _: NoQuery,
 ) -> ApiResult<(StatusCode, Json<RepairResponse>)> {
-    let coordinator = node.coordinator.get().ok_or_else(|| not_serving(&node))?;
+    let coordinator = &running(&node)?.coordinator;
     log_request(&node, "repair");
     let started = coordinator.repair_now();
     let message = if started {

@@ -61,8 +61,8 @@ impl Front {
         );
         let node = node.unwrap_or_else(|error| panic!("{error}"));
         node.lifecycle.set(Lifecycle::Serving, None);
-        let coordinator = lab.node("a").coordinator.clone();
-        assert!(node.coordinator.set(coordinator).is_ok());
+        let a = lab.node("a");
+        ringd_node::testing::run_with(&node, a.replica.store.clone(), a.coordinator.clone());
         Self {
             lab,
             node,

@@ -271,7 +271,7 @@ pub async fn list(
     let _slot = service.admission_slot()?;
     let timeout = node.config.limits.request_timeout;
     let found = service
-        .coordinator
+        .coordinator()
         .list(&page.prefix, after.as_deref(), limit, timeout)
         .await?;
     Ok(Json(ListResponse {
@@ -301,7 +301,7 @@ pub async fn replicas(
     let service = DataService::open(&node)?;
     let _slot = service.admission_slot()?;
     let timeout = node.config.limits.request_timeout;
-    let (partition, replicas) = service.coordinator.replicas(&key, timeout).await;
+    let (partition, replicas) = service.coordinator().replicas(&key, timeout).await;
     Ok(Json(ReplicasResponse {
         key: key.to_string(),
         partition,

@@ -1,13 +1,15 @@
 //! The one error format. A handler returns an [`ApiError`]; `framing` renders it, because only
 //! there the request's id is known.
 
+use std::sync::Arc;
+
 use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use ringd_base::lifecycle::LifecycleState;
-use ringd_node::Node;
+use ringd_node::{Node, stage::Running};
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 use ringmaster_shared::error::{ErrorBody, ErrorCode};
 use serde_json::{Value, json};
@@ -124,6 +126,11 @@ impl ApiError {
         }
         response
     }
+}
+
+/// The parts of the node, or the error of one that does not run yet.
+pub fn running(node: &Node) -> ApiResult<Arc<Running>> {
+    node.running().ok_or_else(|| not_serving(node))
 }
 
 /// The error of a node that does not serve.

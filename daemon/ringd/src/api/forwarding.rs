@@ -124,7 +124,7 @@ fn serves(node: &Node) -> bool {
         node.lifecycle.get(),
         Lifecycle::Serving | Lifecycle::Recovering
     );
-    open && node.coordinator.get().is_some()
+    open && node.running().is_some()
 }
 
 enum Forwarded {
@@ -199,8 +199,8 @@ fn starts(node: &Node) -> bool {
 /// The members that accept client requests, in random order. Those that gossip suspects come last: most
 /// of them still answer.
 fn targets(node: &Node) -> Vec<Target> {
-    let mut targets = match node.gossip.get() {
-        Some(gossip) => serving(node, &gossip.members()),
+    let mut targets = match node.running() {
+        Some(running) => serving(node, &running.gossip.members()),
         // gossip starts only after the store was opened, which takes long for a large one
         None if starts(node) => remembered(node),
         None => Vec::new(),

@@ -6,7 +6,6 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use ringd_gossip::GossipHandle;
 use ringd_node::{Node, SharedNode};
 use ringmaster_shared::{
     api::{
@@ -21,7 +20,7 @@ use ringmaster_shared::{
 
 use super::{
     audit::log_request,
-    error::{ApiError, ApiResult, not_serving},
+    error::{ApiError, ApiResult, running},
     query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;
@@ -42,10 +41,10 @@ pub async fn gossip_status(
     State(node): State<SharedNode>,
     _: NoQuery,
 ) -> Json<GossipStatusResponse> {
-    Json(match node.gossip.get() {
-        Some(gossip) => GossipStatusResponse {
-            gossip_status: gossip.status(),
-            config: gossip.config_info(),
+    Json(match node.running() {
+        Some(running) => GossipStatusResponse {
+            gossip_status: running.gossip.status(),
+            config: running.gossip.config_info(),
         },
         None => silent(&node),
     })
@@ -66,9 +65,8 @@ pub async fn rumors(State(node): State<SharedNode>, _: NoQuery) -> Json<RumorsRe
     Json(RumorsResponse {
         current_node: node.facts.id.clone(),
         rumors: node
-            .gossip
-            .get()
-            .map(GossipHandle::rumors)
+            .running()
+            .map(|running| running.gossip.rumors())
             .unwrap_or_default(),
     })
 }
@@ -87,7 +85,7 @@ pub async fn join(
     let order: JoinRequest = api.bodies.json(&headers, body).await?;
     let address = ringd_base::address::check_address(&order.address)
         .map_err(|why| ApiError::bad_request(format!("address: {why}")))?;
-    let gossip = node.gossip.get().ok_or_else(|| not_serving(&node))?;
+    let gossip = &running(&node)?.gossip;
     log_request(&node, &format!("exchange members with {address}"));
     let found = gossip.contact(&address).await.map_err(|e| {
         ApiError::new(

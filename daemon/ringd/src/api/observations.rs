@@ -94,11 +94,12 @@ async fn ask_all(node: &Node) -> Round {
 }
 
 async fn ask(node: &Node, id: NodeId, views: &[MemberView], marks: &ViewDigest) -> ObserverAnswer {
-    let told = match node.peers.get() {
-        Some(peers) => {
+    let told = match node.running() {
+        Some(running) => {
             let marks_sent = marks.clone();
             let request = PeerRequest::Observe { marks: marks_sent };
-            let answer = peers
+            let answer = running
+                .peers
                 .call(&id, Class::Control, 0, request, OBSERVE_TIME)
                 .await;
             answer

@@ -7,10 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
-use ringd_gossip::GossipHandle;
 use ringd_node::{SharedNode, status::metrics::text_format};
-use ringd_replication::coordinator::Coordinator;
-use ringd_storage::Store;
 use ringmaster_shared::{
     api::{health::StatusResponse, history::HistoryResponse, ring::ClusterResponse},
     error::ErrorCode,
@@ -62,12 +59,12 @@ const TEXT: &str = "text/plain";
         (String = "application/openmetrics-text"), (String = "text/plain")))))]
 pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQuery) -> Response {
     let views = node.views();
-    let store = node.store.get().map(Store::stats).unwrap_or_default();
-    let gossip = node.gossip.get().map(GossipHandle::status);
+    let store = node.store_stats();
+    let gossip = node.running().map(|r| r.gossip.status());
     node.metrics.set_pressure(&node.admission.pressure());
     node.metrics
         .set_dropped_log_lines(crate::logging::dropped_lines());
-    let repair = node.coordinator.get().map(Coordinator::repair_status);
+    let repair = node.running().map(|r| r.coordinator.repair_status());
     let repair = repair.unwrap_or_default();
     let text = node
         .metrics
@@ -86,11 +83,10 @@ pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQu
     responses((status = 200, body = StatusResponse)))]
 pub async fn status(State(node): State<SharedNode>, _: NoQuery) -> Json<StatusResponse> {
     let mut status = node.views().status;
-    let coordinator = node.coordinator.get();
-    status.replication.replica_latency_us =
-        coordinator.map_or_else(Default::default, Coordinator::replica_latency_us);
-    status.replication.replica_fastest_us =
-        coordinator.map_or_else(Default::default, Coordinator::replica_fastest_us);
+    if let Some(running) = node.running() {
+        status.replication.replica_latency_us = running.coordinator.replica_latency_us();
+        status.replication.replica_fastest_us = running.coordinator.replica_fastest_us();
+    }
     Json(status)
 }
 

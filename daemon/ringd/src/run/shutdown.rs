@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, time};
+use ringd_gossip::GossipHandle;
 use ringd_node::{
     SharedNode,
     membership::{duplicates, merge},
@@ -14,6 +15,7 @@ use ringd_node::{
     },
 };
 use ringd_replication::coordinator::Coordinator;
+use ringd_storage::Store;
 use ringmaster_shared::{event::EventCode, member::STOPPING_REASON};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -39,18 +41,35 @@ pub async fn shutdown(
         received,
         cause,
     };
+    // the start has ended or was dropped, so the stage is final
+    let stage = node.stage();
     ending.during(finish_requests(node)).await;
-    ending.during(duplicates::introduce(node)).await;
-    ending.during(send_leave_message(node)).await;
+    if let Some(opened) = stage.opened() {
+        ending
+            .during(duplicates::introduce(node, &opened.peers))
+            .await;
+    }
+    if let Some(running) = stage.running() {
+        ending
+            .during(send_leave_message(node, &running.gossip))
+            .await;
+    }
     // a node that restarts keeps its registration
-    if let Some(lookup) = node.lookup.get()
+    if let Some(lookup) = stage.opened().and_then(|opened| opened.lookup.as_ref())
         && !matches!(ending.cause, Cause::Replace(_))
     {
         ending.during(lookup.remove()).await;
     }
     node.stop.cancel();
-    ending.during(close_coordinator(node)).await;
-    let closed = ending.during(close_store(node)).await;
+    if let Some(running) = stage.running() {
+        ending
+            .during(close_coordinator(running.coordinator.clone()))
+            .await;
+    }
+    let closed = match stage.store() {
+        Some(store) => ending.during(close_store(store)).await,
+        None => Ok(()),
+    };
     ending.during(server.close(LAST_ANSWERS)).await;
     let end = match ending.decide().await {
         Cause::Stop { .. } => {
@@ -174,7 +193,7 @@ fn show_waiting(node: &SharedNode, cause: &Cause) {
 async fn finish_requests(node: &SharedNode) {
     let until = Instant::now() + node.config.limits.drain_timeout;
     let under_way = || {
-        let coordinated = node.coordinator.get().map_or(0, Coordinator::in_flight);
+        let coordinated = node.running().map_or(0, |r| r.coordinator.in_flight());
         let coordinated = i64::try_from(coordinated).unwrap_or(i64::MAX);
         coordinated.max(node.metrics.requests_in_flight())
     };
@@ -188,10 +207,7 @@ async fn finish_requests(node: &SharedNode) {
     }
 }
 
-async fn send_leave_message(node: &SharedNode) {
-    let Some(gossip) = node.gossip.get() else {
-        return;
-    };
+async fn send_leave_message(node: &SharedNode, gossip: &GossipHandle) {
     let announced = async {
         if node.identity.departure().is_some() {
             gossip.announce_left().await;
@@ -207,20 +223,14 @@ async fn send_leave_message(node: &SharedNode) {
 }
 
 /// If this fails, the next process takes a new actor, as after a crash.
-async fn close_coordinator(node: &SharedNode) {
-    let Some(coordinator) = node.coordinator.get().cloned() else {
-        return;
-    };
+async fn close_coordinator(coordinator: Coordinator) {
     let closing = tokio::task::spawn_blocking(move || coordinator.close());
     if let Ok(Ok(Err(error))) = timeout(CLOSE, closing).await {
         tracing::warn!("stopping: cannot record that all writes have ended: {error:#}");
     }
 }
 
-async fn close_store(node: &SharedNode) -> Result<(), Failure> {
-    let Some(store) = node.store.get() else {
-        return Ok(());
-    };
+async fn close_store(store: &Store) -> Result<(), Failure> {
     if store.poisoned().is_some() {
         // closing would fail with the same error
         tracing::warn!(

@@ -73,7 +73,7 @@ pub async fn records(
     }
     let read = |max_bytes| async move {
         let _slot = service.admission_slot()?;
-        let (coordinator, timeout) = (service.coordinator, service.timeout());
+        let (coordinator, timeout) = (service.coordinator(), service.timeout());
         let page = coordinator.records(page.partition, page.after, max_bytes, timeout);
         ApiResult::Ok(page.await?)
     };

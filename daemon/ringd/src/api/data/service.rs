@@ -1,10 +1,13 @@
 //! One read or write of one key, the same for every path: admission, the coordinator, context tokens
 //! and errors.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use ringd_base::time;
-use ringd_node::{Node, admission::AdmissionSlot, status::metrics::rates::Kind};
+use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
     Condition, Coordinator, ReadOutcome, ReplicationError, WriteOutcome, WriteRequest,
 };
@@ -26,7 +29,7 @@ pub const RAW_SUFFIX: &str = ".raw";
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
     node: &'a Node,
-    pub coordinator: &'a Coordinator,
+    running: Arc<Running>,
     cluster: ClusterId,
 }
 
@@ -34,13 +37,17 @@ impl<'a> DataService<'a> {
     /// Whether the node serves was decided when the request arrived (`forwarding.rs`). A second check
     /// would refuse requests that a drain has to finish.
     pub fn open(node: &'a Node) -> ApiResult<Self> {
-        let parts = node.coordinator.get().zip(node.identity.cluster_id());
-        let (coordinator, cluster) = parts.ok_or_else(|| not_serving(node))?;
+        let parts = node.running().zip(node.identity.cluster_id());
+        let (running, cluster) = parts.ok_or_else(|| not_serving(node))?;
         Ok(Self {
             node,
-            coordinator,
+            running,
             cluster,
         })
+    }
+
+    pub fn coordinator(&self) -> &Coordinator {
+        &self.running.coordinator
     }
 
     /// An admission slot for a read.
@@ -59,7 +66,7 @@ impl<'a> DataService<'a> {
         let slot = self.admission_slot()?;
         let began = Instant::now();
         let timeout = self.node.config.limits.request_timeout;
-        let outcome = self.coordinator.read(key.clone(), level, timeout).await;
+        let outcome = self.coordinator().read(key.clone(), level, timeout).await;
         self.count(Kind::Get, began, outcome.as_ref().err());
         match &outcome {
             // larger values take longer on an idle node too
@@ -88,7 +95,7 @@ impl<'a> DataService<'a> {
             Err(ReplicationError::Deadline { .. }) => slot.ended(began.elapsed()),
             Err(_) => drop(slot),
         };
-        let outcome = self.coordinator.write_then(request, ended).await;
+        let outcome = self.coordinator().write_then(request, ended).await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome.map_err(|error| self.refusal(&key, error))
     }

@@ -1,0 +1,123 @@
+//! A returning node contacts its seeds in the background, and serves in the meantime.
+//!
+//! [`seed_step`] decides what it does about a seed of another cluster.
+
+use std::{sync::Arc, time::Duration};
+
+use ringd_base::failure::Failure;
+use ringmaster_shared::event::EventCode;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    auto_merge,
+    entry::apply_ring,
+    merge,
+    seed_step::{Comparison, ForeignSeed, SeedStep, seed_step},
+    seeds::{Foreign, JoinRefused, WaitMode, Welcome, join_through},
+};
+use crate::{SharedNode, restart::orders::Order, stage::Running};
+
+/// Between two requests to a seed of another cluster.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+pub async fn contact_seeds(node: SharedNode, running: Arc<Running>, mut seeds: Vec<String>) {
+    let node = &node;
+    let warn = |message| {
+        node.events
+            .warn(EventCode::SeedRefused, Some(&node.facts.id), message);
+    };
+    let mut silent_attempts = 0;
+    while !seeds.is_empty() {
+        let foreign = match join_through(node, &running.peers, &seeds, WaitMode::Serves).await {
+            Ok(welcome) => return on_welcome(node, &running, welcome).await,
+            Err(JoinRefused::Foreign(foreign)) => foreign,
+            Err(JoinRefused::Broken(failure)) => return refuse(node, failure).await,
+        };
+        let seed = &foreign.seed;
+        let mut comparison = Comparison::Pending;
+        loop {
+            match seed_step(known(node, &running, &foreign, comparison, silent_attempts)) {
+                SeedStep::Compare => {
+                    let decision = auto_merge::compare_clusters(node, &running, seed, true).await;
+                    comparison = decision.map_or(Comparison::Silent, Comparison::Decided);
+                    continue;
+                }
+                SeedStep::SkipLeftBehind => {
+                    warn(format!(
+                        "the seed {seed} still belongs to the cluster this node has left; name another seed, or merge that node as well"
+                    ));
+                    seeds.retain(|other| other != seed);
+                    break;
+                }
+                SeedStep::MergeByFlag => {
+                    return node.order(merge::restart_to_merge(node, seed).await).await;
+                }
+                SeedStep::MergeOurs => {
+                    if let Err(why) = auto_merge::merge_ours(node, seed).await {
+                        refuse(node, Failure::Failed(why)).await;
+                    }
+                    return;
+                }
+                SeedStep::MergeTheirs => {
+                    if let Err(why) = auto_merge::merge_theirs(node, seed).await {
+                        tracing::warn!("{why}; asking again");
+                    }
+                }
+                SeedStep::Retry => silent_attempts += 1,
+                SeedStep::Stay => {
+                    warn(format!(
+                        "{}; this node stays in its cluster. `ringmaster doctor` with a node of each proposes how to merge the two. --adopt would move this node into the other cluster",
+                        foreign.why
+                    ));
+                    seeds.retain(|other| other != seed);
+                }
+                SeedStep::Refuse => {
+                    return refuse(node, JoinRefused::Foreign(foreign).failure(node)).await;
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+            break;
+        }
+    }
+}
+
+fn known(
+    node: &SharedNode,
+    running: &Running,
+    foreign: &Foreign,
+    comparison: Comparison,
+    silent_attempts: u32,
+) -> ForeignSeed {
+    let left = node.identity.previous_cluster();
+    ForeignSeed {
+        left_behind: left.is_some() && foreign.theirs == left,
+        adopt: node.config.adopt,
+        comparison,
+        silent_attempts,
+        vacant: running.server.standing().vacant,
+        has_other_members: node
+            .topology
+            .current()
+            .is_some_and(|ring| ring.members.len() > 1),
+        others_are_silent: foreign.others_are_silent,
+    }
+}
+
+async fn refuse(node: &SharedNode, failure: Failure) {
+    let id = Some(&node.facts.id);
+    node.events
+        .error(EventCode::SeedRefused, id, failure.to_string());
+    node.order(Order::Fail(failure)).await;
+}
+
+async fn on_welcome(node: &SharedNode, running: &Running, welcome: Welcome) {
+    if let Err(failure) = apply_ring(node, welcome.topology).await {
+        tracing::warn!("{failure}");
+    }
+    // gossip retries by itself
+    let _ = timeout(
+        Duration::from_secs(20),
+        running.gossip.contact(&welcome.seed),
+    )
+    .await;
+}

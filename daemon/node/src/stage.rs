@@ -1,0 +1,73 @@
+//! How far the start of a node has come. A stage has all its parts, so code that takes [`Running`] cannot
+//! find one missing.
+//!
+//! The HTTP API answers in every stage, so it asks the node for the current one.
+
+use std::{ops::Deref, sync::Arc};
+
+use ringd_gossip::GossipHandle;
+use ringd_replication::coordinator::Coordinator;
+use ringd_rpc::peers::Peers;
+use ringd_storage::Store;
+
+use crate::{discovery::lookup::Lookup, peer_server::PeerServer};
+
+/// No part refers back to the node: a node that restarts inside its process has to release its data directory.
+#[derive(Default)]
+pub enum Stage {
+    /// In standby, or before the store is open.
+    #[default]
+    Closed,
+    /// The store is open, but other nodes cannot connect. A merge pushes its records in this stage.
+    Isolated(Store),
+    Opened(Opened),
+    Running(Arc<Running>),
+}
+
+/// The parts of a node that other nodes can connect to. It may have no cluster yet.
+#[derive(Clone)]
+pub struct Opened {
+    pub store: Store,
+    pub peers: Peers,
+    pub server: Arc<PeerServer>,
+    /// The discovery service, if one is configured.
+    pub lookup: Option<Arc<Lookup>>,
+}
+
+/// The parts of a node that belongs to a cluster.
+pub struct Running {
+    pub opened: Opened,
+    pub gossip: GossipHandle,
+    pub coordinator: Coordinator,
+}
+
+impl Deref for Running {
+    type Target = Opened;
+
+    fn deref(&self) -> &Opened {
+        &self.opened
+    }
+}
+
+impl Stage {
+    pub fn store(&self) -> Option<&Store> {
+        match self {
+            Self::Isolated(store) => Some(store),
+            _ => self.opened().map(|opened| &opened.store),
+        }
+    }
+
+    pub fn opened(&self) -> Option<&Opened> {
+        match self {
+            Self::Opened(opened) => Some(opened),
+            _ => self.running().map(|running| &running.opened),
+        }
+    }
+
+    pub fn running(&self) -> Option<&Arc<Running>> {
+        match self {
+            Self::Running(running) => Some(running),
+            _ => None,
+        }
+    }
+}

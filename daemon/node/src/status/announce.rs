@@ -1,0 +1,76 @@
+//! Passes each change of this node's lifecycle and ring on to gossip and to the events.
+
+use std::{sync::Arc, time::Duration};
+
+use ringd_base::lifecycle::facts::{ProcessPhase, RingPlace};
+use ringmaster_shared::{event::EventCode, member::Lifecycle};
+use tokio::time::sleep;
+
+use crate::{SharedNode, stage::Running};
+
+/// Poll interval of a node that serves, until every key has a quorum.
+const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// That the node serves is an event once every key has a quorum. Until then its requests fail, and the poller
+/// reports the lost quorum.
+pub async fn lifecycle(node: SharedNode) {
+    let mut states = node.lifecycle.watch();
+    let mut gossiped: Option<Lifecycle> = None;
+    let mut logged: Option<Lifecycle> = None;
+    loop {
+        let state = states.borrow_and_update().clone();
+        if gossiped != Some(state.lifecycle) {
+            if let Some(running) = node.running() {
+                running.gossip.set_lifecycle(state.lifecycle);
+            }
+            gossiped = Some(state.lifecycle);
+        }
+        let changed = logged != Some(state.lifecycle);
+        let is_early = changed
+            && state.lifecycle == Lifecycle::Serving
+            && node.views().quorum.counts.unavailable > 0;
+        if changed && !is_early {
+            // the steps of the shutdown are logged where they are taken, in order
+            if node.control.facts().phase != ProcessPhase::Stopping {
+                let message = state.sentence(&node.facts.id);
+                node.events
+                    .info(EventCode::LifecycleChanged, Some(&node.facts.id), message);
+            }
+            logged = Some(state.lifecycle);
+        }
+        tokio::select! {
+            () = sleep(QUORUM_POLL_INTERVAL), if is_early => {}
+            changed = states.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+pub async fn ring(node: SharedNode, running: Arc<Running>) {
+    let mut rings = node.topology.watch();
+    let mut stamp = None;
+    loop {
+        let now = node.ring_stamp();
+        if stamp.replace(now) != Some(now) {
+            running.gossip.set_ring(now);
+        }
+        update_place(&node);
+        if rings.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Updates the place of this node in the current ring.
+pub fn update_place(node: &SharedNode) {
+    let place = match node.topology.current() {
+        _ if node.identity.departure().is_some() => RingPlace::Departed,
+        Some(t) if t.is_joining(&node.facts.id) => RingPlace::Joining,
+        Some(t) if t.contains(&node.facts.id) => RingPlace::Settled,
+        _ => RingPlace::Outside,
+    };
+    let needs_refill = node.identity.needs_refill();
+    node.control.update(|facts| {
+        facts.place = place;
+        facts.needs_refill = needs_refill;
+    });
+}
