@@ -55,7 +55,7 @@ struct Refusals {
 pub struct Overloaded(String);
 
 /// For metrics and health.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Pressure {
     pub load: Load,
     pub refused: u64,

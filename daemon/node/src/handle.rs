@@ -154,7 +154,7 @@ impl Node {
             lifecycle,
             leases: Leases::default(),
             events,
-            metrics: Arc::new(Metrics::new()),
+            metrics: Arc::default(),
             orders,
             admission,
             seeds: Arc::new(watch::Sender::new(Vec::new())),

@@ -256,7 +256,7 @@ pub(crate) fn gossip_parts(
         remembered,
         peers: opened.peers.clone(),
         events: node.events.clone(),
-        round_trips: node.metrics.gossip.round_trips.clone(),
+        round_trips: node.metrics.round_trips.clone(),
         encryption: node.encryption.clone(),
         stop: node.stop.clone(),
     }

@@ -329,7 +329,7 @@ impl Controller {
 }
 
 /// A snapshot of the controller.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {
     pub requests: usize,
     /// In use and limit, operations.

@@ -239,7 +239,7 @@ mod tests {
                 get(async || ApiError::new(ErrorCode::TooBusy, "no").retry_after(3)),
             );
         let frame = Frame {
-            metrics: Arc::new(Metrics::new()),
+            metrics: Arc::default(),
             epoch: Box::new(|| 7),
             refusal_wait: Box::new(|| WAIT),
             guard: BrowserGuard::default(),

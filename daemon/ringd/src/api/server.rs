@@ -391,7 +391,7 @@ mod tests {
             newcomers: 1,
             header_timeout: Duration::from_millis(200),
         };
-        let metrics = Arc::new(Metrics::new());
+        let metrics = Arc::default();
         let stop = CancellationToken::new();
         let parts = ServerParts {
             metrics: &metrics,

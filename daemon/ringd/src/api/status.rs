@@ -7,7 +7,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
-use ringd_node::{SharedNode, status::metrics::text_format};
+use ringd_node::{
+    SharedNode,
+    status::metrics::{scrape::Scrape, text_format},
+};
 use ringmaster_shared::{
     api::{health::StatusResponse, history::HistoryResponse, ring::ClusterResponse},
     error::ErrorCode,
@@ -58,17 +61,18 @@ const TEXT: &str = "text/plain";
     responses((status = 200, description = "All metrics", content(
         (String = "application/openmetrics-text"), (String = "text/plain")))))]
 pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQuery) -> Response {
-    let views = node.views();
-    let store = node.store_stats();
-    let gossip = node.running().map(|r| r.gossip.status());
-    node.metrics.set_pressure(&node.admission.pressure());
-    node.metrics
-        .set_dropped_log_lines(crate::logging::dropped_lines());
-    let repair = node.running().map(|r| r.coordinator.repair_status());
-    let repair = repair.unwrap_or_default();
-    let text = node
-        .metrics
-        .render(&views.status, &store, &repair, gossip.as_ref());
+    let running = node.running();
+    let repair = running.as_ref().map(|r| r.coordinator.repair_status());
+    let scrape = Scrape {
+        metrics: node.metrics.clone(),
+        status: node.views().status,
+        store: node.store_stats(),
+        repair: repair.unwrap_or_default(),
+        gossip: running.map(|r| r.gossip.status()),
+        pressure: node.admission.pressure(),
+        dropped_log_lines: crate::logging::dropped_lines(),
+    };
+    let text = scrape.render();
     let (media_type, version, text) = if accept::prefers(&headers, OPENMETRICS, TEXT) {
         (OPENMETRICS, "1.0.0", text)
     } else {

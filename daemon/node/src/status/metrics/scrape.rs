@@ -1,0 +1,240 @@
+//! The metrics of one request to `/metrics`, a row for each. Pure: the caller takes the snapshot.
+//!
+//! A sum since the start of the process is a counter. Everything else is a gauge.
+
+use std::{fmt, sync::Arc};
+
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, text},
+    registry::{Registry, Unit},
+};
+use ringd_replication::coordinator::RepairStatus;
+use ringd_storage::StoreStats;
+use ringmaster_shared::{
+    api::{health::StatusResponse, membership::GossipStatus},
+    member::Lifecycle,
+};
+
+use super::{
+    Metrics, gossip,
+    rows::{
+        Rows,
+        Samples::{Counters, Gauges},
+    },
+};
+use crate::admission::Pressure;
+
+pub struct Scrape {
+    pub metrics: Arc<Metrics>,
+    pub status: StatusResponse,
+    pub store: StoreStats,
+    pub repair: RepairStatus,
+    /// `None` while gossip does not run.
+    pub gossip: Option<GossipStatus>,
+    pub pressure: Pressure,
+    pub dropped_log_lines: u64,
+}
+
+impl fmt::Debug for Scrape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Scrape").finish_non_exhaustive()
+    }
+}
+
+impl Collector for Scrape {
+    fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
+        let rows = &mut Rows(encoder);
+        let silent = GossipStatus::silent(self.status.node.id.clone());
+        let gossip = self.gossip.as_ref().unwrap_or(&silent);
+        self.http(rows)?;
+        self.state(rows, gossip)?;
+        self.sums(rows)?;
+        gossip::encode(
+            rows,
+            gossip,
+            self.gossip.is_some(),
+            &self.metrics.round_trips,
+        )?;
+        self.admission(rows)
+    }
+}
+
+impl Scrape {
+    /// In the format `OpenMetrics`.
+    pub fn render(self) -> String {
+        let mut registry = Registry::with_prefix("ringd");
+        registry.register_collector(Box::new(self));
+        let mut out = String::new();
+        // writing to a String cannot fail
+        let _ = text::encode(&mut out, &registry);
+        out
+    }
+
+    #[rustfmt::skip]
+    fn http(&self, rows: &mut Rows) -> fmt::Result {
+        let metrics = &self.metrics;
+        rows.metric("http_requests", "Requests answered", None, &metrics.requests)?;
+        rows.metric("http_request_duration", "Time from head to answer", Some(&Unit::Seconds), &metrics.latency)?;
+        rows.metric("http_requests_in_flight", "Requests in flight", None, &metrics.in_flight)?;
+        let help = "Requests in flight that this node forwards, or that wait for a node that serves";
+        rows.metric("http_requests_elsewhere", help, None, &metrics.elsewhere)?;
+        rows.metric("http_connections", "Open connections", None, &metrics.connections)?;
+        rows.metric("feeds", "Open live feeds", None, &metrics.feeds)
+    }
+
+    #[rustfmt::skip]
+    fn state(&self, rows: &mut Rows, gossip: &GossipStatus) -> fmt::Result {
+        let Self { status, store, repair, .. } = self;
+        let (node, partitions, access) = (&status.node, status.replication.partitions, status.access.as_ref());
+        let unix_s = |time: jiff::Timestamp| u64::try_from(time.as_second()).unwrap_or(0);
+        let expires = access.and_then(|access| access.certificate_expires).map_or(0, unix_s);
+        let enforced = access.is_some_and(|access| access.enforced).into();
+        let build = [("version", &node.version), ("commit", &node.commit)];
+        rows.metric("build_info", "The program that this node runs; always 1", None, &Gauges(vec![(build, 1)]))?;
+        rows.gauges(&[
+            ("storage_keys", "Keys with a value on this node", store.keys),
+            ("storage_tombstones", "Tombstones on this node", store.tombstones),
+            ("storage_disk_bytes", "Bytes on disk", store.bytes_on_disk),
+            ("storage_disk_free_bytes", "Free space on the disk of the data directory", store.disk_free_bytes.unwrap_or(0)),
+            ("certificate_expiry_seconds", "When the certificate of this node expires, Unix time; 0 without TLS", expires),
+            ("access_enforced", "1 if connections without TLS and requests without a sufficient token are refused", enforced),
+            ("storage_read_only", "1 while writes are refused because the disk is nearly full", store.read_only.is_some().into()),
+            ("hints_owed", "Pending hints for nodes that do not answer", status.storage.hints_owed.values().sum()),
+            ("members", "Members known", status.replication.total_nodes as u64),
+            ("members_alive", "Members alive", status.replication.alive_nodes as u64),
+            ("ring_epoch", "Epoch of the current ring of this node", status.cluster.ring_epoch),
+            ("partitions_without_quorum", "Partitions that cannot be read or written", partitions.unavailable.into()),
+            ("partitions_incomplete", "Partitions with a replica that does not answer", (partitions.total - partitions.all_replicas).into()),
+            ("dirty_partitions", "Partitions to be compared because hints for them were dropped", repair.dirty.values().sum()),
+            ("tombstones_waiting", "Tombstones that wait for other nodes before they can be collected", repair.tombstones_waiting),
+            ("start_time_seconds", "When this process started, Unix time", unix_s(node.start_time)),
+            ("serving", "1 while this node serves clients", (node.lifecycle == Lifecycle::Serving).into()),
+            ("gossip_rumors", "Updates being spread", gossip.active_rumors as u64),
+            ("gossip_health_score", "0 is healthy; higher: this node answers late", gossip.health_score.into()),
+        ])
+    }
+
+    #[rustfmt::skip]
+    fn sums(&self, rows: &mut Rows) -> fmt::Result {
+        let (store, traffic) = (&self.store, &self.repair.traffic);
+        rows.counters(&[
+            ("storage_log_sync_ms", "Time spent in syncs of the commit log, milliseconds", store.log_sync_us / 1_000),
+        ])?;
+        for (name, help, value, old_gauge) in [
+            ("storage_log_syncs", "Syncs of the commit log", store.log_syncs, "commit_log_syncs"),
+            ("storage_log_records", "Records appended to the commit log", store.log_records, "commit_log_records"),
+            ("storage_tombstones_collected", "Tombstones removed by garbage collection", store.tombstones_forgotten, "tombstones_forgotten"),
+            ("log_dropped_lines", "Log lines that standard output did not accept", self.dropped_log_lines, "log_lines_dropped"),
+            ("admission_refusals", "Data requests refused with 429", self.pressure.refused, "admission_refused"),
+        ] {
+            rows.counters(&[(name, help, value)])?;
+            rows.deprecated(old_gauge, name, value)?;
+        }
+        rows.metric("repair_traffic", "Data that repair exchanged with other nodes", Some(&Unit::Bytes), &Counters(vec![
+            ([("direction", "sent")], traffic.sent),
+            ([("direction", "received")], traffic.received),
+        ]))?;
+        rows.deprecated("repair_sent_bytes", "repair_traffic_bytes", traffic.sent)?;
+        rows.deprecated("repair_received_bytes", "repair_traffic_bytes", traffic.received)
+    }
+
+    #[rustfmt::skip]
+    fn admission(&self, rows: &mut Rows) -> fmt::Result {
+        let load = self.pressure.load;
+        rows.gauges(&[
+            ("admission_under_way", "Data requests in flight", load.requests as u64),
+            ("admission_small_limit", "Requests admitted at once, adjusted to how long they take", load.small.1 as u64),
+            ("admission_large_bytes", "Bytes of large values being written", load.large.0 as u64),
+            ("admission_large_limit_bytes", "Bytes of large values admitted at once, adjusted to how long they take", load.large.1 as u64),
+        ])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use ringd_gossip::testing::id;
+
+    use super::*;
+    use crate::{
+        status::{health::history::HealthHistory, view},
+        testing::{facts, look},
+    };
+
+    fn scrape(metrics: Arc<Metrics>) -> Scrape {
+        let views = view::build(&facts(), &look(None, None), &mut HealthHistory::default());
+        Scrape {
+            metrics,
+            status: views.status,
+            store: StoreStats::default(),
+            repair: RepairStatus::default(),
+            gossip: None,
+            pressure: Pressure::default(),
+            dropped_log_lines: 0,
+        }
+    }
+
+    #[test]
+    fn requests_are_counted_by_method_route_and_code() {
+        let metrics = Arc::<Metrics>::default();
+        let guard = metrics.request_guard();
+        assert_eq!(metrics.requests_in_flight(), 1);
+        drop(guard);
+        assert_eq!(metrics.requests_in_flight(), 0);
+        metrics.answered("GET", "/api/v1/data/{key}", 200, Duration::from_millis(3));
+        let out = scrape(metrics).render();
+        let line =
+            r#"ringd_http_requests_total{method="GET",route="/api/v1/data/{key}",code="200"} 1"#;
+        assert!(out.contains(line), "{out}");
+        assert!(out.contains("ringd_http_request_duration_seconds_bucket"));
+        assert!(out.contains("ringd_storage_keys 0"));
+    }
+
+    /// A sum restarts at 0 with the process, which monitors expect of counters only.
+    #[test]
+    fn sums_are_counters_and_their_old_gauges_name_them() {
+        let mut scrape = scrape(Arc::default());
+        scrape.store.log_syncs = 5;
+        scrape.repair.traffic.sent = 7;
+        let mut gossip = GossipStatus::silent(id("a"));
+        gossip.rejected.insert("damaged".to_owned(), 1);
+        scrape.gossip = Some(gossip);
+        let out = scrape.render();
+        for sample in [
+            "ringd_storage_log_syncs_total 5",
+            "ringd_commit_log_syncs 5",
+            "ringd_repair_traffic_bytes_total{direction=\"sent\"} 7",
+            "ringd_repair_sent_bytes 7",
+            "ringd_repair_received_bytes 0",
+            "ringd_commit_log_records 0",
+            "ringd_tombstones_forgotten 0",
+            "ringd_gossip_rejected_messages 0",
+            "ringd_log_lines_dropped 0",
+            "ringd_admission_refused 0",
+        ] {
+            assert!(out.contains(&format!("\n{sample}\n")), "{sample}:\n{out}");
+        }
+        let types = |kind: &str| {
+            let lines = out.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+            let of_kind = lines.filter_map(|line| line.strip_suffix(kind)?.strip_suffix(' '));
+            of_kind.map(str::to_owned).collect::<Vec<_>>()
+        };
+        for gauge in types("gauge") {
+            let help = format!("# HELP {gauge} ");
+            let help = out.lines().find_map(|line| line.strip_prefix(&help));
+            let help = help.expect("each has a help text");
+            assert!(!help.contains("since the start"), "{gauge}: {help}");
+            if let Some(name) = help.strip_prefix("Deprecated: use ") {
+                let counter = name.trim_end_matches('.').trim_end_matches("_total");
+                assert!(types("counter").iter().any(|c| c == counter), "{name}");
+            }
+        }
+        let mut names: Vec<&str> = out.lines().filter(|l| l.starts_with("# TYPE")).collect();
+        let all = names.len();
+        names.sort_unstable_by_key(|line| line.split(' ').nth(2));
+        names.dedup_by_key(|line| line.split(' ').nth(2));
+        assert_eq!(names.len(), all, "two families have one name");
+    }
+}
