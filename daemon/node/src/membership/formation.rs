@@ -35,7 +35,7 @@ use crate::{
     discovery::lookup::{Decision, Lookup},
     membership::{
         join_refusal::{IdConflict, JoinRefusal},
-        seeds::{self, NotAdmitted, WaitReporter, Welcome, pause},
+        seeds::{self, BACKOFF, NotAdmitted, WaitReporter, Welcome},
     },
     stage::Opened,
 };
@@ -75,7 +75,7 @@ pub async fn form(node: &SharedNode, opened: &Opened) -> Result<Formed, Failure>
             Err(waits_for) => reporter.report(node, &waits_for),
         }
         let longest = LONGEST_PAUSE.mul_f64(rand::random_range(0.5..1.0));
-        tokio::time::sleep(pause(attempt, rand::random()).min(longest)).await;
+        tokio::time::sleep(BACKOFF.jittered(attempt).min(longest)).await;
         attempt += 1;
     }
 }

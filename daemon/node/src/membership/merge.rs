@@ -33,7 +33,7 @@ use self::{
 use crate::{
     SharedNode,
     data_dir::{STORE_DIR, on_disk},
-    membership::seeds::{WaitReporter, pause},
+    membership::seeds::{BACKOFF, WaitReporter},
     restart::{orders::Order, shutdown_cause::Started},
 };
 
@@ -236,7 +236,8 @@ async fn ask_seeds(
     let reader = ClusterReader::new(node);
     let until = patience.map(|p| Instant::now() + p);
     let mut reporter = WaitReporter::default();
-    for attempt in 0_u32.. {
+    let mut attempt = 0;
+    loop {
         let mut reasons = Vec::new();
         let mut nothing = None;
         for seed in seeds {
@@ -260,7 +261,7 @@ async fn ask_seeds(
             return Outcome::Nothing(why);
         }
         let reasons = reasons.join("; ");
-        let next = pause(attempt, rand::random());
+        let next = BACKOFF.jittered(attempt);
         if until.is_some_and(|until| Instant::now() + next > until) {
             return Outcome::Silent(reasons);
         }
@@ -268,8 +269,8 @@ async fn ask_seeds(
             reporter.report_seeds(node, &reasons);
         }
         sleep(next).await;
+        attempt += 1;
     }
-    Outcome::Silent("a bug: the node stopped asking the seeds".into())
 }
 
 /// An `--adopt` flag that stays in a script must not move a node back and forth.

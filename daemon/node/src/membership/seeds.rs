@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringd_base::failure::Failure;
+use ringd_base::{backoff::Backoff, failure::Failure};
 use ringd_gossip::encryption::{
     Encryption,
     joining::{self, Proof},
@@ -20,9 +20,8 @@ use crate::{
 
 /// How long a seed has to answer.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-/// Short, because a seed that was started together with this node is ready soon.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+/// Begins short, because a seed that was started together with this node is ready soon.
+pub const BACKOFF: Backoff = Backoff::from_millis(50, 5_000);
 /// An unchanged wait is logged again after this time.
 const LOG_AGAIN: Duration = Duration::from_secs(60);
 /// Another reason is logged after this time: behind a load balancer, each attempt has its own.
@@ -130,10 +129,10 @@ pub async fn join_through(
     seeds: &[String],
     meanwhile: WaitMode,
 ) -> Result<Welcome, JoinRefused> {
-    let bug = |what: &str| JoinRefused::Broken(Failure::Failed(format!("a bug: {what}")));
     let mut reporter = WaitReporter::default();
     let mut conflict = IdConflict::default();
-    for attempt in 0_u32.. {
+    let mut attempt = 0;
+    loop {
         let mut refusals = Vec::new();
         let mut first_foreign = None;
         for seed in seeds {
@@ -167,9 +166,9 @@ pub async fn join_through(
             }
             WaitMode::Serves => {}
         }
-        tokio::time::sleep(pause(attempt, rand::random())).await;
+        tokio::time::sleep(BACKOFF.jittered(attempt)).await;
+        attempt += 1;
     }
-    Err(bug("the node stopped asking the seeds"))
 }
 
 pub async fn ask(node: &SharedNode, peers: &Peers, seed: &str) -> Result<Welcome, NotAdmitted> {
@@ -249,12 +248,6 @@ fn parse_answer(seed: &str, answer: Result<Response, PeerError>) -> Result<Welco
     }
 }
 
-/// Exponential backoff with a limit; `random` takes between half of the pause and all of it.
-pub fn pause(attempt: u32, random: f64) -> Duration {
-    let doubled = FIRST_PAUSE.saturating_mul(1 << attempt.min(10));
-    doubled.min(LONGEST_PAUSE).mul_f64(0.5 + random / 2.0)
-}
-
 /// Reports what the node waits for: at once to its status, and now and then to the log.
 #[derive(Default)]
 pub struct WaitReporter {
@@ -317,10 +310,9 @@ mod tests {
 
     #[test]
     fn pauses_grow_to_a_limit() {
-        assert_eq!(pause(0, 1.0), FIRST_PAUSE);
-        assert_eq!(pause(0, 0.0), FIRST_PAUSE / 2);
-        assert_eq!(pause(2, 1.0), FIRST_PAUSE * 4);
-        assert_eq!(pause(u32::MAX, 1.0), LONGEST_PAUSE);
+        let delays = [0, 2, u32::MAX].map(|attempt| BACKOFF.delay(attempt).as_millis());
+        assert_eq!(delays, [50, 200, 5_000]);
+        assert!((25..=50).contains(&BACKOFF.jittered(0).as_millis()));
     }
 
     #[test]

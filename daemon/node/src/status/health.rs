@@ -11,7 +11,7 @@ mod quorum_watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use ringd_base::lifecycle::LifecycleState;
+use ringd_base::{lifecycle::LifecycleState, list};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
     api::health::ProblemCode,
@@ -269,11 +269,10 @@ fn of_ring(input: &HealthInput) -> Vec<Finding> {
             Step::Filling => "new replicas are copying their data",
             Step::Dual => "reads use old and new replicas",
         };
-        let joining: Vec<String> = change.joining.iter().map(ToString::to_string).collect();
-        let joining = if joining.is_empty() {
+        let joining = if change.joining.is_empty() {
             String::new()
         } else {
-            format!(" for {}", joining.join(", "))
+            format!(" for {}", list::with_commas(&change.joining))
         };
         found.push(finding(
             ProblemCode::RingChange,

@@ -6,7 +6,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use ringd_base::{lifecycle::facts::ProcessPhase, time};
+use ringd_base::{lifecycle::facts::ProcessPhase, list, time};
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
@@ -304,12 +304,7 @@ pub async fn refill(
     };
     let what = format!(
         "recovers its data without that of {}, which lost theirs in {} partitions as well",
-        stuck
-            .with
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(", "),
+        list::with_commas(&stuck.with),
         stuck.partitions
     );
     log_request(&node, &format!("refill, accepting loss ({why})"));

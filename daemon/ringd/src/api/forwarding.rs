@@ -23,8 +23,8 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use rand::{Rng, seq::SliceRandom};
-use ringd_base::{identity::RememberedMember, time::unix_ms};
+use rand::seq::SliceRandom;
+use ringd_base::{backoff::Backoff, identity::RememberedMember, time::unix_ms};
 use ringd_gossip::MemberView;
 use ringd_node::Node;
 use ringd_rpc::{frames::MemberState, peers::handshake::Hello};
@@ -42,9 +42,8 @@ use super::{
 };
 use crate::api::state::ApiState;
 
-/// Between two searches for a node that serves; doubles each time, up to the maximum.
-const PAUSE: Duration = Duration::from_millis(25);
-const PAUSE_MAX: Duration = Duration::from_millis(400);
+/// Between two searches for a node that serves.
+const BACKOFF: Backoff = Backoff::from_millis(25, 400);
 /// Nodes that are tried between two pauses.
 const TARGETS_MAX: usize = 3;
 
@@ -143,7 +142,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let body = whole(state, &parts, body).await?;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
-    let mut pause = PAUSE;
+    let mut attempt = 0;
     loop {
         states.mark_unchanged();
         let targets = targets(node);
@@ -170,13 +169,13 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
         let change = async {
             tokio::select! {
                 _ = states.changed() => {}
-                () = sleep(pause.mul_f64(rand::rng().random_range(0.5..1.0))) => {}
+                () = sleep(BACKOFF.jittered(attempt)) => {}
             }
         };
         if timeout_at(deadline, change).await.is_err() {
             return Err(not_serving(node));
         }
-        pause = (pause * 2).min(PAUSE_MAX);
+        attempt += 1;
     }
 }
 

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     SharedNode,
     data_dir::on_disk,
-    membership::seeds::{WaitReporter, pause},
+    membership::seeds::{BACKOFF, WaitReporter},
 };
 
 /// Bytes of records read at once; a single larger record still fits.
@@ -136,7 +136,8 @@ async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, S
     }
     addresses.extend(route.through.iter().cloned());
     let mut reporter = WaitReporter::default();
-    for attempt in 0_u32.. {
+    let mut attempt = 0;
+    loop {
         let mut reasons = Vec::new();
         for address in &addresses {
             let seen = match reader.fetch(address).await {
@@ -168,9 +169,7 @@ async fn find(node: &SharedNode, mut route: MergeRoute) -> Result<(MergeRoute, S
             }
         }
         reporter.report_seeds(node, &reasons.join("; "));
-        sleep(pause(attempt, rand::random())).await;
+        sleep(BACKOFF.jittered(attempt)).await;
+        attempt += 1;
     }
-    Err(Failure::Failed(
-        "a bug: the node stopped asking for the cluster".into(),
-    ))
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use ringd_base::list;
 use ringmaster_shared::{
     id::NodeId,
     quorum::{PartitionCounts, PartitionHealth, partition_health},
@@ -56,12 +57,7 @@ impl QuorumSummary {
             let others = names.split_off(NAMED - 1).len();
             names.push(format!("{others} others"));
         }
-        let last = names.pop().unwrap_or_default();
-        if names.is_empty() {
-            last
-        } else {
-            format!("{} and {last}", names.join(", "))
-        }
+        list::with_and(&names, "")
     }
 }
 

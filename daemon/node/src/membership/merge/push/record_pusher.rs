@@ -34,7 +34,7 @@ use crate::{
     SharedNode,
     membership::{
         merge::{cluster_reader::ClusterReader, plan::Seen},
-        seeds::pause,
+        seeds::BACKOFF,
     },
 };
 
@@ -166,7 +166,7 @@ impl RecordPusher {
             if u32::is_multiple_of(attempt, REFRESH_AFTER) {
                 self.refresh().await;
             }
-            sleep(pause(attempt, rand::random())).await;
+            sleep(BACKOFF.jittered(attempt)).await;
         }
     }
 
