@@ -11,6 +11,7 @@ mod events;
 pub mod log;
 mod natural;
 pub mod paths;
+pub mod restart;
 mod trouble;
 
 pub use apply::Arrival;

@@ -25,12 +25,12 @@ use ringmaster_shared::{
         ring::{ClusterResponse, RingResponse},
     },
     id::NodeId,
-    member::{Lifecycle, STOPPING_REASON},
+    member::Lifecycle,
 };
 use tokio::sync::{mpsc, watch};
 
 use crate::{
-    cluster::{Cluster, NodeRecord},
+    cluster::{Cluster, NodeRecord, restart::is_progressing},
     format,
     link::{EndpointView, same_address},
     progress::{Job, Preview, ProcedureKind, Progress, Target},
@@ -85,21 +85,6 @@ fn not_serving(id: &NodeId, status: &StatusResponse) -> Option<Gate> {
     })
 }
 
-/// Whether the node is stopping, starting or recovering, which takes time. A node that was drained
-/// waits for an operator instead.
-pub fn is_progressing(status: &StatusResponse) -> bool {
-    match status.node.lifecycle {
-        Lifecycle::Joining | Lifecycle::Recovering => true,
-        Lifecycle::Draining => {
-            let why = status.node.waiting_for.as_deref();
-            why.is_some_and(|why| why.starts_with(STOPPING_REASON))
-        }
-        Lifecycle::Candidate | Lifecycle::Serving | Lifecycle::Standby | Lifecycle::Stopped => {
-            false
-        }
-    }
-}
-
 /// What to do about a node that does not serve.
 fn remedy(status: &StatusResponse) -> &'static str {
     match status.node.lifecycle {
@@ -109,36 +94,6 @@ fn remedy(status: &StatusResponse) -> &'static str {
         Lifecycle::Standby => "start it first (POST /api/v1/admin/start)",
         _ => "wait until it serves",
     }
-}
-
-/// The procedure that these nodes take part in. During a takeover they report two; the one with the
-/// longest lease is current. Its start is that of its oldest lease, because a restarted node gets a new
-/// one.
-fn running<'a>(reported: impl Iterator<Item = &'a ProcedureStatus>) -> Option<ProcedureStatus> {
-    let known: Vec<&ProcedureStatus> = reported.collect();
-    let newest = known.iter().max_by_key(|p| p.lease_ms)?;
-    let same = known
-        .iter()
-        .filter(|p| p.procedure.id == newest.procedure.id);
-    let since = same.map(|p| p.since).min()?;
-    let mut found = (*newest).clone();
-    found.since = since;
-    // untrusted text of another operator, which is shown in many places
-    let procedure = &mut found.procedure;
-    procedure.operator = format::printable(&procedure.operator);
-    procedure.title = format::printable(&procedure.title);
-    Some(found)
-}
-
-/// The procedure that the currently answering nodes report. The node that delivers the feed is included,
-/// because it reports each step first.
-pub fn under_way(cluster: &Cluster, now_ms: u64) -> Option<ProcedureStatus> {
-    let viewer = cluster.status.iter().filter(|s| !s.is_stale(now_ms));
-    let nodes = cluster.nodes.values().filter_map(|n| n.answer(now_ms));
-    let reported = viewer.map(|s| &s.value).chain(nodes);
-    let reported = reported.filter_map(|s| s.node.procedure.as_ref());
-    let ended = cluster.ended_procedure.as_ref();
-    running(reported.filter(|p| Some(&p.procedure.id) != ended))
 }
 
 /// Why no other procedure may begin.
@@ -292,6 +247,8 @@ pub async fn run(
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::member::STOPPING_REASON;
+
     use super::*;
     use crate::{
         fixture::{self, id},
@@ -322,33 +279,6 @@ mod tests {
             assert!(why.contains("localhost:8089 (node-9)"), "{kind:?}: {why}");
             assert!(split.steps.is_empty());
         }
-    }
-
-    #[test]
-    fn of_two_procedures_the_one_with_the_longest_lease_is_current() {
-        let part = |id: &str, since: i64, lease_ms| ProcedureStatus {
-            procedure: crate::progress::Procedure {
-                id: id.to_owned(),
-                kind: ProcedureKind::RollingRestart,
-                operator: "eve\u{1b}[2J".to_owned(),
-                step: 1,
-                title: "restart a".to_owned(),
-                nodes: Vec::new(),
-            },
-            since: jiff::Timestamp::from_second(since).expect("valid"),
-            lease_ms,
-        };
-        // the last one is of a node that restarted and got a new lease
-        let reported = [
-            part("old", 10, 2_000),
-            part("new", 30, 9_000),
-            part("new", 20, 8_000),
-        ];
-        let found = running(reported.iter()).expect("one");
-        let since = found.since.as_second();
-        assert_eq!((found.procedure.id.as_str(), since), ("new", 20));
-        assert_eq!(found.procedure.operator, r"eve\u001b[2J");
-        assert_eq!(running([].iter()), None);
     }
 
     /// The dashboard polls only some nodes of a large cluster.

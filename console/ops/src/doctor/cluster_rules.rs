@@ -11,7 +11,7 @@ use ringmaster_shared::{
 };
 
 use super::{Case, Finding, code::Code, node_rules::recent};
-use crate::{format, procedure::rolling::awaits_restart};
+use crate::{cluster::restart::awaits_restart, format};
 
 /// Nodes of the remaining cluster in the command that merges another one into it.
 const SEEDS_NAMED: usize = 3;

@@ -8,7 +8,7 @@ use ringmaster_shared::{
 };
 
 use super::{Case, EVENT_FRESH_MS, Finding, code::Code, storage_rules::blocked_recoveries};
-use crate::{format, procedure::is_progressing};
+use crate::{cluster::restart::is_progressing, format};
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     wont_join(case, found);

@@ -3,10 +3,7 @@
 use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity, id::NodeId};
 
 use super::{Case, Finding, code::Code};
-use crate::{
-    format,
-    procedure::{lease::LEASE_SECONDS, under_way},
-};
+use crate::{cluster::restart::LEASE_SECONDS, format};
 
 /// Findings about nodes that are down or have just started.
 const CAUSED_BY_RESTART: [Code; 13] = [
@@ -27,7 +24,7 @@ const CAUSED_BY_RESTART: [Code; 13] = [
 
 /// Runs last, because it removes the findings that the restart causes.
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let Some(running) = under_way(case.cluster, case.now_ms) else {
+    let Some(running) = case.cluster.procedure_under_way(case.now_ms) else {
         return;
     };
     let procedure = &running.procedure;

@@ -20,11 +20,9 @@ use ringmaster_shared::{
 };
 use tokio::{task::JoinHandle, time::sleep};
 
+pub use crate::cluster::restart::LEASE_SECONDS;
 use crate::progress::Target;
 
-/// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
-/// end of this console.
-pub const LEASE_SECONDS: u64 = 10;
 /// Four renewals may be lost.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
 

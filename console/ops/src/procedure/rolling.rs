@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use ringmaster_shared::{
-    api::health::NodeStatus,
     id::{Generation, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::partition_counts,
@@ -20,7 +19,7 @@ use super::{
     survey::{Survey, doing},
 };
 
-use crate::{format, progress::Target};
+use crate::{cluster::restart::awaits_restart, format, progress::Target};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -109,11 +108,6 @@ pub fn plan(survey: &Survey, only_outdated: bool) -> Result<Plan, Refusal> {
         }
     }
     Ok(plan)
-}
-
-/// Whether the program file of the node was replaced, or an interrupted restart did not come to it.
-pub fn awaits_restart(node: &NodeStatus) -> bool {
-    node.program_replaced || node.restart_missed
 }
 
 /// Whether `node` may be restarted now.

@@ -24,10 +24,10 @@ use ringmaster_shared::{
     topology::Topology,
 };
 
-use super::running;
 use crate::{
     cluster::{
         paths::{CutPath, Runs, cut_paths, refusal, takes_part, uptime_s},
+        restart::current_procedure,
         sees_only_itself,
     },
     progress::Target,
@@ -185,7 +185,7 @@ impl Survey {
     /// The restart procedure under way, as its nodes report it.
     pub fn procedure(&self) -> Option<ProcedureStatus> {
         let nodes = self.views.iter().flatten();
-        running(nodes.filter_map(|view| view.status.node.procedure.as_ref()))
+        current_procedure(nodes.filter_map(|view| view.status.node.procedure.as_ref()))
     }
 
     /// The paths between these members that are cut, and what to do; `None` if all are open.

@@ -1,7 +1,7 @@
 //! Takes over a restart that another console started, after a typed confirmation.
 
 use ringmaster_ops::{
-    procedure::{self, takeover},
+    procedure::takeover,
     progress::{Job, Progress, Target},
 };
 use ringmaster_shared::api::procedure::ProcedureStatus;
@@ -16,7 +16,7 @@ impl App {
         if own.is_some_and(Progress::is_running) {
             return None;
         }
-        procedure::under_way(self.shown(), self.now_ms)
+        self.shown().procedure_under_way(self.now_ms)
     }
 }
 

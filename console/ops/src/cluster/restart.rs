@@ -1,0 +1,104 @@
+//! What the status of a node shows about restarts. The doctor and the restart procedures read it alike.
+
+use ringmaster_shared::{
+    api::{
+        health::{NodeStatus, StatusResponse},
+        procedure::ProcedureStatus,
+    },
+    member::{Lifecycle, STOPPING_REASON},
+};
+
+use super::Cluster;
+use crate::format;
+
+/// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
+/// end of this console.
+pub const LEASE_SECONDS: u64 = 10;
+
+/// Whether the node is stopping, starting or recovering, which takes time. A node that was drained
+/// waits for an operator instead.
+pub fn is_progressing(status: &StatusResponse) -> bool {
+    match status.node.lifecycle {
+        Lifecycle::Joining | Lifecycle::Recovering => true,
+        Lifecycle::Draining => {
+            let why = status.node.waiting_for.as_deref();
+            why.is_some_and(|why| why.starts_with(STOPPING_REASON))
+        }
+        Lifecycle::Candidate | Lifecycle::Serving | Lifecycle::Standby | Lifecycle::Stopped => {
+            false
+        }
+    }
+}
+
+/// Whether the program file of the node was replaced, or an interrupted restart did not come to it.
+pub fn awaits_restart(node: &NodeStatus) -> bool {
+    node.program_replaced || node.restart_missed
+}
+
+/// The procedure that these nodes take part in. During a takeover they report two; the one with the
+/// longest lease is current. Its start is that of its oldest lease, because a restarted node gets a new
+/// one.
+pub fn current_procedure<'a>(
+    reported: impl Iterator<Item = &'a ProcedureStatus>,
+) -> Option<ProcedureStatus> {
+    let known: Vec<&ProcedureStatus> = reported.collect();
+    let newest = known.iter().max_by_key(|p| p.lease_ms)?;
+    let same = known
+        .iter()
+        .filter(|p| p.procedure.id == newest.procedure.id);
+    let since = same.map(|p| p.since).min()?;
+    let mut found = (*newest).clone();
+    found.since = since;
+    // untrusted text of another operator, which is shown in many places
+    let procedure = &mut found.procedure;
+    procedure.operator = format::printable(&procedure.operator);
+    procedure.title = format::printable(&procedure.title);
+    Some(found)
+}
+
+impl Cluster {
+    /// The procedure that the currently answering nodes report. The node that delivers the feed is included,
+    /// because it reports each step first.
+    pub fn procedure_under_way(&self, now_ms: u64) -> Option<ProcedureStatus> {
+        let viewer = self.status.iter().filter(|s| !s.is_stale(now_ms));
+        let nodes = self.nodes.values().filter_map(|n| n.answer(now_ms));
+        let reported = viewer.map(|s| &s.value).chain(nodes);
+        let reported = reported.filter_map(|s| s.node.procedure.as_ref());
+        let ended = self.ended_procedure.as_ref();
+        current_procedure(reported.filter(|p| Some(&p.procedure.id) != ended))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
+
+    use super::*;
+
+    #[test]
+    fn of_two_procedures_the_one_with_the_longest_lease_is_current() {
+        let part = |id: &str, since: i64, lease_ms| ProcedureStatus {
+            procedure: Procedure {
+                id: id.to_owned(),
+                kind: ProcedureKind::RollingRestart,
+                operator: "eve\u{1b}[2J".to_owned(),
+                step: 1,
+                title: "restart a".to_owned(),
+                nodes: Vec::new(),
+            },
+            since: jiff::Timestamp::from_second(since).expect("valid"),
+            lease_ms,
+        };
+        // the last one is of a node that restarted and got a new lease
+        let reported = [
+            part("old", 10, 2_000),
+            part("new", 30, 9_000),
+            part("new", 20, 8_000),
+        ];
+        let found = current_procedure(reported.iter()).expect("one");
+        let since = found.since.as_second();
+        assert_eq!((found.procedure.id.as_str(), since), ("new", 20));
+        assert_eq!(found.procedure.operator, r"eve\u001b[2J");
+        assert_eq!(current_procedure([].iter()), None);
+    }
+}
