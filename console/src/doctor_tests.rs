@@ -11,6 +11,7 @@ use crate::{
 };
 use clap::Parser;
 use ringmaster_client::admin::NO_ANSWER;
+use ringmaster_ops::cluster::NodeError;
 use ringmaster_ops::doctor::{code::Code, *};
 use ringmaster_shared::{api::health::ProcessInfo, event::Severity, id::NodeId, member::Lifecycle};
 use ringmaster_shared::{event::EventCode, member::MemberStatus};
@@ -261,10 +262,7 @@ fn each_problem_has_one_finding() {
         }),
         (Code::NodeUnreachable, |app| {
             let node = app.cluster.nodes.get_mut(&id("node-2")).expect("a node");
-            node.error = Some(ringmaster_ops::cluster::NodeError {
-                message: "timed out".to_owned(),
-                since_ms: 0,
-            });
+            node.error = Some(NodeError::new("timed out", 0));
         }),
         (Code::EpochsDiffer, |app| {
             let members = &mut app.cluster.members.as_mut().expect("members").value;

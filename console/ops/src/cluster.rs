@@ -27,6 +27,7 @@ use std::{
 };
 
 use jiff::Timestamp;
+use ringmaster_client::admin::NO_ANSWER;
 use ringmaster_shared::{
     api::{
         health::StatusResponse,
@@ -122,8 +123,22 @@ impl NodeRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeError {
     pub message: String,
+    /// The request timed out: the process may exist and hang. One that has ended refuses the connection.
+    pub is_timeout: bool,
     /// Console clock when it began to fail.
     pub since_ms: u64,
+}
+
+impl NodeError {
+    /// Bundles store a failure only as its message, so its kind is parsed here, once.
+    pub fn new(message: impl Into<String>, since_ms: u64) -> Self {
+        let message = message.into();
+        Self {
+            is_timeout: message == NO_ANSWER,
+            message,
+            since_ms,
+        }
+    }
 }
 
 /// One load sample a second, oldest first; `None` where nothing fresh was known.

@@ -21,7 +21,7 @@ pub mod verdict;
 use std::{net::IpAddr, path::PathBuf};
 
 use jiff::Timestamp;
-use ringmaster_client::admin::{Access, NO_ANSWER};
+use ringmaster_client::admin::Access;
 use ringmaster_shared::{
     api::{
         health::{ProcessInfo, StatusResponse},
@@ -353,7 +353,7 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let node = self.cluster.nodes.get(id)?;
-        let is_silent = node.error.as_ref()?.message == NO_ANSWER;
+        let is_silent = node.error.as_ref()?.is_timeout;
         let is_dead = self.member(id)?.status == MemberStatus::Dead;
         (is_dead && is_silent).then_some(self.process_of(id)?.pid)
     }

@@ -299,10 +299,7 @@ pub fn settle(cluster: &mut Cluster) {
     for (i, member) in topology.members.iter().enumerate() {
         let up = up(&member.id);
         let answer = known(status(cluster, i));
-        let error = (!up).then(|| NodeError {
-            message: "connection refused".to_owned(),
-            since_ms: NOW_MS - 14_000,
-        });
+        let error = (!up).then(|| NodeError::new("connection refused", NOW_MS - 14_000));
         let knowledge = NodeRecord {
             address: member.address.clone(),
             status: Some(answer),

@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use ringmaster_shared::{
     event::{Event, EventCode},
-    id::NodeId,
+    id::{Epoch, NodeId},
 };
 
 /// Reports of one event from several nodes are merged within this time of the first.
@@ -15,6 +15,7 @@ pub struct Merged<'e> {
     /// The first report.
     pub event: &'e Event,
     pub reporters: Vec<&'e NodeId>,
+    identity: Identity<'e>,
 }
 
 /// `events` are in the order of their times.
@@ -23,14 +24,18 @@ pub fn merged<'e>(events: impl Iterator<Item = &'e Event>) -> Vec<Merged<'e>> {
     for event in events {
         let near =
             |first: &Event| event.time.as_millisecond() - first.time.as_millisecond() <= FOLD_MS;
+        let identity = Identity::of(event);
+        let is_same = |m: &Merged| {
+            m.event.code == event.code && m.event.subject == event.subject && m.identity == identity
+        };
         let mut latest = all.iter_mut().rev().take_while(|m| near(m.event));
-        let same =
-            latest.find(|m| is_same(m.event, event) && !m.reporters.contains(&&event.reporter));
+        let same = latest.find(|m| is_same(m) && !m.reporters.contains(&&event.reporter));
         match same {
             Some(same) => same.reporters.push(&event.reporter),
             None => all.push(Merged {
                 event,
                 reporters: vec![&event.reporter],
+                identity,
             }),
         }
     }
@@ -46,31 +51,40 @@ pub fn first_of(reporters: &[impl Display]) -> String {
     }
 }
 
-/// Whether two nodes report the same event. Messages contain durations that each node measures
-/// itself, so ring events are compared by epoch and member events by subject.
-fn is_same(a: &Event, b: &Event) -> bool {
-    use EventCode::{
-        MemberAddressChanged, MemberDead, MemberJoined, MemberLeft, MemberRestarted,
-        MemberReturned, MemberStopped, MemberSuspected, RingChangeAborted, RingChangeStarted,
-        RingChanged,
-    };
-    if a.code != b.code || a.subject != b.subject {
-        return false;
-    }
-    match a.code {
-        RingChangeStarted | RingChanged | RingChangeAborted => epoch(a) == epoch(b),
-        MemberJoined | MemberSuspected | MemberDead | MemberReturned | MemberRestarted
-        | MemberStopped | MemberLeft | MemberAddressChanged
-            if a.subject.is_some() =>
-        {
-            true
+/// What distinguishes events with the same code and subject. Messages contain durations that each node measures
+/// itself, so they are compared only if nothing else does.
+#[derive(PartialEq, Eq)]
+enum Identity<'e> {
+    Epoch(Epoch),
+    Subject,
+    Message(&'e str),
+}
+
+impl<'e> Identity<'e> {
+    fn of(event: &'e Event) -> Self {
+        use EventCode::{
+            MemberAddressChanged, MemberDead, MemberJoined, MemberLeft, MemberRestarted,
+            MemberReturned, MemberStopped, MemberSuspected, RingChangeAborted, RingChangeStarted,
+            RingChanged,
+        };
+        let message = Self::Message(&event.message);
+        match event.code {
+            RingChangeStarted | RingChanged | RingChangeAborted => {
+                parse_epoch(&event.message).map_or(message, Self::Epoch)
+            }
+            MemberJoined | MemberSuspected | MemberDead | MemberReturned | MemberRestarted
+            | MemberStopped | MemberLeft | MemberAddressChanged
+                if event.subject.is_some() =>
+            {
+                Self::Subject
+            }
+            _ => message,
         }
-        _ => a.message == b.message,
     }
 }
 
-/// `epoch 7` of `epoch 7: node-3 joined, …`.
-fn epoch(event: &Event) -> &str {
-    let message = event.message.as_str();
-    message.split_once(':').map_or(message, |(epoch, _)| epoch)
+/// 7 of `epoch 7: node-3 joined, …`. Ring events have no `details`, so only the message has the epoch.
+fn parse_epoch(message: &str) -> Option<Epoch> {
+    let (epoch, _) = message.strip_prefix("epoch ")?.split_once(':')?;
+    epoch.parse().ok()
 }

@@ -257,7 +257,7 @@ fn a_new_console_has_the_right_command_too() {
     assert!(unit.contains("$ systemctl start ringd@3.service"), "{unit}");
     assert!(!unit.contains("$ ringd"), "{unit}");
     let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
-    node.error.as_mut().expect("it is dead").message = NO_ANSWER.to_owned();
+    node.error = Some(NodeError::new(NO_ANSWER, 0));
     let hangs = findings(&app)[0].fix.join("\n");
     assert!(hangs.contains("$ kill -CONT 2473"), "{hangs}");
 }
@@ -267,7 +267,7 @@ fn a_new_console_has_the_right_command_too() {
 fn a_process_that_hangs_is_looked_for_before_it_is_started() {
     let hang = |app: &mut crate::tui::app::App, node: &str| {
         let node = app.cluster.nodes.get_mut(&id(node)).expect("a node");
-        node.error.as_mut().expect("it is dead").message = NO_ANSWER.to_owned();
+        node.error = Some(NodeError::new(NO_ANSWER, 0));
     };
     let mut app = fixture::one_dead();
     let fix_of = |app: &crate::tui::app::App, code| {

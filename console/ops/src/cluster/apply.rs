@@ -233,18 +233,15 @@ impl Cluster {
     }
 
     fn node_failed(&mut self, address: &str, message: String, now_ms: u64) {
-        let since_ms = now_ms;
         let mut nodes = self.nodes.values_mut();
         if let Some(node) = nodes.find(|n| same_address(&n.address, address)) {
-            match &mut node.error {
-                Some(error) => error.message = message,
-                None => node.error = Some(NodeError { message, since_ms }),
-            }
+            let since_ms = node.error.as_ref().map_or(now_ms, |error| error.since_ms);
+            node.error = Some(NodeError::new(message, since_ms));
             node.rtt_ms = None;
         } else if let Some(error) = self.unidentified.get_mut(address) {
-            error.message = message;
+            *error = NodeError::new(message, error.since_ms);
         } else if self.unidentified.len() < NAMELESS_MAX {
-            let error = NodeError { message, since_ms };
+            let error = NodeError::new(message, now_ms);
             self.unidentified.insert(address.to_owned(), error);
         }
     }

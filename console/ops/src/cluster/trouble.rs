@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use jiff::Timestamp;
-use ringmaster_client::admin::NO_ANSWER;
 use ringmaster_shared::{
     api::health::ReplicationStatus,
     event::EventCode,
@@ -77,7 +76,7 @@ impl Cluster {
         let has_cause = !found.is_empty() || self.lacks_a_member();
         for (id, slow) in self.outliers(Latency::Requests, now_s) {
             let known = found.get(&id).copied();
-            if known.map_or(!has_cause, |known| known.word() == slow.word()) {
+            if known.map_or(!has_cause, |known| matches!(known, Trouble::Slow { .. })) {
                 found.insert(id, slow);
             }
         }
@@ -181,7 +180,7 @@ impl Cluster {
     /// A process that is only paused does not.
     fn refuses_connections(&self, id: &NodeId) -> bool {
         let error = self.nodes.get(id).and_then(|node| node.error.as_ref());
-        error.is_some_and(|error| error.message != NO_ANSWER)
+        error.is_some_and(|error| !error.is_timeout)
     }
 
     fn is_gone(&self, id: &NodeId, now_s: i64) -> bool {
@@ -353,10 +352,7 @@ mod tests {
         assert_eq!(late.troubles[&id("node-3")].word(), "slow");
         let ended = sampled(|c| {
             set_rtt(c, 1, 620);
-            let error = Some(NodeError {
-                message: "connection refused".to_owned(),
-                since_ms: NOW_MS,
-            });
+            let error = Some(NodeError::new("connection refused", NOW_MS));
             c.nodes.get_mut(&id("node-3")).expect("a node").error = error;
         });
         assert_eq!(ended.troubles, BTreeMap::new());

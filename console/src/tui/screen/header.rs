@@ -6,7 +6,7 @@ use ratatui::{
     style::Modifier,
     text::{Line, Span},
 };
-use ringmaster_shared::event::Severity;
+use ringmaster_shared::{api::health::ProblemCode, event::Severity};
 use std::time::Duration;
 
 use ringmaster_ops::{format, link::LinkState};
@@ -168,7 +168,8 @@ fn is_open(view: &View) -> bool {
     status.is_some_and(|status| {
         let enforces = status.access.as_ref().is_some_and(|access| access.enforced);
         let mut problems = status.cluster.problems.iter();
-        !enforces && problems.any(|problem| problem.code == "OPEN_TO_NETWORK")
+        !enforces
+            && problems.any(|problem| problem.known_code() == Some(ProblemCode::OpenToNetwork))
     })
 }
 

@@ -255,10 +255,10 @@ fn the_overview_counts_read_only_nodes_that_answer() {
     let mut app = on(&fixture::changes::read_only_node(), ScreenId::Overview);
     assert!(text(&app, 120, 36).contains("1 read-only"));
     let node = app.cluster.nodes.get_mut(&fixture::id("node-2"));
-    node.expect("a node").error = Some(ringmaster_ops::cluster::NodeError {
-        message: "connection refused".to_owned(),
-        since_ms: app.now_ms,
-    });
+    node.expect("a node").error = Some(ringmaster_ops::cluster::NodeError::new(
+        "connection refused",
+        app.now_ms,
+    ));
     assert!(
         !text(&app, 120, 36).contains("read-only"),
         "the node does not answer"
