@@ -1,4 +1,12 @@
 //! The command line. `args` parses it; `verbs` runs what needs no dashboard, and imports `args`, never the reverse.
+//!
+//! The other modules are what several verbs share. They import no verb.
 
 pub mod args;
+mod diagnosis;
+pub mod error;
+mod long_work;
+mod many;
+mod one_cluster;
+mod table;
 pub mod verbs;

@@ -8,10 +8,7 @@ use clap::CommandFactory;
 use ringmaster_client::admin::Access;
 use ringmaster_shared::variables;
 
-use crate::cli::{
-    args::{Cli, Common},
-    verbs,
-};
+use crate::cli::args::{Cli, Common, LOCK_VARIABLE};
 use clusters::{Clusters, NameColor, NamedCluster};
 
 /// Leads back from a named cluster to the endpoints of the command line.
@@ -107,7 +104,7 @@ pub fn unknown_variables() -> Vec<String> {
     let warning = |(name, value): (OsString, OsString)| {
         let name = name.to_str().filter(|name| name.starts_with(PREFIX))?;
         let is_known = known.contains(&name)
-            || name == verbs::LOCK_VARIABLE
+            || name == LOCK_VARIABLE
             || variables::is_service_link(name, &value.to_string_lossy());
         (!is_known)
             .then(|| variables::unknown_variable_warning(name, PREFIX, known.iter().copied()))

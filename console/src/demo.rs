@@ -25,10 +25,7 @@ use ringmaster_ops::{
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
-use tokio::{
-    process::{Child, ChildStdin, Command},
-    signal::unix::{SignalKind, signal},
-};
+use tokio::process::{Child, ChildStdin, Command};
 
 use crate::{
     cli::{
@@ -38,6 +35,7 @@ use crate::{
     config::Settings,
     exit,
     output::{print_lines, report, to_stderr},
+    signals::{self, Signals},
     tui::runtime,
 };
 
@@ -57,7 +55,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
     let start = DemoCluster::start(&args);
     let started = tokio::select! {
         started = start => started,
-        _ = tokio::signal::ctrl_c() => {
+        () = signals::ctrl_c() => {
             // dropping the cluster has killed its daemons
             report!("interrupted");
             return exit::INTERRUPTED.into();
@@ -95,7 +93,7 @@ async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
     let client = connect::client(&cluster.endpoints(), &Access::default())?;
     let keys = tokio::select! {
         loaded = restore::fill(&client, dir) => loaded?,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+        () = signals::ctrl_c() => bail!("interrupted"),
     };
     to_stderr(format_args!(
         "loaded {} keys of {}",
@@ -108,12 +106,7 @@ async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
 /// Prints the endpoints and waits for an interrupt.
 async fn wait(cluster: &DemoCluster) -> ExitCode {
     // before `ready` is printed, or a signal that follows it at once would be missed
-    let [interrupted, terminated] = [SignalKind::interrupt(), SignalKind::terminate()]
-        .map(signal)
-        .map(async |listener| match listener {
-            Ok(mut listener) => drop(listener.recv().await),
-            Err(_) => std::future::pending().await,
-        });
+    let signals = Signals::of(&[Signal::INT, Signal::TERM]);
     let endpoints = cluster.endpoints();
     print_lines([
         format!("ready: {}", endpoints.join(" ")),
@@ -124,9 +117,9 @@ async fn wait(cluster: &DemoCluster) -> ExitCode {
         ),
         "Ctrl+C stops the nodes".to_owned(),
     ]);
-    tokio::select! {
-        () = interrupted => {}
-        () = terminated => {}
+    match signals {
+        Ok(mut signals) => drop(signals.next().await),
+        Err(_) => std::future::pending().await,
     }
     exit::OK.into()
 }

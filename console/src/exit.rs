@@ -30,6 +30,11 @@ pub fn of(error: &ClientError) -> Exit {
     }
 }
 
+/// The exit code of an answer that reports whether all is well.
+pub fn ok_if(is_well: bool) -> Exit {
+    if is_well { OK } else { FAILED }
+}
+
 impl Exit {
     /// That of a command which this program has run.
     pub fn of_command(code: i32) -> Self {

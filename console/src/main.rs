@@ -6,14 +6,14 @@ mod demo;
 #[cfg(test)]
 mod doctor_tests;
 mod exit;
-mod manual;
 mod output;
 mod signals;
+mod source;
 mod tui;
 
 use std::process::ExitCode;
 
-use cli::{args, verbs};
+use cli::{args, error::end, verbs};
 
 const BACKUP_NICENESS: i32 = 15;
 
@@ -54,10 +54,10 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
         None => tui::runtime::run(config::Settings::new(&cli.common, warnings)).await,
         Some(args::Verb::Demo(demo)) => demo::run(&cli.common, demo).await,
         Some(args::Verb::Open(args)) => tui::viewer::open(&args.file, &cli.common).await,
-        Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, verb).await,
-        Some(args::Verb::Cert(verb)) => verbs::end(verbs::cert::run(verb), false),
-        Some(args::Verb::Token(verb)) => verbs::end(verbs::token::run(verb), false),
-        Some(args::Verb::Completions { shell }) => manual::completions(shell),
-        Some(args::Verb::Man { dir }) => manual::pages(dir.as_deref()),
+        Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,
+        Some(args::Verb::Cert(verb)) => end(verbs::cert::run(&verb), false),
+        Some(args::Verb::Token(verb)) => end(verbs::token::run(&verb), false),
+        Some(args::Verb::Completions { shell }) => verbs::manual::completions(shell),
+        Some(args::Verb::Man { dir }) => verbs::manual::pages(dir.as_deref()),
     }
 }

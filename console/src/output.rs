@@ -13,9 +13,44 @@ use std::{
     },
 };
 
+use clap::ValueEnum;
 use ringmaster_ops::format::{escape, printable};
 use ringmaster_shared::json_text::pretty;
 use serde::Serialize;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
+pub enum Output {
+    #[default]
+    Table,
+    Json,
+}
+
+impl Output {
+    /// Prints an answer, as a document or as lines.
+    pub fn print(
+        self,
+        document: &impl Serialize,
+        lines: impl IntoIterator<Item = String>,
+    ) -> anyhow::Result<()> {
+        self.lines(lines);
+        self.json(document)
+    }
+
+    /// Prints what only the table format has.
+    pub fn lines(self, lines: impl IntoIterator<Item = String>) {
+        if self == Self::Table {
+            print_lines(lines);
+        }
+    }
+
+    /// Prints what only JSON has. On a terminal, control characters in strings are escaped as in JSON.
+    pub fn json(self, document: &impl Serialize) -> anyhow::Result<()> {
+        if self == Self::Json {
+            print_text(&(pretty(&serde_json::to_string(document)?) + "\n"));
+        }
+        Ok(())
+    }
+}
 
 static CUT_OFF: OnceLock<String> = OnceLock::new();
 static CLOSED: AtomicBool = AtomicBool::new(false);
@@ -39,13 +74,6 @@ fn write(text: &[u8]) {
         Err(_) => CLOSED.store(true, Ordering::Relaxed),
         Ok(()) => {}
     }
-}
-
-/// One JSON document. On a terminal, control characters in strings are escaped as in JSON.
-pub fn print_json(document: &impl Serialize) -> anyhow::Result<()> {
-    let text = pretty(&serde_json::to_string(document)?) + "\n";
-    print_text(&text);
-    Ok(())
 }
 
 /// Lines of a table or message, escaped.

@@ -1,39 +1,65 @@
-//! Signals that ask a verb to stop: SIGINT, SIGTERM, and SIGHUP unless it is ignored (`nohup`).
+//! All signals that the console catches. A caught signal has lost its default action until the process ends.
 
-use std::{fs, io};
+use std::{fs, future::poll_fn, io, task::Poll};
 
 use futures_util::{Stream, StreamExt, stream};
 use ringmaster_shared::signals::{is_ignored, is_new_request};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::Instant,
-};
+use rustix::process::Signal;
+use tokio::{signal::unix, time::Instant};
+
+/// Catches its signals from its creation on.
+pub struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    pub fn of(signals: &[Signal]) -> io::Result<Self> {
+        let listen = |&signal: &Signal| Ok((signal, unix::signal(signal.as_raw().into())?));
+        signals
+            .iter()
+            .map(listen)
+            .collect::<io::Result<_>>()
+            .map(Self)
+    }
+
+    /// Those that ask a verb to stop: SIGINT, SIGTERM, and SIGHUP unless it is ignored (`nohup`).
+    pub fn stops() -> io::Result<Self> {
+        // read before this process handles the signal
+        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+        if is_ignored(&status, Signal::HUP.as_raw()) {
+            return Self::of(&[Signal::INT, Signal::TERM]);
+        }
+        Self::of(&[Signal::INT, Signal::TERM, Signal::HUP])
+    }
+
+    pub async fn next(&mut self) -> Signal {
+        poll_fn(|context| {
+            let mut listeners = self.0.iter_mut();
+            let arrived = listeners.find_map(|(signal, listener)| {
+                listener.poll_recv(context).is_ready().then_some(*signal)
+            });
+            arrived.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
+    }
+}
+
+/// Returns at SIGINT, which it catches from its first poll on.
+pub async fn ctrl_c() {
+    // a process that cannot catch the signal stops as if it had arrived
+    let _ = tokio::signal::ctrl_c().await;
+}
 
 /// Each request to stop; see [`requests`].
 pub fn interrupts() -> io::Result<impl Stream<Item = ()>> {
-    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-    // read before this process handles the signal
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    if !is_ignored(&status, SignalKind::hangup().as_raw_value()) {
-        kinds.push(SignalKind::hangup());
-    }
-    let signals = kinds.into_iter().map(|kind| {
-        let signal = signal(kind)?;
-        let next = move |mut signal: tokio::signal::unix::Signal| async move {
-            signal.recv().await.map(|()| (kind, signal))
-        };
-        Ok(Box::pin(stream::unfold(signal, next)))
-    });
-    let signals: io::Result<Vec<_>> = signals.collect();
-    Ok(requests(stream::select_all(signals?)))
+    let next = |mut signals: Signals| async move { Some((signals.next().await, signals)) };
+    Ok(requests(stream::unfold(Signals::stops()?, next)))
 }
 
 /// Drops signals that repeat the first request, such as SIGHUP after Ctrl+C.
-fn requests(signals: impl Stream<Item = SignalKind>) -> impl Stream<Item = ()> {
+fn requests(signals: impl Stream<Item = Signal>) -> impl Stream<Item = ()> {
     let mut first: Option<Instant> = None;
     signals.filter_map(move |kind| {
         let counts = if let Some(first) = first {
-            is_new_request(kind == SignalKind::hangup(), first.elapsed())
+            is_new_request(kind == Signal::HUP, first.elapsed())
         } else {
             first = Some(Instant::now());
             true
@@ -50,7 +76,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn repeated_signals_count_as_one_request() {
-        let [interrupt, hangup] = [SignalKind::interrupt(), SignalKind::hangup()];
+        let [interrupt, hangup] = [Signal::INT, Signal::HUP];
         // milliseconds before each signal
         for (signals, counted) in [
             (vec![(0, hangup), (300, hangup)], 1),

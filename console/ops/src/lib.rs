@@ -20,3 +20,5 @@ pub mod order;
 pub mod procedure;
 pub mod progress;
 pub mod reports;
+pub mod staged;
+pub mod value;

@@ -17,7 +17,7 @@ mod token;
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
-    Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum,
+    Args, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ContextValue, ErrorKind},
     parser::ValueSource,
 };
@@ -25,15 +25,17 @@ use clap_complete::Shell;
 pub use ringmaster_ops::{link::ENDPOINTS_DEFAULT, progress::WAIT_SECONDS};
 use ringmaster_shared::id::NodeId;
 
+use crate::output::Output;
+
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
 pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyArgs, KeyringVerb, RefillArgs, RestartArgs};
 pub use common::Common;
-pub use data::{ConsistencyArg, DelArgs, GetArgs, LockArgs, PutArgs};
+pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs};
 pub use endpoint::{endpoint, take_https};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
-pub use ring::{ApplyFlags, ChangeVerb, RingArgs, RingVerb};
+pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use token::{TokenArgs, TokenVerb};
 
 /// Operator's console of a ringd cluster.
@@ -284,13 +286,6 @@ pub enum BatchVerb {
     /// Manage the keys that encrypt gossip
     #[command(subcommand, visible_alias = "keys")]
     Keyring(KeyringVerb),
-}
-
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-pub enum Output {
-    #[default]
-    Table,
-    Json,
 }
 
 #[derive(Debug, Clone, Default, Args)]

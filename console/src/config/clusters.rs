@@ -10,9 +10,9 @@ use anyhow::{Context, ensure};
 use ringmaster_client::admin::Access;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use crate::cli::{
-    args::{endpoint, take_https},
-    verbs::source,
+use crate::{
+    cli::args::{endpoint, take_https},
+    source,
 };
 
 /// Largest accepted file, bytes.

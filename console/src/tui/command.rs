@@ -1,12 +1,13 @@
 //! Commands of the `:` prompt: parsing, completion and help from one table.
 
+use ringmaster_ops::value::value_of;
 use ringmaster_ops::{
     change::ChangeVerb,
     merge::Sides,
     order::{HOLD_SECONDS, NodeOrder},
     progress::{Job, ProcedureKind},
 };
-use ringmaster_shared::{api::ring::Change, id::NodeId, json_text::JsonText};
+use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use crate::{
     config::clusters::Clusters,
@@ -348,14 +349,6 @@ fn put(rest: &str, usage: &str) -> Result<Command, String> {
     }))
 }
 
-/// Valid JSON as it is, other text as a JSON string; an error for JSON that a node would refuse.
-pub fn value_of(text: &str) -> Result<JsonText, String> {
-    match JsonText::parse(text) {
-        Ok(json) => Ok(json.unwrap_or_else(|| JsonText::string(text))),
-        Err(why) => Err(format!("the value cannot be stored: {why}")),
-    }
-}
-
 fn key(text: &str) -> Result<String, String> {
     ringmaster_shared::key::Key::new(text)
         .map(String::from)
@@ -398,6 +391,8 @@ pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<Str
 
 #[cfg(test)]
 mod tests {
+    use ringmaster_shared::json_text::JsonText;
+
     use super::*;
 
     #[test]

@@ -6,7 +6,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 
-use crate::cli::verbs::{INPUT_BYTES_MAX, source};
+use crate::source::{self, INPUT_BYTES_MAX};
 
 /// Returns the text that the operator saved; `None` if the editor ended without saving. The terminal must
 /// be free.

@@ -3,8 +3,12 @@
 use std::ffi::OsString;
 
 use clap::{Args, ValueEnum};
+use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
 
 use super::OutputArgs;
+
+/// The command of `lock` finds the name of its lock in this variable.
+pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum ConsistencyArg {
@@ -14,6 +18,19 @@ pub enum ConsistencyArg {
     Quorum,
     /// Every replica
     All,
+}
+
+impl ConsistencyArg {
+    /// The client for keys at this level.
+    pub fn client(self, client: &Client) -> Client {
+        client
+            .with_timeout(PATIENT_TIMEOUT)
+            .with_consistency(match self {
+                Self::One => Consistency::One,
+                Self::Quorum => Consistency::Quorum,
+                Self::All => Consistency::All,
+            })
+    }
 }
 
 #[derive(Debug, Clone, Args)]

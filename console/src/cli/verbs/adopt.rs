@@ -2,85 +2,79 @@
 
 use std::time::Duration;
 
-use ringmaster_ops::merge::{
-    self, Clients, Plan, Sides,
-    order::{Cause, MergeOrder, Note, merge_one},
+use ringmaster_client::{Client, admin::Access};
+use ringmaster_ops::{
+    connect,
+    merge::{
+        self, Clients, Plan, Sides,
+        order::{Cause, MergeOrder, Note, merge_one},
+    },
 };
 use tokio::time::Instant;
 
-use super::{Output, explain, print_json, print_lines};
 use crate::{
+    cli::{
+        args::AdoptArgs,
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, print_lines, report},
+    signals,
 };
 
 /// How often the reason for waiting is printed.
 const PRINT_INTERVAL: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Clone)]
-pub struct Adoption {
-    pub sides: Sides,
-    /// The losing cluster was given by its name, so all its nodes that answer are merged.
-    pub is_whole: bool,
-    pub yes: bool,
-    /// For each node.
-    pub timeout: Duration,
-    pub reason: Option<String>,
-    pub output: Output,
-}
-
-pub async fn run(clients: &Clients, adoption: &Adoption) -> anyhow::Result<Exit> {
-    let survey = if adoption.is_whole {
-        merge::survey_whole(clients, &adoption.sides).await
+pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
+    let own = |access: &Option<Access>| match access {
+        Some(access) => connect::client(client.endpoints(), access).map_err(CliError::usage),
+        None => Ok(client.clone()),
+    };
+    let clients = &Clients {
+        losing: own(&args.losing_access)?,
+        into: own(&args.into_access)?,
+    };
+    let sides = Sides {
+        losing: args.losing.clone(),
+        into: args.into.clone(),
+    };
+    // of a cluster that was given by its name, all nodes that answer are merged
+    let survey = if args.losing_access.is_some() {
+        merge::survey_whole(clients, &sides).await?
     } else {
-        merge::survey(clients, &adoption.sides).await
+        merge::survey(clients, &sides).await?
     };
-    let survey = match survey {
-        Ok(survey) => survey,
-        Err(error) => return Ok(explain(&error)),
-    };
-    let mut plan = match merge::plan(&survey) {
-        Ok(plan) => plan,
-        Err(refusal) => {
-            report!("refused: {refusal}");
-            return Ok(exit::REFUSED);
-        }
-    };
-    if adoption.output == Output::Table {
-        print_lines(plan.lines());
-    }
+    let mut plan = merge::plan(&survey).map_err(CliError::refused)?;
+    let output = args.output.output;
+    output.lines(plan.lines());
     for address in &plan.left_out {
         report!(
             "{address} belongs to the losing cluster and was not named: data that only it has \
              stays there"
         );
     }
-    if !adoption.yes {
-        if adoption.output == Output::Json {
-            print_json(&plan)?;
-        }
+    if !args.yes {
+        output.json(&plan)?;
         report!("this is only the plan, nothing was changed; --yes applies it");
         return Ok(exit::OK);
     }
-    let exit = carry_out(clients, adoption, &mut plan).await;
-    if adoption.output == Output::Json {
-        let ok = exit == exit::OK;
-        print_json(&serde_json::json!({
-            "ok": ok, "into_cluster": plan.into_cluster, "steps": plan.steps,
-            "left_out": plan.left_out,
-        }))?;
-    }
+    let exit = carry_out(clients, args, &mut plan).await;
+    let ok = exit == exit::OK;
+    output.json(&serde_json::json!({
+        "ok": ok, "into_cluster": plan.into_cluster, "steps": plan.steps,
+        "left_out": plan.left_out,
+    }))?;
     Ok(exit)
 }
 
-async fn carry_out(clients: &Clients, adoption: &Adoption, plan: &mut Plan) -> Exit {
+async fn carry_out(clients: &Clients, args: &AdoptArgs, plan: &mut Plan) -> Exit {
     let order = MergeOrder {
         into_cluster: plan.into_cluster.clone(),
-        into: adoption.sides.into.clone(),
-        reason: adoption.reason.clone(),
-        timeout: adoption.timeout,
+        into: args.into.clone(),
+        reason: args.reason.clone(),
+        timeout: Duration::from_secs(args.timeout),
     };
-    let prints = adoption.output == Output::Table;
+    let prints = args.output.output == Output::Table;
     let mut done = false;
     for step in plan.steps.iter_mut().filter(|step| step.is_pending()) {
         let id = step.node_id.clone();
@@ -95,7 +89,7 @@ async fn carry_out(clients: &Clients, adoption: &Adoption, plan: &mut Plan) -> E
         };
         let result = tokio::select! {
             result = merge_one(&clients.losing, &order, step, note) => result,
-            _ = tokio::signal::ctrl_c() => {
+            () = signals::ctrl_c() => {
                 report!("interrupted; {} still has its order to merge, the nodes after it got none",
                     step.node_id
                 );

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
@@ -16,21 +16,20 @@ use ringmaster_ops::{
 use serde_json::json;
 use tokio::{sync::mpsc, task::block_in_place};
 
-use super::{
-    Output,
-    long_work::{Progress, off_thread},
-    print_json, print_lines,
-};
 use crate::{
-    cli::args::{BackupArgs, ExportArgs, VerifyArgs},
+    cli::{
+        args::{BackupArgs, ExportArgs, VerifyArgs},
+        error::Result,
+        long_work::{Progress, off_thread},
+    },
     exit::{self, Exit},
-    output::{is_closed, print_text, report},
+    output::{Output, is_closed, print_text, report},
 };
 
 /// Reasons for missing keys that the manifest lists.
 const MISSING_MAX: usize = 1000;
 
-pub async fn run(client: &Client, args: BackupArgs) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
     let cluster = Cluster::new(client, |why| report!("{why}"));
     let catalog = Catalog::lock(&args.dir)?;
     let (path, manifest) = loop {
@@ -39,7 +38,7 @@ pub async fn run(client: &Client, args: BackupArgs) -> anyhow::Result<Exit> {
             started: Timestamp::now(),
         };
         let mut writer = catalog.create()?;
-        let missing = save(&cluster, &args, &mut writer).await?;
+        let missing = save(&cluster, args, &mut writer).await?;
         // the nodes may have been merged into another cluster, with other keys
         if cluster.id().await? == origin.cluster_id {
             break block_in_place(|| writer.finish(origin, missing))?;
@@ -126,24 +125,28 @@ async fn remove_old(catalog: &Catalog, new: &Manifest, keep: usize) -> anyhow::R
 }
 
 fn print(path: &Path, manifest: &Manifest, output: Output) -> anyhow::Result<()> {
-    if output == Output::Json {
-        return print_json(&json!({"path": path, "manifest": manifest}));
-    }
-    print_lines([format!(
-        "{}: {} keys, {}",
-        path.display(),
-        format::count(manifest.keys),
-        format::bytes(manifest.bytes())
-    )]);
-    Ok(())
+    let document = json!({"path": path, "manifest": manifest});
+    output.print(
+        &document,
+        [format!(
+            "{}: {} keys, {}",
+            path.display(),
+            format::count(manifest.keys),
+            format::bytes(manifest.bytes())
+        )],
+    )
 }
 
-pub async fn verify(args: VerifyArgs) -> anyhow::Result<Exit> {
+pub async fn verify(args: &VerifyArgs) -> Result<Exit> {
     let backup = Backup::find(&args.dir)?;
     if let Err(damage) = check(&backup).await {
         let older = backup.older()?;
-        ensure!(!older.is_empty(), damage);
-        return Err(damage.context(format!("use an older backup ({})", older.join(", "))));
+        if older.is_empty() {
+            return Err(damage.into());
+        }
+        return Err(damage
+            .context(format!("use an older backup ({})", older.join(", ")))
+            .into());
     }
     print(&backup.path, &backup.manifest, args.output.output)?;
     let mut exit = exit::OK;
@@ -172,9 +175,9 @@ pub async fn check(backup: &Backup) -> anyhow::Result<()> {
     off_thread(verify).await
 }
 
-pub async fn export(client: &Client, args: ExportArgs) -> anyhow::Result<Exit> {
+pub async fn export(client: &Client, args: &ExportArgs) -> Result<Exit> {
     let extent = Extent {
-        prefix: args.prefix,
+        prefix: args.prefix.clone(),
         incomplete: false,
     };
     let each = async |page: Page| {

@@ -19,23 +19,21 @@ use ringmaster_ops::{
     cluster::Report,
     format,
     link::same_address,
+    staged::staged,
 };
 use ringmaster_shared::id::Generation;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{
-    Output,
-    diagnosis::{ANSWER_TIME, Found, status},
-    explain,
-    long_work::off_thread,
-    print_json, print_lines,
-    staged::staged,
-};
 use crate::{
-    cli::args::BundleArgs,
+    cli::{
+        args::{BundleArgs, Common},
+        diagnosis::{ANSWER_TIME, Found, status},
+        error::{CliError, Result},
+        long_work::off_thread,
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, report},
 };
 
 /// As long as `doctor` watches. Silent nodes delay the looks, but not the end.
@@ -44,24 +42,22 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Only for the owner: the file names machines and shows logs.
 const MODE: u32 = 0o600;
 
-pub async fn run(
-    client: &Client,
-    endpoints: &[String],
-    name: Option<&str>,
-    args: BundleArgs,
-) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<Exit> {
+    let (endpoints, name) = (client.endpoints(), common.cluster.as_deref());
     if let Some(path) = args.file.as_ref().filter(|p| p.symlink_metadata().is_ok()) {
-        report!("refused: {} exists; name a new file", path.display());
-        return Ok(exit::REFUSED);
+        return Err(CliError::refused(format!(
+            "{} exists; name a new file",
+            path.display()
+        )));
     }
-    let found = match Found::through(client, endpoints).await {
-        Ok(found) => found,
-        Err(error) => return Ok(explain(&error)),
-    };
+    let found = Found::through(client, endpoints).await?;
     let nodes = format::plural(found.addresses.len(), "node");
     report!("watching {nodes} for {} s", WATCH.as_secs());
     let bundle = collect(&client.with_timeout(ANSWER_TIME), endpoints, found).await;
-    let path = args.file.unwrap_or_else(|| usual_name(name, &bundle));
+    let path = args
+        .file
+        .clone()
+        .unwrap_or_else(|| usual_name(name, &bundle));
     let silent = bundle.silent();
     for (address, why) in &silent {
         report!("{address} does not answer: {why}");
@@ -69,17 +65,17 @@ pub async fn run(
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
     let target = path.clone();
     let bytes = off_thread(move || save(&bundle, &target)).await?;
-    if args.output.output == Output::Json {
-        print_json(&json!({
-            "path": path, "bytes": bytes, "verdict": verdict, "findings": findings, "silent": silent,
-        }))?;
-    } else {
+    let document = json!({
+        "path": path, "bytes": bytes, "verdict": verdict, "findings": findings, "silent": silent,
+    });
+    let output = args.output.output;
+    if output == Output::Table {
         let verdict = verdict.map_or("unknown".to_owned(), |verdict| verdict.to_string());
         let findings = format::plural(findings, "finding");
         let file = format::shell_word(&path.to_string_lossy());
         report!("verdict: {verdict}, {findings}; show it with: ringmaster open {file}");
-        print_lines([path.display().to_string()]);
     }
+    output.print(&document, [path.display().to_string()])?;
     Ok(exit::OK)
 }
 

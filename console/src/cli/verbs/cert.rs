@@ -13,18 +13,23 @@ use std::{
 
 use anyhow::Context;
 use jiff::Timestamp;
+use ringmaster_ops::{
+    certificate::{Authority, Issued},
+    staged::staged,
+};
 use ringmaster_shared::id::NodeId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::Serialize;
 use thiserror::Error;
 
-use super::{Output, print_json, print_lines, staged::staged};
 use crate::{
-    cli::args::{CertArgs, CertVerb},
+    cli::{
+        args::{CertArgs, CertVerb},
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
     output::report,
 };
-use ringmaster_ops::certificate::{Authority, Issued};
 
 const CA: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
@@ -64,20 +69,13 @@ struct WrittenNode {
     expires: Timestamp,
 }
 
-pub fn run(verb: CertVerb) -> anyhow::Result<Exit> {
+pub fn run(verb: &CertVerb) -> Result<Exit> {
     let CertVerb::Create(args) = verb;
-    let written = match create(&args, Timestamp::now()) {
-        Ok(written) => written,
-        Err(error) if error.is::<Refused>() => {
-            report!("refused: {error}");
-            return Ok(exit::REFUSED);
-        }
-        Err(error) => return Err(error),
+    let written = match create(args, Timestamp::now()) {
+        Err(error) if error.is::<Refused>() => return Err(CliError::refused(error)),
+        written => written?,
     };
-    match args.output.output {
-        Output::Json => print_json(&written)?,
-        Output::Table => print_lines(written.lines()),
-    }
+    args.output.output.print(&written, written.lines())?;
     report!(
         "copy the files of each node to its tls_dir, and ca.crt to the clients. Keep {} offline: only `cert create` \
          needs it",

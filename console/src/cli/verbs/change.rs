@@ -26,13 +26,15 @@ use ringmaster_shared::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Output, explain, explain_order, print_json, print_lines,
-    table::{Align, Table},
-};
 use crate::{
+    cli::{
+        args::{self, ApplyArgs, ApplyFlags},
+        error::{CliError, Result},
+        table::{Align, Table},
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, print_lines, report},
+    signals,
 };
 
 const POLL: Duration = Duration::from_millis(200);
@@ -40,15 +42,6 @@ const POLL: Duration = Duration::from_millis(200);
 const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a change is planned if the ring changes between plan and order.
 const ATTEMPTS: u32 = 3;
-
-/// Options of the short forms.
-#[derive(Debug, Clone)]
-pub struct ApplyOptions {
-    /// Without this, only the plan is shown.
-    pub yes: bool,
-    pub timeout: Duration,
-    pub output: Output,
-}
 
 /// The outcome of a change that was waited for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -70,28 +63,16 @@ struct Report<'a> {
 }
 
 /// `ring plan`: shows the plan; exit code 0 if it can be applied.
-pub async fn plan(
-    client: &Client,
-    endpoints: &[String],
-    change: &Change,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let (plan, _) = match planned(client, endpoints, change).await {
-        Ok(plan) => plan,
-        Err(error) => return Ok(explain(&error)),
-    };
-    match output {
-        Output::Json => print_json(&plan)?,
-        Output::Table => {
-            print_lines(lines(&plan));
-            if plan.obstacles.is_empty() {
-                print_lines([format!(
-                    "apply with: ringmaster ring apply {}",
-                    plan.plan_id
-                )]);
-            }
-        }
+pub async fn plan(client: &Client, change: &Change, output: Output) -> Result<Exit> {
+    let (plan, _) = planned(client, change).await?;
+    let mut lines = lines(&plan);
+    if plan.obstacles.is_empty() {
+        lines.push(format!(
+            "apply with: ringmaster ring apply {}",
+            plan.plan_id
+        ));
     }
+    output.print(&plan, lines)?;
     Ok(verdict(&plan))
 }
 
@@ -106,56 +87,35 @@ fn verdict(plan: &PlanResponse) -> Exit {
     }
 }
 
-/// `ring apply`: applies a plan, and waits until it is done if `wait` is set.
-pub async fn apply(
-    client: &Client,
-    endpoints: &[String],
-    plan_id: &str,
-    wait: Option<Duration>,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let (applied, by) = match applied_at(client, endpoints, plan_id).await {
-        Ok(applied) => applied,
-        Err(error) => return Ok(explain_order(&error)),
-    };
-    if output == Output::Table {
-        print_lines([applied.message.clone()]);
-    }
-    let Some(timeout) = wait else {
-        if output == Output::Json {
-            print_json(&applied)?;
-        }
+/// `ring apply`: applies a plan, and with `--wait` waits until it is done.
+pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<Exit> {
+    let endpoints = client.endpoints();
+    let applied = applied_at(client, endpoints, &args.plan_id).await;
+    let (applied, by) = applied.map_err(CliError::Order)?;
+    output.lines([applied.message.clone()]);
+    if !args.wait {
+        output.json(&applied)?;
         return Ok(exit::OK);
-    };
+    }
+    let timeout = Duration::from_secs(args.timeout);
     let watch = Watch::new(applied.change.clone(), applied.epoch);
     let asked = in_front(&by, endpoints);
     let outcome = follow(client, &asked, watch, timeout, output).await;
-    if output == Output::Json {
-        print_json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
-    }
+    output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
     Ok(ended(&outcome, output))
 }
 
 /// The short forms: plan, show, and with `--yes` apply and wait.
-pub async fn carry_out(
-    client: &Client,
-    endpoints: &[String],
-    change: &Change,
-    orders: &ApplyOptions,
-) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result<Exit> {
+    let (change, flags) = args.clone().into_parts();
+    let (endpoints, output) = (client.endpoints(), flags.output.output);
+    let timeout = Duration::from_secs(flags.timeout);
     let mut attempt = 1;
     let (plan, applied, by) = loop {
-        let (plan, by) = match planned(client, endpoints, change).await {
-            Ok(plan) => plan,
-            Err(error) => return Ok(explain(&error)),
-        };
-        if orders.output == Output::Table {
-            print_lines(lines(&plan));
-        }
-        if !orders.yes || !plan.obstacles.is_empty() {
-            if orders.output == Output::Json {
-                print_json(&plan)?;
-            }
+        let (plan, by) = planned(client, &change).await?;
+        output.lines(lines(&plan));
+        if !flags.yes || !plan.obstacles.is_empty() {
+            output.json(&plan)?;
             if plan.change == (Change::Rebalance {}) && plan.partitions_moved == 0 {
                 plan.obstacles.iter().for_each(|why| report!("{why}"));
                 return Ok(exit::OK);
@@ -172,30 +132,26 @@ pub async fn carry_out(
                 report!("{}; planning again", error.why());
                 attempt += 1;
             }
-            Err(error) => return Ok(explain_order(&error)),
+            Err(error) => return Err(CliError::Order(error)),
         }
     };
-    if orders.output == Output::Table {
-        print_lines([applied.message.clone()]);
-    }
+    output.lines([applied.message.clone()]);
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
     let asked = in_front(&by, endpoints);
-    let outcome = follow(client, &asked, watch, orders.timeout, orders.output).await;
-    if orders.output == Output::Json {
-        print_json(&Report {
-            plan: &plan,
-            applied: &applied,
-            outcome: &outcome,
-        })?;
-    }
-    Ok(ended(&outcome, orders.output))
+    let outcome = follow(client, &asked, watch, timeout, output).await;
+    output.json(&Report {
+        plan: &plan,
+        applied: &applied,
+        outcome: &outcome,
+    })?;
+    Ok(ended(&outcome, output))
 }
 
 fn ended(outcome: &Outcome, output: Output) -> Exit {
-    if !outcome.ok {
+    if outcome.ok {
+        output.lines([outcome.message.clone()]);
+    } else {
         report!("{}", outcome.message);
-    } else if output == Output::Table {
-        print_lines([outcome.message.clone()]);
     }
     match outcome.state {
         "done" => exit::OK,
@@ -211,12 +167,8 @@ fn in_front(first: &str, endpoints: &[String]) -> Vec<String> {
 
 /// The first plan that an endpoint can make, and that endpoint. Planning has no effect, so all may be
 /// asked. A node that sees only itself comes last: it would consider all others down.
-async fn planned(
-    client: &Client,
-    endpoints: &[String],
-    change: &Change,
-) -> Result<(PlanResponse, String), ClientError> {
-    let ranked = client.with_endpoints(&seeing_first(client, endpoints).await);
+async fn planned(client: &Client, change: &Change) -> Result<(PlanResponse, String), ClientError> {
+    let ranked = client.with_endpoints(&seeing_first(client, client.endpoints()).await);
     // planning asks all members, after the node's own deadline
     let ranked = ranked.without_hedging().with_timeout(2 * PATIENT_TIMEOUT);
     ranked
@@ -260,11 +212,11 @@ async fn follow(
         epoch,
         message,
     };
-    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    let mut interrupt = std::pin::pin!(signals::ctrl_c());
     loop {
         let ring = tokio::select! {
             ring = newest(&client, &mut asked) => ring,
-            _ = &mut interrupt => {
+            () = &mut interrupt => {
                 let message = format!("interrupted; the change continues: {what}");
                 return outcome(false, "interrupted", epoch, message);
             }

@@ -1,5 +1,6 @@
-//! `ringmaster check`: the findings of the doctor by named check, one line each. Pure.
+//! `ringmaster check`: the findings of the doctor by named check, one line each.
 
+use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::Cluster,
     doctor::{Finding, code::Check},
@@ -9,7 +10,10 @@ use ringmaster_shared::{api::membership::MemberInfo, id::NodeId, quorum::Partiti
 use serde::Serialize;
 use strum::IntoEnumIterator;
 
-use super::diagnosis::Diagnosis;
+use crate::{
+    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    exit::{self, Exit},
+};
 
 /// Evidence quoted for one finding.
 const EVIDENCE_MAX: usize = 3;
@@ -23,7 +27,20 @@ pub struct CheckResult {
     pub message: String,
 }
 
-pub fn results(found: &Diagnosis) -> Vec<CheckResult> {
+pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+    let found = Diagnosis::take(client).await?;
+    let results = results(&found);
+    let ok = results.iter().all(|r| r.ok);
+    let mark = |ok| if ok { "ok    " } else { "FAILED" };
+    let lines = results.iter();
+    let lines = lines.map(|r| format!("{}  {:<16} {}", mark(r.ok), r.check, r.message));
+    let advice = (!ok).then(|| "`ringmaster doctor` says what to do.".to_owned());
+    let document = serde_json::json!({"ok": ok, "verdict": found.verdict, "checks": results});
+    args.output.print(&document, lines.chain(advice))?;
+    Ok(exit::ok_if(ok))
+}
+
+fn results(found: &Diagnosis) -> Vec<CheckResult> {
     if found.verdict.is_none() {
         return vec![CheckResult {
             check: Check::MembersAnswer,

@@ -6,19 +6,18 @@ use ringmaster_client::Client;
 use ringmaster_ops::{doctor::Finding, format};
 use tokio::time::sleep;
 
-use super::{Output, diagnosis::Diagnosis, explain, print_json, print_lines};
-use crate::exit::{self, Exit};
+use crate::{
+    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    exit::{self, Exit},
+};
 
 /// A node that is paused now and then looks fine at most moments, and the members need seconds to mark one dead: so
 /// many looks before the result is final.
 const LOOKS: usize = 5;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-pub async fn run(client: &Client, endpoints: &[String], output: Output) -> anyhow::Result<Exit> {
-    let mut found = match Diagnosis::take(client, endpoints).await {
-        Ok(found) => found,
-        Err(error) => return Ok(explain(&error)),
-    };
+pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+    let mut found = Diagnosis::take(client).await?;
     for _ in 0..LOOKS {
         if !found.is_well() && !found.is_undecided() {
             break;
@@ -27,17 +26,17 @@ pub async fn run(client: &Client, endpoints: &[String], output: Output) -> anyho
         found.look_again().await;
     }
     let (findings, is_well) = (&found.findings, found.is_well());
-    if output == Output::Json {
-        let verdict = found.verdict;
-        print_json(&serde_json::json!({"ok": is_well, "verdict": verdict, "findings": findings}))?;
-    } else if !findings.is_empty() {
-        print_lines(findings.iter().flat_map(lines));
+    let text = if !findings.is_empty() {
+        findings.iter().flat_map(lines).collect()
     } else if is_well {
-        print_lines(["no problems found".to_owned()]);
+        vec!["no problems found".to_owned()]
     } else {
-        print_lines([found.unknown()]);
-    }
-    Ok(if is_well { exit::OK } else { exit::FAILED })
+        vec![found.unknown()]
+    };
+    let document =
+        serde_json::json!({"ok": is_well, "verdict": found.verdict, "findings": findings});
+    args.output.print(&document, text)?;
+    Ok(exit::ok_if(is_well))
 }
 
 fn lines(finding: &Finding) -> Vec<String> {

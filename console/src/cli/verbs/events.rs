@@ -12,11 +12,13 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{event::Event, id::NodeId};
 
-use super::{Output, explain, print_json, print_lines};
 use crate::{
-    cli::args::EventsArgs,
+    cli::{
+        args::EventsArgs,
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
-    output::{is_closed, report},
+    output::{Output, is_closed, print_lines, report},
 };
 
 /// Events shown without --limit and --since.
@@ -24,42 +26,37 @@ const LIMIT: usize = 100;
 /// Pause between two requests while following.
 const PAUSE: Duration = Duration::from_secs(1);
 
-pub async fn run(
-    client: &Client,
-    endpoints: &[String],
-    wanted: EventsArgs,
-) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
     let mut marks = BTreeMap::new();
-    let output = wanted.output.output;
-    let mut events = match new_events(client, endpoints, &mut marks).await {
-        Ok(events) => events,
-        Err(error) => return Ok(explain(&error)),
-    };
-    if let Some(since) = wanted.since {
-        let from = Timestamp::now().saturating_sub(since)?;
+    let output = args.output.output;
+    let mut events = new_events(client, &mut marks).await?;
+    if let Some(since) = args.since {
+        let from = Timestamp::now()
+            .saturating_sub(since)
+            .map_err(CliError::failed)?;
         events.retain(|event| event.time >= from);
     }
-    let limit = wanted.limit.or(wanted.since.is_none().then_some(LIMIT));
+    let limit = args.limit.or(args.since.is_none().then_some(LIMIT));
     let old = events.len().saturating_sub(limit.unwrap_or(usize::MAX));
     events.drain(..old);
-    if !wanted.follow && output == Output::Json {
-        print_json(&serde_json::json!({"events": events}))?;
+    if !args.follow && output == Output::Json {
+        output.json(&serde_json::json!({"events": events}))?;
         return Ok(exit::OK);
     }
     let mut silent = false;
     loop {
         if output == Output::Json {
             for event in &events {
-                print_lines([serde_json::to_string(event)?]);
+                print_lines([serde_json::to_string(event).map_err(CliError::failed)?]);
             }
         } else {
             print_lines(merged(events.iter()).iter().map(line));
         }
-        if !wanted.follow || is_closed() {
+        if !args.follow || is_closed() {
             return Ok(exit::OK);
         }
         tokio::time::sleep(PAUSE).await;
-        events = match new_events(client, endpoints, &mut marks).await {
+        events = match new_events(client, &mut marks).await {
             Ok(events) => {
                 silent = false;
                 events
@@ -79,10 +76,9 @@ pub async fn run(
 /// caught up with later.
 async fn new_events(
     client: &Client,
-    endpoints: &[String],
     marks: &mut BTreeMap<NodeId, EventMark>,
 ) -> Result<Vec<Event>, ClientError> {
-    let view = newest_answer(client, endpoints).await?;
+    let view = newest_answer(client, client.endpoints()).await?;
     let asked = members_of(&view).into_iter().map(|member| {
         let mark = marks.get(&member.id).copied().unwrap_or_default();
         async move {

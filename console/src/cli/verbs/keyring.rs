@@ -15,21 +15,22 @@ use ringmaster_shared::{
     error::ErrorCode,
 };
 
-use super::{
-    Output, explain, explain_order, print_json, print_lines, source,
-    table::{Align, Table},
-};
 use crate::{
-    cli::args::{KeyArgs, KeyringVerb},
+    cli::{
+        args::{KeyArgs, KeyringVerb},
+        error::{CliError, Result},
+        table::{Align, Table},
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, print_lines},
+    source,
 };
 
 const KEY_BYTES: usize = 32;
 /// Enough for a key with comments.
 const FILE_BYTES_MAX: u64 = 4096;
 
-pub async fn run(client: &Client, verb: KeyringVerb) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, verb: &KeyringVerb) -> Result<Exit> {
     // the node forwards the order to all others, and each writes to its disk
     let client = client.with_timeout(PATIENT_TIMEOUT);
     let (order, output) = match verb {
@@ -43,7 +44,7 @@ pub async fn run(client: &Client, verb: KeyringVerb) -> anyhow::Result<Exit> {
         KeyringVerb::Install { key_file, output } => {
             let order = KeysOrder {
                 operation: KeyOperation::Install,
-                key: Some(read(&key_file)?),
+                key: Some(read(key_file)?),
                 fingerprint: None,
             };
             (order, output.output)
@@ -54,11 +55,11 @@ pub async fn run(client: &Client, verb: KeyringVerb) -> anyhow::Result<Exit> {
     change(&client, &order, output).await
 }
 
-fn named(operation: KeyOperation, args: KeyArgs) -> anyhow::Result<(KeysOrder, Output)> {
+fn named(operation: KeyOperation, args: &KeyArgs) -> anyhow::Result<(KeysOrder, Output)> {
     let order = KeysOrder {
         operation,
         key: args.key_file.as_deref().map(read).transpose()?,
-        fingerprint: args.fingerprint,
+        fingerprint: args.fingerprint.clone(),
     };
     Ok((order, args.output.output))
 }
@@ -84,17 +85,10 @@ fn key_in(text: &str) -> anyhow::Result<String> {
     Ok((*key).to_owned())
 }
 
-async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let keys: KeysResponse = match client.read(Node::keyring).await {
-        Ok(keys) => keys,
-        Err(error) => return Ok(explain(&error)),
-    };
-    if output == Output::Json {
-        print_json(&keys)?;
-    } else {
-        print_lines(listed(&keys));
-    }
-    Ok(if keys.agreed { exit::OK } else { exit::FAILED })
+async fn list(client: &Client, output: Output) -> Result<Exit> {
+    let keys: KeysResponse = client.read(Node::keyring).await?;
+    output.print(&keys, listed(&keys))?;
+    Ok(exit::ok_if(keys.agreed))
 }
 
 fn listed(keys: &KeysResponse) -> Vec<String> {
@@ -144,25 +138,13 @@ fn disagreement(keys: &KeysResponse) -> String {
 
 /// Another endpoint is tried only if the one before was not reached: a node that stops responding may
 /// have applied the order.
-async fn change(client: &Client, order: &KeysOrder, output: Output) -> anyhow::Result<Exit> {
-    let changed: KeysChanged = match client.write(|node| node.change_keyring(order)).await {
-        Ok(changed) => changed,
-        Err(error) if error.is(ErrorCode::Conflict) => {
-            report!("refused: {}", error.why());
-            return Ok(exit::REFUSED);
-        }
-        Err(error) => return Ok(explain_order(&error)),
+async fn change(client: &Client, order: &KeysOrder, output: Output) -> Result<Exit> {
+    let changed = match client.write(|node| node.change_keyring(order)).await {
+        Err(error) if error.is(ErrorCode::Conflict) => return Err(CliError::refused(error.why())),
+        changed => changed.map_err(CliError::Order)?,
     };
-    if output == Output::Json {
-        print_json(&changed)?;
-    } else {
-        print_lines(outcomes(&changed));
-    }
-    Ok(if changed.complete {
-        exit::OK
-    } else {
-        exit::FAILED
-    })
+    output.print(&changed, outcomes(&changed))?;
+    Ok(exit::ok_if(changed.complete))
 }
 
 fn outcomes(changed: &KeysChanged) -> Vec<String> {

@@ -7,35 +7,31 @@ use ringmaster_client::{
 };
 use ringmaster_shared::api::data::ReadResponse;
 
-use super::{
-    Output, explain,
-    lock::State,
-    print_json, print_lines, print_text,
-    table::{Align, Table},
-};
+use super::lock::State;
 use crate::{
-    cli::args::ListArgs,
+    cli::{
+        args::ListArgs,
+        error::Result,
+        table::{Align, Table},
+    },
     exit::{self, Exit},
-    output::is_closed,
+    output::{Output, is_closed, print_text},
 };
 
-pub async fn run(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
-    if wanted.locks {
-        return locks(client, wanted).await;
+pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
+    if args.locks {
+        return locks(client, args).await;
     }
     let client = client.with_timeout(PATIENT_TIMEOUT);
-    let mut left = wanted.limit.unwrap_or(u64::MAX);
-    let mut cursor = wanted.cursor;
+    let mut left = args.limit.unwrap_or(u64::MAX);
+    let mut cursor = args.cursor.clone();
     let mut all = Vec::new();
     while left > 0 {
         let page =
-            client.read(|node| node.keys(&wanted.prefix, left.min(PAGE_MAX), cursor.as_deref()));
-        let page = match page.await {
-            Ok(page) => page,
-            Err(error) => return Ok(explain(&error)),
-        };
+            client.read(|node| node.keys(&args.prefix, left.min(PAGE_MAX), cursor.as_deref()));
+        let page = page.await?;
         left = left.saturating_sub(page.keys.len() as u64);
-        if wanted.output.output == Output::Json {
+        if args.output.output == Output::Json {
             all.extend(page.keys);
         } else {
             for key in page.keys {
@@ -47,32 +43,29 @@ pub async fn run(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
             break;
         }
     }
-    if wanted.output.output == Output::Json {
-        print_json(&serde_json::json!({"keys": all, "cursor": cursor}))?;
-    }
+    args.output
+        .output
+        .json(&serde_json::json!({"keys": all, "cursor": cursor}))?;
     Ok(exit::OK)
 }
 
 /// Lists at most `limit` locks. A lock may be released between the list of keys and its read.
-async fn locks(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
+async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     let client = client.with_timeout(PATIENT_TIMEOUT);
-    let limit = usize::try_from(wanted.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
-    let mut pages = client.pages(&wanted.prefix, wanted.cursor);
+    let limit = usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
+    let mut pages = client.pages(&args.prefix, args.cursor.clone());
     let mut found = Vec::new();
     while found.len() < limit
         && let Some(keys) = pages.next().await
     {
-        let keys = match keys {
-            Ok(keys) => keys,
-            Err(error) => return Ok(explain(&error)),
-        };
+        let keys = keys?;
         for (key, answer) in keys.iter().zip(client.read_batch(&keys).await) {
             let read: Option<ReadResponse> = match answer {
                 KeyAnswer::Answered(read) => read
                     .ok()
                     .and_then(|read| serde_json::from_str(read.as_str()).ok()),
                 KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => {
-                    return Ok(explain(&error));
+                    return Err(error.into());
                 }
             };
             let lock = read.and_then(|read| State::of_read(read).other(&[]).cloned());
@@ -80,23 +73,20 @@ async fn locks(client: &Client, wanted: ListArgs) -> anyhow::Result<Exit> {
         }
     }
     found.truncate(limit);
-    if wanted.output.output == Output::Json {
-        let locks = found.iter().map(|(key, lock)| {
-            serde_json::json!({
-                "key": key, "holder": lock.holder, "pid": lock.pid,
-                "command": lock.command, "since": lock.since,
-            })
-        });
-        print_json(&serde_json::json!({"locks": locks.collect::<Vec<_>>()}))?;
-        return Ok(exit::OK);
-    }
+    let locks = found.iter().map(|(key, lock)| {
+        serde_json::json!({
+            "key": key, "holder": lock.holder, "pid": lock.pid,
+            "command": lock.command, "since": lock.since,
+        })
+    });
+    let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
     let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for (key, lock) in found {
         let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
         table.row([key, lock.holder, pid, since, lock.command]);
     }
-    print_lines(table.lines());
+    args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)
 }
 
@@ -131,7 +121,7 @@ mod tests {
                 output: OutputArgs::default(),
             };
             let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
-            let exit = run(&client, wanted).await;
+            let exit = run(&client, &wanted).await;
             assert_eq!(exit.expect("listed"), exit::OK);
             let asked = asked.lock().expect("one thread");
             assert_eq!(asked.len(), requests, "{limit:?}: {asked:?}");

@@ -15,18 +15,21 @@ use ringmaster_ops::format::shell_word;
 use ringmaster_shared::error::ErrorCode;
 
 use self::{
-    command::{Stops, exit_by},
+    command::exit_by,
     key::{LockKey, is_conflict},
     state::Lock,
 };
-use super::explain;
 use crate::{
-    cli::args::LockArgs,
+    cli::{
+        args::LockArgs,
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
     output::report,
+    signals::Signals,
 };
 
-pub use self::{command::VARIABLE, state::State};
+pub use self::state::State;
 
 /// Between two attempts; doubles each time, and each pause is random.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -51,8 +54,8 @@ enum Attempt {
     Failed(ClientError),
 }
 
-pub async fn run(client: &Client, args: LockArgs) -> anyhow::Result<Exit> {
-    let mut stops = Stops::new()?;
+pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
+    let mut stops = Signals::stops()?;
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
     let lock = Lock::new(command.join(" "));
@@ -61,7 +64,7 @@ pub async fn run(client: &Client, args: LockArgs) -> anyhow::Result<Exit> {
     let missed = tokio::select! {
         acquired = acquire(&mut key, wait) => acquired.err().map(|missed| match missed {
             Missed::Late => exit::REFUSED,
-            Missed::Failed(error) => explain(&error),
+            Missed::Failed(error) => CliError::Read(error).report(),
         }),
         signal = stops.next() => Some(exit_by(signal)),
     };
@@ -76,7 +79,7 @@ pub async fn run(client: &Client, args: LockArgs) -> anyhow::Result<Exit> {
         }
         return Ok(exit);
     }
-    let ended = command::run(&args, &mut stops).await;
+    let ended = command::run(args, &mut stops).await;
     let is_released = release(&mut key).await;
     let exit = ended?;
     Ok(if is_released || exit != exit::OK {
@@ -192,7 +195,7 @@ async fn withdraw(key: &mut LockKey) -> bool {
                 backoff.pause().await;
             }
             Err(error) => {
-                explain(&error);
+                report!("{error}");
                 return false;
             }
         }
@@ -226,7 +229,7 @@ async fn release(key: &mut LockKey) -> bool {
             Err(error) => error,
         };
         if backoff.is_exhausted() {
-            explain(&error);
+            report!("{error}");
             let condition = key
                 .held_version()
                 .map(|context| format!(" --if-match {context}"));

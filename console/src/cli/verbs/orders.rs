@@ -13,13 +13,14 @@ use ringmaster_ops::{
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 use serde::Serialize;
 
-use super::{
-    Output, explain, print_json, print_lines,
-    table::{Align, Table},
-};
 use crate::{
+    cli::{
+        args::{DrainArgs, StandbyArgs, StartArgs},
+        error::{CliError, Result},
+        table::{Align, Table},
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, report},
 };
 
 /// Members of a cluster that needs all of them for a quorum.
@@ -34,17 +35,54 @@ struct NodeResult {
     had_no_effect: bool,
 }
 
-/// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
-pub async fn run(
-    client: &Client,
-    endpoints: &[String],
-    (mut nodes, order): (Vec<NodeId>, NodeOrder),
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let survey = match Survey::take(client, endpoints).await {
-        Ok(survey) => survey,
-        Err(error) => return Ok(explain(&error)),
+pub async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit> {
+    let reason = args.reason.clone();
+    send(
+        client,
+        &args.nodes,
+        NodeOrder::Drain { reason },
+        args.output.output,
+    )
+    .await
+}
+
+pub async fn resume(client: &Client, args: &DrainArgs) -> Result<Exit> {
+    let reason = args.reason.clone();
+    send(
+        client,
+        &args.nodes,
+        NodeOrder::Resume { reason },
+        args.output.output,
+    )
+    .await
+}
+
+pub async fn start(client: &Client, args: &StartArgs) -> Result<Exit> {
+    send(client, &args.nodes, NodeOrder::Start, args.output.output).await
+}
+
+pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
+    let (nodes, output) = (&args.nodes, args.output.output);
+    let order = NodeOrder::Standby {
+        hold_s: args.hold,
+        reason: args.reason.clone(),
     };
+    if args.yes {
+        return send(client, nodes, order, output).await;
+    }
+    let survey = Survey::take(client, client.endpoints()).await?;
+    let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
+    let mut effects: Vec<String> = effects.collect();
+    effects.push(effect_on_clients(survey.quorums_lost_without(nodes)));
+    output.print(&serde_json::json!({"effects": effects}), effects)?;
+    report!("nothing was changed; --yes does it");
+    Ok(exit::OK)
+}
+
+/// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
+async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Output) -> Result<Exit> {
+    let mut nodes = nodes.to_vec();
+    let survey = Survey::take(client, client.endpoints()).await?;
     let members = || survey.targets.iter().zip(&survey.views);
     if nodes.is_empty() {
         let held = members().filter(|(_, view)| {
@@ -60,21 +98,22 @@ pub async fn run(
                 return Ok(exit::OK);
             }
             let silent = format::names(&silent);
-            report!("no node that answers is in standby; no answer from {silent}");
-            return Ok(exit::FAILED);
+            let why = format!("no node that answers is in standby; no answer from {silent}");
+            return Err(CliError::failed(why));
         }
     }
     if matches!(order, NodeOrder::Drain { .. }) && !survey.can_spare(&nodes) {
         let names = format::names(&nodes);
-        report!("refused: without {names}, no node would answer clients");
-        return Ok(exit::REFUSED);
+        return Err(CliError::refused(format!(
+            "without {names}, no node would answer clients"
+        )));
     }
     let lost = survey.quorums_lost_without(&nodes);
     // a smaller cluster can spare no node
     if order.interrupts() && lost.partitions() > 0 && survey.targets.len() > SPARES_NONE {
         let names = format::names(&nodes);
-        report!("refused: without {names}, {}", effect_on_clients(lost));
-        return Ok(exit::REFUSED);
+        let effect = effect_on_clients(lost);
+        return Err(CliError::refused(format!("without {names}, {effect}")));
     }
     let results = join_all(nodes.into_iter().map(|id| {
         let member = members().find(|(member, _)| member.id == id);
@@ -100,43 +139,17 @@ pub async fn run(
     .await;
     let ok = results.iter().all(|r| r.ok);
     let nothing_done = results.iter().all(|r| r.had_no_effect);
-    if output == Output::Json {
-        print_json(&serde_json::json!({"ok": ok, "nodes": results}))?;
-    } else {
-        let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
-        for result in results {
-            table.row([result.node_id.to_string(), result.message]);
-        }
-        print_lines(table.lines());
+    let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+    for result in &results {
+        table.row([result.node_id.to_string(), result.message.clone()]);
     }
+    let document = serde_json::json!({"ok": ok, "nodes": results});
+    output.print(&document, table.lines())?;
     Ok(match (ok, nothing_done) {
         (true, _) => exit::OK,
         (false, true) => exit::REFUSED,
         (false, false) => exit::FAILED,
     })
-}
-
-/// What `standby` would do.
-pub async fn show(
-    client: &Client,
-    endpoints: &[String],
-    (nodes, order): (&[NodeId], &NodeOrder),
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let survey = match Survey::take(client, endpoints).await {
-        Ok(survey) => survey,
-        Err(error) => return Ok(explain(&error)),
-    };
-    let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
-    let mut effects: Vec<String> = effects.collect();
-    effects.push(effect_on_clients(survey.quorums_lost_without(nodes)));
-    if output == Output::Json {
-        print_json(&serde_json::json!({"effects": effects}))?;
-    } else {
-        print_lines(effects);
-    }
-    report!("nothing was changed; --yes does it");
-    Ok(exit::OK)
 }
 
 #[cfg(test)]
@@ -147,6 +160,7 @@ mod tests {
     use ringmaster_shared::api::{admin::OrderResponse, ring::ClusterResponse};
 
     use super::*;
+    use crate::cli::verbs::tests::exit_code;
     use ringmaster_ops::fixture::{self, id};
 
     /// Sends an order for `nodes` to a cluster whose only reachable member is node-1, in `lifecycle`.
@@ -184,12 +198,10 @@ mod tests {
                 };
             }
         }
-        let nodes = nodes.iter().map(|name| id(name)).collect();
-        let client = ringmaster_ops::fixture::client(&[]);
         let endpoints = std::slice::from_ref(&node.address);
-        let exit = run(&client, endpoints, (nodes, NodeOrder::Start), Output::Table).await;
+        let exit = exit_code(endpoints, &format!("start {}", nodes.join(" "))).await;
         let orders = orders.lock().expect("one thread").clone();
-        (exit.expect("an end"), orders)
+        (exit, orders)
     }
 
     #[tokio::test]

@@ -11,64 +11,51 @@ use ringmaster_shared::{
     id::NodeId,
 };
 
-use super::{Output, explain, explain_order, print_json, print_lines};
 use crate::{
+    cli::{
+        args::RefillArgs,
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
-    output::report,
 };
 
 /// The problems that this order solves, the more severe one first.
 const CODES: [&str; 2] = ["REFILL_BLOCKED", "VOTES_FORGOTTEN"];
 
-#[derive(Debug, Clone)]
-pub struct Refill {
-    pub node: NodeId,
-    pub yes: bool,
-    pub reason: Option<String>,
-    pub output: Output,
-}
-
-pub async fn run(client: &Client, endpoints: &[String], wanted: Refill) -> anyhow::Result<Exit> {
-    let view = match newest_answer(client, endpoints).await {
-        Ok(view) => view,
-        Err(error) => return Ok(explain(&error)),
-    };
-    let Some(member) = view.members.cluster_members.get(&wanted.node) else {
-        report!("{} is not a member of the cluster", wanted.node);
-        return Ok(exit::FAILED);
+pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
+    let (node, output) = (&args.node, args.output.output);
+    let view = newest_answer(client, client.endpoints()).await?;
+    let Some(member) = view.members.cluster_members.get(node) else {
+        return Err(CliError::failed(format!(
+            "{node} is not a member of the cluster"
+        )));
     };
     let address = &member.address;
-    let status: StatusResponse = match client.node(address).status().await {
-        Ok(status) => status,
-        Err(error) => return Ok(explain(&error)),
-    };
-    if let Some(why) = other(
-        &status,
-        address,
-        &wanted.node,
-        &view.status.cluster.cluster_id,
-    ) {
-        report!("refused: {why}; no order was sent");
-        return Ok(exit::REFUSED);
+    let status: StatusResponse = client.node(address).status().await?;
+    if let Some(why) = other(&status, address, node, &view.status.cluster.cluster_id) {
+        return Err(CliError::refused(format!("{why}; no order was sent")));
     }
     let problems = &status.cluster.problems;
     let reported = |code: &&str| problems.iter().find(|p| p.code == *code);
     let Some(problem) = CODES.iter().find_map(reported) else {
-        report!("{} reports no loss that has to be accepted", wanted.node);
-        return Ok(exit::FAILED);
+        return Err(CliError::failed(format!(
+            "{node} reports no loss that has to be accepted"
+        )));
     };
-    if !wanted.yes {
-        return show(&wanted, &problem.message);
+    if !args.yes {
+        let waits = &problem.message;
+        let document = serde_json::json!({"node_id": node, "waits": waits, "ordered": false});
+        let advice = "Nothing was changed; --yes accepts the loss.".to_owned();
+        output.print(&document, [waits.clone(), advice])?;
+        return Ok(exit::OK);
     }
     let order = RefillOrder {
         accept_loss: true,
-        reason: wanted.reason,
+        reason: args.reason.clone(),
     };
-    match client.node(address).order(&Order::Refill(order)).await {
-        Ok(answer) if wanted.output == Output::Json => print_json(&answer)?,
-        Ok(answer) => print_lines([answer.message]),
-        Err(error) => return Ok(explain_order(&error)),
-    }
+    let answer = client.node(address).order(&Order::Refill(order)).await;
+    let answer = answer.map_err(CliError::Order)?;
+    output.print(&answer, [answer.message.clone()])?;
     Ok(exit::OK)
 }
 
@@ -87,19 +74,6 @@ fn other(status: &StatusResponse, address: &str, node: &NodeId, cluster: &str) -
     None
 }
 
-/// Shows the problem without an order.
-fn show(wanted: &Refill, waits: &str) -> anyhow::Result<Exit> {
-    if wanted.output == Output::Json {
-        print_json(&serde_json::json!({"node_id": wanted.node, "waits": waits, "ordered": false}))?;
-    } else {
-        print_lines([
-            waits.to_owned(),
-            "Nothing was changed; --yes accepts the loss.".to_owned(),
-        ]);
-    }
-    Ok(exit::OK)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::{
@@ -115,6 +89,7 @@ mod tests {
     };
 
     use super::*;
+    use crate::cli::verbs::tests::exit_code;
     use ringmaster_ops::fixture::{self, id};
     use ringmaster_shared::api::admin::OrderResponse;
 
@@ -160,15 +135,9 @@ mod tests {
             .address
             .clone_from(&second.address);
         let first = FakeNode::start(move |_, _| ok(&view)).await;
-        let wanted = Refill {
-            node: id("node-2"),
-            yes: true,
-            reason: None,
-            output: Output::Table,
-        };
-        let client = ringmaster_ops::fixture::client(&[]);
-        let exit = run(&client, std::slice::from_ref(&first.address), wanted).await;
-        (exit.expect("an end"), orders.load(Ordering::SeqCst))
+        let endpoints = std::slice::from_ref(&first.address);
+        let exit = exit_code(endpoints, "refill node-2 --accept-loss --yes").await;
+        (exit, orders.load(Ordering::SeqCst))
     }
 
     #[tokio::test]

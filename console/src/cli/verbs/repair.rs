@@ -10,11 +10,14 @@ use ringmaster_ops::{
 use ringmaster_shared::{api::admin::RepairResponse, id::NodeId};
 use serde::Serialize;
 
-use super::{
-    Output, explain, print_json, print_lines,
-    table::{Align, Table},
+use crate::{
+    cli::{
+        args::OutputArgs,
+        error::Result,
+        table::{Align, Table},
+    },
+    exit::{self, Exit},
 };
-use crate::exit::{self, Exit};
 
 #[derive(Serialize)]
 struct NodeResult {
@@ -27,11 +30,8 @@ struct NodeResult {
     message: String,
 }
 
-pub async fn run(client: &Client, endpoints: &[String], output: Output) -> anyhow::Result<Exit> {
-    let view = match newest_answer(client, endpoints).await {
-        Ok(view) => view,
-        Err(error) => return Ok(explain(&error)),
-    };
+pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+    let view = newest_answer(client, client.endpoints()).await?;
     let results = join_all(
         members_of(&view)
             .into_iter()
@@ -39,16 +39,13 @@ pub async fn run(client: &Client, endpoints: &[String], output: Output) -> anyho
     )
     .await;
     let ok = results.iter().all(|t| t.ok);
-    if output == Output::Json {
-        print_json(&serde_json::json!({"ok": ok, "nodes": results}))?;
-    } else {
-        let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
-        for t in results {
-            table.row([t.node_id.to_string(), t.message]);
-        }
-        print_lines(table.lines());
+    let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
+    for t in &results {
+        table.row([t.node_id.to_string(), t.message.clone()]);
     }
-    Ok(if ok { exit::OK } else { exit::FAILED })
+    let document = serde_json::json!({"ok": ok, "nodes": results});
+    args.output.print(&document, table.lines())?;
+    Ok(exit::ok_if(ok))
 }
 
 async fn start_round(client: &Client, target: Target) -> NodeResult {

@@ -20,28 +20,21 @@ use ringmaster_shared::id::NodeId;
 use serde::Serialize;
 use tokio::sync::{mpsc, watch};
 
-use super::{Output, explain, print_json, print_lines};
 use crate::{
+    cli::{args::RestartArgs, error::Result},
     exit::{self, Exit},
-    output::report,
+    output::{Output, print_lines, report},
     signals,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RestartAction {
+enum RestartAction {
     Begin(ProcedureKind),
     /// A rolling restart of the nodes whose program file was replaced.
     Upgrade,
     /// Take over the restart of another console and continue it.
     Finish,
     Abort,
-}
-
-#[derive(Debug, Clone)]
-pub struct RestartArgs {
-    pub what: RestartAction,
-    /// Do it; without this only the plan is shown.
-    pub yes: bool,
 }
 
 /// The result as JSON.
@@ -65,23 +58,17 @@ struct Step<'a> {
     elapsed_ms: u64,
 }
 
-pub async fn run(
-    client: Client,
-    endpoints: &[String],
-    args: &RestartArgs,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let survey = match Survey::take_and_try(&client, endpoints).await {
-        Ok(survey) => survey,
-        Err(e) => return Ok(explain(&e)),
+pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
+    let what = match args {
+        _ if args.clean => RestartAction::Begin(ProcedureKind::CleanRestart),
+        _ if args.finish => RestartAction::Finish,
+        _ if args.abort => RestartAction::Abort,
+        _ if args.outdated => RestartAction::Upgrade,
+        _ => RestartAction::Begin(ProcedureKind::RollingRestart),
     };
-    let plan = match plan(&survey, args.what) {
-        Ok(plan) => plan,
-        Err(refusal) => {
-            report!("refused: {refusal}");
-            return Ok(exit::REFUSED);
-        }
-    };
+    let output = args.output.output;
+    let survey = Survey::take_and_try(client, client.endpoints()).await?;
+    let plan = plan(&survey, what)?;
     if output == Output::Table {
         print_plan(&plan);
     }
@@ -94,7 +81,7 @@ pub async fn run(
     if args.yes {
         let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
         let interrupts = signals::interrupts()?;
-        let run = carry_out(client, endpoints, job, output, interrupts);
+        let run = carry_out(client, job, output, interrupts);
         let (progress, interrupted) = run.await;
         let exit = print_end(kind, &progress, output)?;
         // no order was given: the cluster changed since the plan, or another operator was faster
@@ -105,9 +92,7 @@ pub async fn run(
         let stopped = interrupted && exit == exit::FAILED;
         return Ok(if stopped { exit::INTERRUPTED } else { exit });
     }
-    if output == Output::Json {
-        print_json(&serde_json::json!({"steps": steps, "effects": effects}))?;
-    }
+    output.json(&serde_json::json!({"steps": steps, "effects": effects}))?;
     report!("this is only the plan, nothing was changed; --yes applies it");
     Ok(exit::OK)
 }
@@ -176,8 +161,7 @@ fn print_plan(plan: &Plan) {
 
 /// Runs to the end or to the second interrupt; also returns whether there was an interrupt.
 async fn carry_out(
-    client: Client,
-    endpoints: &[String],
+    client: &Client,
     job: Job,
     output: Output,
     interrupts: impl Stream<Item = ()>,
@@ -186,16 +170,15 @@ async fn carry_out(
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
     let runner = Runner::new(
-        client,
+        client.clone(),
         job,
         RunnerChannels {
             progress,
             cancel: cancelled,
         },
     );
-    let endpoints = endpoints.to_vec();
     let mut last = runner.progress().clone();
-    let mut run = std::pin::pin!(runner.run(&endpoints));
+    let mut run = std::pin::pin!(runner.run(client.endpoints()));
     let mut interrupts = std::pin::pin!(interrupts);
     let mut printer = Printer::default();
     let mut interrupted = false;
@@ -307,7 +290,7 @@ impl Printer {
     }
 }
 
-fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> anyhow::Result<Exit> {
+fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> Result<Exit> {
     let (ok, message) = match &progress.outcome {
         Some(Ok(message)) => (true, message.as_str()),
         Some(Err(message)) => (false, message.as_str()),
@@ -322,9 +305,9 @@ fn print_end(kind: ProcedureKind, progress: &Progress, output: Output) -> anyhow
         }
         Output::Table if ok => print_lines([message.to_owned()]),
         Output::Table => report!("{message}"),
-        Output::Json => print_json(&document(kind, progress, ok, message))?,
+        Output::Json => output.json(&document(kind, progress, ok, message))?,
     }
-    Ok(if ok { exit::OK } else { exit::FAILED })
+    Ok(exit::ok_if(ok))
 }
 
 fn document<'a>(

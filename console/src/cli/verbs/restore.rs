@@ -19,11 +19,15 @@ use ringmaster_shared::id::ClusterId;
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use super::{Output, backup::check, long_work::off_thread, print_json, print_lines};
+use super::backup::check;
 use crate::{
-    cli::args::{ImportArgs, RestoreArgs},
+    cli::{
+        args::{ImportArgs, RestoreArgs},
+        error::{CliError, Result},
+        long_work::off_thread,
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, print_lines, report},
 };
 
 use steps::{Difference, Plan, Undo, compare, delete, write};
@@ -31,27 +35,27 @@ use steps::{Difference, Plan, Undo, compare, delete, write};
 /// Refused keys that are named.
 const NAMED: usize = 20;
 
-pub async fn restore(client: &Client, args: RestoreArgs) -> anyhow::Result<Exit> {
+pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     let cluster = Cluster::new(client, |why| report!("{why}"));
     let backup = Backup::find(&args.dir)?;
     let id = cluster.id().await?;
     describe(&backup, &id)?;
     let is_whole = backup.manifest.missing.is_empty();
     if args.delete && !is_whole {
-        report!("refused: --delete would delete the keys that this backup could not read");
-        return Ok(exit::REFUSED);
+        return Err(CliError::refused(
+            "--delete would delete the keys that this backup could not read",
+        ));
     }
     let is_other = backup.manifest.origin.cluster_id != id;
     if is_other && (args.delete || args.overwrite) && backup.path != args.dir {
-        report!(
-            "refused: the latest backup is of another cluster; to use it, name its own directory"
-        );
-        return Ok(exit::REFUSED);
+        return Err(CliError::refused(
+            "the latest backup is of another cluster; to use it, name its own directory",
+        ));
     }
     check(&backup).await?;
     let dir = backup.path.parent().unwrap_or(Path::new(".")).to_owned();
     let plan = Plan {
-        prefix: args.prefix,
+        prefix: args.prefix.clone(),
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,
@@ -87,12 +91,12 @@ fn describe(backup: &Backup, cluster: &ClusterId) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub async fn import(client: &Client, args: ImportArgs) -> anyhow::Result<Exit> {
+pub async fn import(client: &Client, args: &ImportArgs) -> Result<Exit> {
     let rules = Rules {
         raw: args.raw,
         with_leases: args.with_leases,
     };
-    let file = args.file;
+    let file = args.file.clone();
     let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
     let is_whole = report_skipped(&skipped);
     let cluster = Cluster::new(client, |why| report!("{why}"));
@@ -156,17 +160,18 @@ async fn carry_out(
     plan: &Plan,
     undo_dir: &Path,
     output: Output,
-) -> anyhow::Result<Exit> {
+) -> Result<Exit> {
     let id = cluster.id().await?;
     if !plan.prefix.is_empty() {
         let (mut entries, prefix) = (input.entries()?, plan.prefix.clone());
         let mut has = move || entries.any(|entry| entry.is_ok_and(|e| e.key.starts_with(&prefix)));
         let has = off_thread(move || Ok(has())).await?;
-        ensure!(
-            has,
-            "the backup has no key that begins with {:?}",
-            plan.prefix
-        );
+        if !has {
+            return Err(CliError::failed(format!(
+                "the backup has no key that begins with {:?}",
+                plan.prefix
+            )));
+        }
     }
     let replaces = plan.overwrite || plan.delete;
     if !plan.yes {
@@ -212,7 +217,7 @@ async fn carry_out(
     show(&tally, plan, undo_path.as_deref(), output)
 }
 
-fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> anyhow::Result<Exit> {
+fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> Result<Exit> {
     let Difference {
         equal,
         missing,
@@ -220,7 +225,7 @@ fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> anyh
         new,
     } = *difference;
     if output == Output::Json {
-        print_json(&json!({"equal": equal, "missing": missing, "differ": differ, "new": new}))?;
+        output.json(&json!({"equal": equal, "missing": missing, "differ": differ, "new": new}))?;
         return Ok(exit::OK);
     }
     let count = format::count;
@@ -253,9 +258,9 @@ fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> anyh
     Ok(exit::OK)
 }
 
-fn show(tally: &Tally, plan: &Plan, undo: Option<&Path>, output: Output) -> anyhow::Result<Exit> {
+fn show(tally: &Tally, plan: &Plan, undo: Option<&Path>, output: Output) -> Result<Exit> {
     if output == Output::Json {
-        print_json(&json!({
+        output.json(&json!({
             "equal": tally.equal, "added": tally.added, "replaced": tally.replaced,
             "deleted": tally.deleted, "kept": tally.kept, "changed": tally.changed, "refused": tally.refused, "undo": undo,
         }))?;

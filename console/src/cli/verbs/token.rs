@@ -13,16 +13,18 @@ use anyhow::Context;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{Timestamp, tz::TimeZone};
 use ring::digest::{SHA256, digest};
-use ringmaster_ops::format::hex;
+use ringmaster_ops::{format::hex, staged::staged};
 use ringmaster_shared::text;
 use serde::Serialize;
 use toml::value::Datetime;
 
-use super::{print_lines, staged::staged};
 use crate::{
-    cli::args::{TokenArgs, TokenVerb},
+    cli::{
+        args::{TokenArgs, TokenVerb},
+        error::{CliError, Result},
+    },
     exit::{self, Exit},
-    output::{self, report},
+    output::{self, print_lines, report},
 };
 
 /// It lets people and scanners recognise a token.
@@ -44,30 +46,28 @@ struct Entry<'a> {
     expires: Option<Datetime>,
 }
 
-pub fn run(verb: TokenVerb) -> anyhow::Result<Exit> {
+pub fn run(verb: &TokenVerb) -> Result<Exit> {
     let TokenVerb::Create(args) = verb;
     let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
     if let Some(expires) = args.expires.filter(|day| *day < today) {
-        report!("--expires {expires} is in the past; today is {today} in UTC");
-        return Ok(exit::USAGE);
+        let why = format!("--expires {expires} is in the past; today is {today} in UTC");
+        return Err(CliError::usage(why));
     }
     let (file, name) = (args.file.display(), &args.name);
     let token = token(rand::random());
     let old = read(&args.file).with_context(|| format!("cannot read {file}"))?;
-    let Some(new) = with_entry(&old, &token, &args).with_context(|| file.to_string())? else {
-        report!(
-            "refused: {file} already has the token {name}. To replace it, create another one under a new name, and \
+    let Some(new) = with_entry(&old, &token, args).with_context(|| file.to_string())? else {
+        return Err(CliError::refused(format!(
+            "{file} already has the token {name}. To replace it, create another one under a new name, and \
              remove the table of {name} when no client uses it"
-        );
-        return Ok(exit::REFUSED);
+        )));
     };
     replace(&args.file, &new).with_context(|| format!("cannot write {file}"))?;
     print_lines([token]);
     if output::cut_off().is_some() || output::is_closed() {
-        report!(
+        return Err(CliError::failed(format!(
             "the token was not printed; remove the table of {name} from {file}, and create it again"
-        );
-        return Ok(exit::FAILED);
+        )));
     }
     report!("added {name} to {file}; copy the file to all nodes. The token is not shown again");
     Ok(exit::OK)

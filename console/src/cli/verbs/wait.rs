@@ -13,13 +13,13 @@ use ringmaster_ops::{format::plural, link::backoff_ms, procedure::survey::member
 use serde::Serialize;
 use tokio::time::{Instant, sleep_until};
 
-use super::{Output, print_json, print_lines};
 use crate::{
+    cli::{args::WaitArgs, error::Result},
     exit::{self, Exit},
     output::report,
+    signals,
 };
-pub use readiness::Goal;
-use readiness::{Answer, Readiness, readiness};
+use readiness::{Answer, Goal, Readiness, readiness};
 
 /// A node that is slower than this is not ready.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,13 +30,6 @@ const PAUSE_MAX_MS: u64 = 1_000;
 /// Shortest time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-#[derive(Debug, Clone)]
-pub struct Wait {
-    pub goal: Goal,
-    pub timeout: Duration,
-    pub output: Output,
-}
-
 /// JSON output of `wait`.
 #[derive(Serialize)]
 struct Report<'a> {
@@ -46,20 +39,25 @@ struct Report<'a> {
     readiness: &'a Readiness,
 }
 
-pub async fn run(client: &Client, endpoints: &[String], wait: &Wait) -> anyhow::Result<Exit> {
-    let deadline = Instant::now() + wait.timeout;
+pub async fn run(client: &Client, args: &WaitArgs) -> Result<Exit> {
+    let goal = match (args.members, args.quorum) {
+        (Some(count), _) => Goal::Members(usize::from(count)),
+        (None, true) => Goal::Quorum,
+        (None, false) => Goal::AllMembers,
+    };
+    let deadline = Instant::now() + Duration::from_secs(args.timeout);
     let mut progress = Progress::default();
-    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+    let mut interrupt = std::pin::pin!(signals::ctrl_c());
     let mut found = Readiness::default();
     let mut rounds = 0;
     let state = loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let client = client.with_timeout(left.clamp(ANSWER_TIMEOUT_LAST, ANSWER_TIMEOUT));
         let answers = tokio::select! {
-            answers = ask(&client, endpoints) => answers,
-            _ = &mut interrupt => break State::Interrupted,
+            answers = ask(&client) => answers,
+            () = &mut interrupt => break State::Interrupted,
         };
-        found = readiness(&answers, wait.goal);
+        found = readiness(&answers, goal);
         if found.is_ready() {
             break State::Ready;
         }
@@ -72,7 +70,7 @@ pub async fn run(client: &Client, endpoints: &[String], wait: &Wait) -> anyhow::
             };
         }
         if progress.is_due(Instant::now(), &found.missing) {
-            let goal = wait.goal.describe();
+            let goal = goal.describe();
             report!("waiting for {goal}: {}", found.why());
         }
         let pause = backoff_ms(rounds, rand::random()).min(PAUSE_MAX_MS);
@@ -81,10 +79,10 @@ pub async fn run(client: &Client, endpoints: &[String], wait: &Wait) -> anyhow::
         let next = deadline.min(Instant::now() + Duration::from_millis(pause));
         tokio::select! {
             () = sleep_until(next) => {}
-            _ = &mut interrupt => break State::Interrupted,
+            () = &mut interrupt => break State::Interrupted,
         }
     };
-    finish(wait, state, &found)
+    finish(args, goal, state, &found)
 }
 
 /// How waiting ended.
@@ -109,25 +107,23 @@ impl State {
     }
 }
 
-fn finish(wait: &Wait, state: State, found: &Readiness) -> anyhow::Result<Exit> {
-    if wait.output == Output::Json {
-        print_json(&Report {
-            ok: state == State::Ready,
-            state,
-            readiness: found,
-        })?;
-    }
-    let goal = wait.goal.describe();
+fn finish(args: &WaitArgs, goal: Goal, state: State, found: &Readiness) -> Result<Exit> {
+    let output = args.output.output;
+    output.json(&Report {
+        ok: state == State::Ready,
+        state,
+        readiness: found,
+    })?;
+    let goal = goal.describe();
     match state {
-        State::Ready if wait.output == Output::Json => {}
-        State::Ready => print_lines([format!(
+        State::Ready => output.lines([format!(
             "ready: {} of {} serving, every partition has a quorum, epoch {}",
             found.serving,
             plural(found.members, "member"),
             found.epoch
         )]),
         State::TimedOut | State::Unreachable => {
-            let seconds = wait.timeout.as_secs();
+            let seconds = args.timeout;
             let why = found.why();
             report!("timed out after {seconds} s waiting for {goal}: {why}");
         }
@@ -156,7 +152,8 @@ impl Progress {
 }
 
 /// One round: every endpoint, then the members that have not answered at any of them.
-async fn ask(client: &Client, endpoints: &[String]) -> Vec<Answer> {
+async fn ask(client: &Client) -> Vec<Answer> {
+    let endpoints = client.endpoints();
     let one = async |endpoint: &String| Answer {
         endpoint: endpoint.clone(),
         view: client

@@ -2,6 +2,7 @@ use ringmaster_ops::merge::fixture::states;
 use ringmaster_shared::{api::admin::OrderResponse, member::Lifecycle};
 
 use super::*;
+use crate::cli::{args::OutputArgs, error::exit_of};
 use ringmaster_ops::fixture::{self, id};
 
 /// What a node of the losing cluster does with the order.
@@ -61,23 +62,25 @@ async fn staying() -> fake_node::FakeNode {
     fake_node::FakeNode::start(move |_, _| fake_node::ok(&into)).await
 }
 
-fn adoption(losing: Vec<String>, into: &str, timeout: Duration) -> Adoption {
-    Adoption {
-        is_whole: false,
-        sides: Sides {
-            losing,
-            into: vec![into.to_owned()],
-        },
+fn adoption(losing: Vec<String>, into: &str, timeout: Duration) -> AdoptArgs {
+    AdoptArgs {
+        losing,
+        into: vec![into.to_owned()],
+        losing_access: None,
+        into_access: None,
         yes: true,
-        timeout,
+        timeout: timeout.as_secs(),
         reason: None,
-        output: Output::Table,
+        output: OutputArgs::default(),
     }
+}
+
+async fn ends(args: &AdoptArgs) -> Exit {
+    exit_of(run(&fixture::client(&[]), args).await)
 }
 
 #[tokio::test]
 async fn nodes_are_merged_one_after_the_other() {
-    let clients = ringmaster_ops::fixture::client(&[]).into();
     let (x, y, stays) = (
         losing("x", Then::Merges).await,
         losing("y", Then::Merges).await,
@@ -85,39 +88,30 @@ async fn nodes_are_merged_one_after_the_other() {
     );
     let both = vec![x.address.clone(), y.address.clone()];
     let patient = Duration::from_secs(60);
-    let exit = run(&clients, &adoption(both.clone(), &stays.address, patient)).await;
-    assert_eq!(exit.expect("an end"), exit::OK);
-    let exit = run(&clients, &adoption(both, &stays.address, patient)).await;
-    assert_eq!(
-        exit.expect("an end"),
-        exit::OK,
-        "again: nothing is left to do"
-    );
+    let exit = ends(&adoption(both.clone(), &stays.address, patient)).await;
+    assert_eq!(exit, exit::OK);
+    let exit = ends(&adoption(both, &stays.address, patient)).await;
+    assert_eq!(exit, exit::OK, "again: nothing is left to do");
 }
 
 #[tokio::test]
 async fn a_node_that_does_not_merge_stops_the_others() {
-    let clients = ringmaster_ops::fixture::client(&[]).into();
     let (x, stays) = (losing("x", Then::Stays).await, staying().await);
     let silent = fake_node::nobody();
     let hasty = Duration::ZERO;
-    let exit = run(
-        &clients,
-        &adoption(vec![x.address.clone()], &stays.address, hasty),
-    )
-    .await;
-    assert_eq!(exit.expect("an end"), exit::FAILED);
+    let exit = ends(&adoption(vec![x.address.clone()], &stays.address, hasty)).await;
+    assert_eq!(exit, exit::FAILED);
     let both = vec![x.address.clone(), silent];
-    let exit = run(&clients, &adoption(both, &stays.address, hasty)).await;
-    assert_eq!(
-        exit.expect("an end"),
-        exit::UNREACHABLE,
-        "before anything is done"
-    );
+    let exit = ends(&adoption(both, &stays.address, hasty)).await;
+    assert_eq!(exit, exit::UNREACHABLE, "before anything is done");
 }
 
-async fn planned(clients: &Clients, wanted: &Adoption) -> Plan {
-    let survey = merge::survey(clients, &wanted.sides).await;
+async fn planned(clients: &Clients, wanted: &AdoptArgs) -> Plan {
+    let sides = Sides {
+        losing: wanted.losing.clone(),
+        into: wanted.into.clone(),
+    };
+    let survey = merge::survey(clients, &sides).await;
     merge::plan(&survey.expect("all answer")).expect("a plan")
 }
 
@@ -175,7 +169,6 @@ async fn refusing(name: &'static str) -> fake_node::FakeNode {
 
 #[tokio::test]
 async fn the_exit_code_is_refused_only_if_no_node_has_merged() {
-    let clients = ringmaster_ops::fixture::client(&[]).into();
     let (x, y, stays) = (
         losing("x", Then::Merges).await,
         refusing("y").await,
@@ -183,10 +176,10 @@ async fn the_exit_code_is_refused_only_if_no_node_has_merged() {
     );
     let patient = Duration::from_secs(60);
     let alone = adoption(vec![y.address.clone()], &stays.address, patient);
-    let exit = run(&clients, &alone).await.expect("an end");
+    let exit = ends(&alone).await;
     assert_eq!(exit, exit::REFUSED);
     let both = vec![x.address.clone(), y.address.clone()];
     let after = adoption(both, &stays.address, patient);
-    let exit = run(&clients, &after).await.expect("an end");
+    let exit = ends(&after).await;
     assert_eq!(exit, exit::FAILED, "x has merged");
 }

@@ -13,22 +13,18 @@ use ringmaster_shared::{
 };
 
 use super::*;
+use crate::cli::verbs::tests::exit_code;
 use ringmaster_ops::fixture::{
     self,
     changes::{begin, plan_of},
     id,
 };
 
+const REMOVE: &str = "remove node-3 --yes --timeout 60";
+const PLAN: &str = "ring plan remove node-3";
+
 fn remove() -> Change {
     Change::Remove { node: id("node-3") }
-}
-
-fn orders(yes: bool) -> ApplyOptions {
-    ApplyOptions {
-        yes,
-        timeout: Duration::from_secs(60),
-        output: Output::Table,
-    }
 }
 
 fn plan_at(epoch: Epoch) -> PlanResponse {
@@ -97,19 +93,15 @@ fn serving() -> StatusResponse {
     fixture::cluster(5).status.expect("a status").value
 }
 
-fn client() -> Client {
-    ringmaster_ops::fixture::client(&[])
-}
-
 #[tokio::test]
 async fn a_change_is_planned_applied_and_waited_for() {
     let (node, applies) = node(true).await;
     let endpoints = [nobody(), node.address.clone()];
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(false)).await;
-    assert_eq!(exit.expect("an end"), exit::OK);
+    let exit = exit_code(&endpoints, "remove node-3").await;
+    assert_eq!(exit, exit::OK);
     assert_eq!(applies.load(Relaxed), 0, "without --yes nothing is done");
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(true)).await;
-    assert_eq!(exit.expect("an end"), exit::OK);
+    let exit = exit_code(&endpoints, REMOVE).await;
+    assert_eq!(exit, exit::OK);
     assert_eq!(applies.load(Relaxed), 1);
 }
 
@@ -117,8 +109,8 @@ async fn a_change_is_planned_applied_and_waited_for() {
 async fn an_aborted_change_is_a_failure() {
     let (node, _) = node(false).await;
     let endpoints = [node.address.clone()];
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(true)).await;
-    assert_eq!(exit.expect("an end"), exit::FAILED);
+    let exit = exit_code(&endpoints, REMOVE).await;
+    assert_eq!(exit, exit::FAILED);
 }
 
 #[tokio::test]
@@ -130,13 +122,19 @@ async fn a_timeout_is_a_failure() {
     .await;
     let endpoints = [node.address.clone()];
     let watch = Watch::new(remove(), 6);
-    let outcome = follow(&client(), &endpoints, watch, Duration::ZERO, Output::Json).await;
+    let outcome = follow(
+        &fixture::client(&[]),
+        &endpoints,
+        watch,
+        Duration::ZERO,
+        Output::Json,
+    )
+    .await;
     assert_eq!(outcome.state, "timed_out");
-    let wait = Some(Duration::ZERO);
-    let exit = apply(&client(), &endpoints, "p", wait, Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::FAILED);
-    let exit = apply(&client(), &endpoints, "p", None, Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::OK, "committed is enough");
+    let exit = exit_code(&endpoints, "ring apply p --wait --timeout 0").await;
+    assert_eq!(exit, exit::FAILED);
+    let exit = exit_code(&endpoints, "ring apply p").await;
+    assert_eq!(exit, exit::OK, "committed is enough");
 }
 
 #[tokio::test]
@@ -160,8 +158,8 @@ async fn after_a_conflict_the_change_is_planned_again() {
     })
     .await;
     let endpoints = [node.address.clone()];
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(true)).await;
-    assert_eq!(exit.expect("an end"), exit::OK);
+    let exit = exit_code(&endpoints, REMOVE).await;
+    assert_eq!(exit, exit::OK);
 
     let node = FakeNode::start(|request, _| match request {
         "POST /api/v1/ring/plan" => ok(&plan_at(5)),
@@ -169,12 +167,8 @@ async fn after_a_conflict_the_change_is_planned_again() {
     })
     .await;
     let endpoints = [node.address.clone()];
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(true)).await;
-    assert_eq!(
-        exit.expect("an end"),
-        exit::REFUSED,
-        "the attempts are limited"
-    );
+    let exit = exit_code(&endpoints, REMOVE).await;
+    assert_eq!(exit, exit::REFUSED, "the attempts are limited");
 }
 
 #[tokio::test]
@@ -189,10 +183,10 @@ async fn a_plan_with_obstacles_is_not_applied() {
     })
     .await;
     let endpoints = [node.address.clone()];
-    let exit = carry_out(&client(), &endpoints, &remove(), &orders(true)).await;
-    assert_eq!(exit.expect("an end"), exit::REFUSED);
-    let exit = plan(&client(), &endpoints, &remove(), Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::REFUSED);
+    let exit = exit_code(&endpoints, REMOVE).await;
+    assert_eq!(exit, exit::REFUSED);
+    let exit = exit_code(&endpoints, PLAN).await;
+    assert_eq!(exit, exit::REFUSED);
 }
 
 /// It would consider all other nodes down.
@@ -220,11 +214,11 @@ async fn a_node_in_standby_makes_the_plan_only_if_no_other_can() {
     .await;
     let (serves, _) = node(true).await;
     let all = [held.address.clone(), nobody(), serves.address.clone()];
-    let exit = plan(&client(), &all, &remove(), Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::OK);
+    let exit = exit_code(&all, PLAN).await;
+    assert_eq!(exit, exit::OK);
     assert_eq!(plans.load(Relaxed), 0);
-    let exit = plan(&client(), &all[..2], &remove(), Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::REFUSED);
+    let exit = exit_code(&all[..2], PLAN).await;
+    assert_eq!(exit, exit::REFUSED);
     assert_eq!(plans.load(Relaxed), 1);
 }
 
@@ -232,11 +226,11 @@ async fn a_node_in_standby_makes_the_plan_only_if_no_other_can() {
 async fn an_unknown_node_is_a_usage_error_and_silence_is_unreachable() {
     let node = FakeNode::start(|_, _| refused(ErrorCode::BadRequest, "unknown node node-3")).await;
     let endpoints = [node.address.clone()];
-    let exit = plan(&client(), &endpoints, &remove(), Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::USAGE);
+    let exit = exit_code(&endpoints, PLAN).await;
+    assert_eq!(exit, exit::USAGE);
     let endpoints = [nobody()];
-    let exit = plan(&client(), &endpoints, &remove(), Output::Table).await;
-    assert_eq!(exit.expect("an end"), exit::UNREACHABLE);
+    let exit = exit_code(&endpoints, PLAN).await;
+    assert_eq!(exit, exit::UNREACHABLE);
 }
 
 #[test]

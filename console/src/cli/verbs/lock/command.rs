@@ -12,60 +12,25 @@ use std::{
 };
 
 use ringmaster_ops::format::shell_word;
-use ringmaster_shared::signals::is_ignored;
 use rustix::{
     io::Errno,
     process::{
         Pid, Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait as wait_any,
     },
 };
-use tokio::{
-    process::Command,
-    signal::unix::{Signal as Signals, SignalKind, signal},
+use tokio::process::Command;
+
+use crate::{
+    cli::args::{LOCK_VARIABLE, LockArgs},
+    exit::Exit,
+    output::report,
+    signals::Signals,
 };
 
-use crate::{cli::args::LockArgs, exit::Exit, output::report};
-
-/// Tells the command which lock it has.
-pub const VARIABLE: &str = "RINGMASTER_LOCK";
 /// What shells answer for a command that is missing, or cannot be executed.
 const MISSING: i32 = 127;
 const NOT_EXECUTABLE: i32 = 126;
 const BY_SIGNAL: i32 = 128;
-
-/// The signals that end a program.
-pub struct Stops {
-    interrupt: Signals,
-    terminate: Signals,
-    hangup: Option<Signals>,
-}
-
-impl Stops {
-    pub fn new() -> io::Result<Self> {
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        let is_hangup_ignored = is_ignored(&status, SignalKind::hangup().as_raw_value());
-        let hangup = (!is_hangup_ignored).then(|| signal(SignalKind::hangup()));
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: hangup.transpose()?,
-        })
-    }
-
-    pub async fn next(&mut self) -> Signal {
-        let hangup = async {
-            match &mut self.hangup {
-                Some(hangup) => drop(hangup.recv().await),
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-            () = hangup => Signal::HUP,
-        }
-    }
-}
 
 /// The exit code of a program that this signal has ended.
 pub fn exit_by(signal: Signal) -> Exit {
@@ -74,13 +39,13 @@ pub fn exit_by(signal: Signal) -> Exit {
 
 /// Runs the command, and what it leaves behind, to the end, whatever signals arrive. Returns the exit code of
 /// the command, as shells count it.
-pub async fn run(args: &LockArgs, stops: &mut Stops) -> io::Result<Exit> {
+pub async fn run(args: &LockArgs, stops: &mut Signals) -> io::Result<Exit> {
     let Some((program, words)) = args.command.split_first() else {
         return Ok(crate::exit::USAGE);
     };
     set_child_subreaper(Some(getpid()))?;
     let mut command = Command::new(program);
-    command.args(words).env(VARIABLE, &args.name);
+    command.args(words).env(LOCK_VARIABLE, &args.name);
     let mut child = match command.spawn() {
         Ok(child) => child,
         Err(error) => {
@@ -106,8 +71,12 @@ pub async fn run(args: &LockArgs, stops: &mut Stops) -> io::Result<Exit> {
 }
 
 /// Waits for the processes that the ended command has left behind. `passed`: the signal that it got last.
-async fn left_behind(lock: &str, mut passed: Option<Signal>, stops: &mut Stops) -> io::Result<()> {
-    let mut ended = signal(SignalKind::child())?;
+async fn left_behind(
+    lock: &str,
+    mut passed: Option<Signal>,
+    stops: &mut Signals,
+) -> io::Result<()> {
+    let mut ended = Signals::of(&[Signal::CHILD])?;
     let mut known = BTreeSet::new();
     loop {
         loop {
@@ -132,7 +101,7 @@ async fn left_behind(lock: &str, mut passed: Option<Signal>, stops: &mut Stops) 
         }
         known = children;
         tokio::select! {
-            _ = ended.recv() => {}
+            _ = ended.next() => {}
             signal = stops.next() => {
                 passed = Some(signal);
                 for child in &known {

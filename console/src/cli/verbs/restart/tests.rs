@@ -31,15 +31,14 @@ async fn never_down(interrupt: mpsc::Sender<()>) -> Fakes {
 
 #[tokio::test]
 async fn a_second_interrupt_does_not_wait_for_the_nodes() {
-    let client = ringmaster_ops::fixture::client(&[]);
     let (interrupt, heard) = mpsc::channel::<()>(2);
     let nodes = never_down(interrupt).await;
     let heard = stream::unfold(heard, |mut heard| async move {
         heard.recv().await.map(|()| ((), heard))
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
-    let all = nodes.endpoints();
-    let run = carry_out(client, &all, job, Output::Json, heard);
+    let client = ringmaster_ops::fixture::client(&nodes.endpoints());
+    let run = carry_out(&client, job, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");
     assert!(interrupted);

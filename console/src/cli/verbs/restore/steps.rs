@@ -12,9 +12,9 @@ use ringmaster_shared::{api::data::BATCH_MAX, id::ClusterId, key::Key};
 use serde_json::json;
 use tokio::task::block_in_place;
 
-use crate::cli::{
-    args::Output,
-    verbs::long_work::{Progress, off_thread},
+use crate::{
+    cli::long_work::{Progress, off_thread},
+    output::Output,
 };
 
 /// Bytes of the entries of one request.

@@ -15,8 +15,8 @@ use crate::output::report;
 const GRACE: Duration = Duration::from_millis(50);
 
 /// An error if the endpoints that answer belong to several clusters.
-pub async fn ensure(client: &Client, endpoints: &[String]) -> anyhow::Result<()> {
-    let Some(clusters) = several(client, endpoints).await else {
+pub async fn ensure(client: &Client) -> anyhow::Result<()> {
+    let Some(clusters) = several(client).await else {
         return Ok(());
     };
     bail!(
@@ -25,9 +25,9 @@ pub async fn ensure(client: &Client, endpoints: &[String]) -> anyhow::Result<()>
 }
 
 /// Begins the check beside a request that does not need it.
-pub fn check(client: &Client, endpoints: &[String]) -> JoinHandle<Option<String>> {
-    let (client, endpoints) = (client.clone(), endpoints.to_vec());
-    tokio::spawn(async move { several(&client, &endpoints).await })
+pub fn check(client: &Client) -> JoinHandle<Option<String>> {
+    let client = client.clone();
+    tokio::spawn(async move { several(&client).await })
 }
 
 pub async fn warn(check: JoinHandle<Option<String>>) {
@@ -38,7 +38,8 @@ pub async fn warn(check: JoinHandle<Option<String>>) {
 }
 
 /// Names the clusters, if there are several.
-async fn several(client: &Client, endpoints: &[String]) -> Option<String> {
+async fn several(client: &Client) -> Option<String> {
+    let endpoints = client.endpoints();
     if endpoints.len() < 2 {
         return None;
     }

@@ -6,35 +6,27 @@ use clap::CommandFactory;
 use clap_complete::Shell;
 
 use crate::{
-    cli::args::{Cli, completion},
-    exit,
-    output::{print_bytes, report},
+    cli::{
+        args::{Cli, completion},
+        error::CliError,
+    },
+    exit::{self},
+    output::print_bytes,
 };
 
 pub fn completions(shell: Shell) -> ExitCode {
-    match completion::script(shell) {
-        Ok(script) => {
-            print_bytes(&script);
-            exit::OK.into()
-        }
-        Err(error) => {
-            report!("cannot write the completions: {error}");
-            exit::FAILED.into()
-        }
-    }
+    let script = completion::script(shell);
+    exit_code("completions", script.map(|script| print_bytes(&script)))
 }
 
 /// Prints the page of the program, or writes one for each verb.
 pub fn pages(dir: Option<&Path>) -> ExitCode {
-    let written = match dir {
-        Some(dir) => write_all(dir),
-        None => print_one(),
-    };
-    if let Err(error) = written {
-        report!("cannot write the manual: {error}");
-        return exit::FAILED.into();
-    }
-    exit::OK.into()
+    exit_code("manual", dir.map_or_else(print_one, write_all))
+}
+
+fn exit_code(what: &str, written: io::Result<()>) -> ExitCode {
+    let failed = |error| CliError::failed(format!("cannot write the {what}: {error}")).report();
+    written.map_or_else(failed, |()| exit::OK).into()
 }
 
 fn print_one() -> io::Result<()> {

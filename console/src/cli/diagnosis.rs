@@ -87,7 +87,8 @@ impl Found {
 
 impl Diagnosis {
     /// Asks the endpoints, and then the members of their cluster. An error only if no endpoint answers.
-    pub async fn take(client: &Client, endpoints: &[String]) -> Result<Self, ClientError> {
+    pub async fn take(client: &Client) -> Result<Self, ClientError> {
+        let endpoints = client.endpoints();
         let found = Found::through(client, endpoints).await?;
         let at = found.newest.status.node.address.clone();
         let mut diagnosis = Self {

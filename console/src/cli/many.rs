@@ -17,13 +17,14 @@ use ringmaster_shared::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{
-    INPUT_BYTES_MAX, Output, explain, print_json, print_lines, source,
-    table::{Align, Table},
-};
 use crate::{
+    cli::{
+        error::Result,
+        table::{Align, Table},
+    },
     exit::{self, Exit},
-    output::report,
+    output::{Output, report},
+    source::{self, INPUT_BYTES_MAX},
 };
 
 /// The status of a key for which there is no HTTP status, because no node answered.
@@ -45,25 +46,23 @@ struct Found {
 }
 
 /// Reads all keys; shows each value or error, in order.
-pub async fn get(client: &Client, keys: &[String], output: Output) -> anyhow::Result<Exit> {
+pub async fn get(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
     let answers = keys.iter().zip(client.read_batch(keys).await);
-    match Gathered::of(answers, |_| false) {
-        Ok(gathered) => show(&gathered, output, |result| {
-            let answer: Option<Found> = serde_json::from_str(result.answer.as_str()).ok();
-            answer.map(|a| a.value.plain()).unwrap_or_default()
-        }),
-        Err(error) => Ok(explain(&error)),
-    }
+    show(&Gathered::of(answers, |_| false)?, output, |result| {
+        let answer: Option<Found> = serde_json::from_str(result.answer.as_str()).ok();
+        answer.map(|a| a.value.plain()).unwrap_or_default()
+    })
 }
 
 /// Writes all entries; shows the replicas or the error of each, in order.
-pub async fn put(client: &Client, entries: &[BatchPut], output: Output) -> anyhow::Result<Exit> {
+pub async fn put(client: &Client, entries: &[BatchPut], output: Output) -> Result<Exit> {
     let keys = entries.iter().map(|entry| &entry.key);
-    show_writes(keys.zip(client.write_batch(entries).await), output)
+    let answers = keys.zip(client.write_batch(entries).await);
+    show(&Gathered::of(answers, may_be_stored)?, output, synced)
 }
 
 /// Deletes all keys, each with a request of its own; shows the replicas or the error of each, in order.
-pub async fn delete(client: &Client, keys: &[String], output: Output) -> anyhow::Result<Exit> {
+pub async fn delete(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
     let delete = &Mutation::delete();
     let requests = keys
         .iter()
@@ -83,17 +82,8 @@ pub async fn delete(client: &Client, keys: &[String], output: Output) -> anyhow:
             answer => answers.push(KeyAnswer::Answered(answer)),
         }
     }
-    show_writes(keys.iter().zip(answers), output)
-}
-
-fn show_writes<'a>(
-    answers: impl Iterator<Item = (&'a String, KeyAnswer)>,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    match Gathered::of(answers, may_be_stored) {
-        Ok(gathered) => show(&gathered, output, synced),
-        Err(error) => Ok(explain(&error)),
-    }
+    let answers = keys.iter().zip(answers);
+    show(&Gathered::of(answers, may_be_stored)?, output, synced)
 }
 
 fn may_be_stored(error: &ClientError) -> bool {
@@ -158,33 +148,28 @@ fn show(
     gathered: &Gathered,
     output: Output,
     good: impl Fn(&BatchResult) -> String,
-) -> anyhow::Result<Exit> {
+) -> Result<Exit> {
     let answer = &gathered.answer;
-    match output {
-        Output::Json => print_json(answer)?,
-        Output::Table => {
-            let mut table = Table::new(&[
-                ("KEY", Align::Left),
-                ("STATUS", Align::Right),
-                ("", Align::Left),
-            ]);
-            for result in &answer.results {
-                let text = match result.status {
-                    200..=299 => good(result),
-                    _ => match &result.answer.to_value()["error"] {
-                        Value::String(error) => error.clone(),
-                        _ => "no reason given".to_owned(),
-                    },
-                };
-                let status = match result.status {
-                    NO_ANSWER => "-".to_owned(),
-                    status => status.to_string(),
-                };
-                table.row([result.key.clone(), status, text]);
-            }
-            print_lines(table.lines());
-        }
+    let mut table = Table::new(&[
+        ("KEY", Align::Left),
+        ("STATUS", Align::Right),
+        ("", Align::Left),
+    ]);
+    for result in &answer.results {
+        let text = match result.status {
+            200..=299 => good(result),
+            _ => match &result.answer.to_value()["error"] {
+                Value::String(error) => error.clone(),
+                _ => "no reason given".to_owned(),
+            },
+        };
+        let status = match result.status {
+            NO_ANSWER => "-".to_owned(),
+            status => status.to_string(),
+        };
+        table.row([result.key.clone(), status, text]);
     }
+    output.print(answer, table.lines())?;
     if let Some(error) = &gathered.cut {
         report!("{error}");
     }
@@ -196,8 +181,11 @@ fn show(
     Ok(exit::OK)
 }
 
-/// Keys from a file, one a line; `-` is standard input.
-pub fn keys_from(file: &str) -> anyhow::Result<Vec<String>> {
+/// The keys in `file`, one a line, or else the named ones; `-` is standard input.
+pub fn keys(named: &[String], file: Option<&str>) -> anyhow::Result<Vec<String>> {
+    let Some(file) = file else {
+        return Ok(named.to_vec());
+    };
     let text = source::text(file, INPUT_BYTES_MAX)?;
     let lines = text.lines().map(str::trim_end).filter(|l| !l.is_empty());
     Ok(lines.map(str::to_owned).collect())
@@ -281,7 +269,7 @@ mod tests {
         let put_two = async |endpoint: String| {
             let (all, entries) = ([endpoint], entries_of(2));
             let exit = put(&client(&all), &entries, Output::Table).await;
-            exit.expect("explained")
+            crate::cli::error::exit_of(exit)
         };
         // the write may have been stored, so this is not "unreachable"
         let node = FakeNode::prepared(vec![Reply::Dies]).await;

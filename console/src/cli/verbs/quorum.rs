@@ -10,16 +10,14 @@ use ringmaster_shared::{
 };
 use serde::Serialize;
 
-use super::answer::Outcome;
 use crate::{
-    cli::verbs::{
-        Output,
+    cli::{
+        args::OutputArgs,
         diagnosis::Diagnosis,
-        print_json, print_lines,
+        error::{CliError, Result},
         table::{Align, Table},
     },
-    exit,
-    output::report,
+    exit::{self, Exit},
 };
 
 /// What `quorum --output json` prints.
@@ -110,58 +108,54 @@ fn quorum_report(cluster: &Cluster) -> Option<QuorumReport> {
     })
 }
 
-pub(super) async fn quorum(client: &Client, endpoints: &[String], output: Output) -> Outcome {
-    let found = Diagnosis::take(client, endpoints).await?;
-    let Some(report) = quorum_report(&found.cluster) else {
-        report!("{} has no ring yet", found.newest.status.node.id);
-        return Ok(exit::FAILED);
-    };
+pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+    let found = Diagnosis::take(client).await?;
+    let node = &found.newest.status.node.id;
+    let no_ring = || CliError::failed(format!("{node} has no ring yet"));
+    let report = quorum_report(&found.cluster).ok_or_else(no_ring)?;
+    args.output.print(&report, lines(&report))?;
     let p = report.partitions;
-    if output == Output::Json {
-        print_json(&report)?;
-    } else {
-        let mut lines = vec![format!(
-            "{} partitions: {} with all replicas, {} at quorum, {} without quorum",
-            p.total,
-            p.all_replicas,
-            p.quorum - p.all_replicas,
-            p.unavailable
-        )];
-        if report.read_only > 0 {
-            lines.push(format!("  {} partitions take no writes", report.read_only));
-        }
-        let mut missing: BTreeMap<String, usize> = BTreeMap::new();
-        for s in &report.short {
-            let names: Vec<&str> = s.missing.iter().map(NodeId::as_str).collect();
-            *missing.entry(names.join(", ")).or_default() += 1;
-        }
-        lines.extend(
-            missing
-                .iter()
-                .map(|(who, n)| format!("  {n} partitions miss {who}")),
-        );
-        let mut table = Table::new(&[
-            ("IF THIS STOPS", Align::Left),
-            ("PARTITIONS LOST", Align::Right),
-        ]);
-        for w in &report.would_lose {
-            table.row([w.node_id.to_string(), w.partitions.to_string()]);
-        }
-        for w in &report.zones_would_lose {
-            let nodes: Vec<&NodeId> = w.node_ids.iter().collect();
-            let name = format!("zone {} ({})", w.zone, format::names(&nodes));
-            table.row([name, w.partitions.to_string()]);
-        }
-        lines.extend(table.lines());
-        print_lines(lines);
+    Ok(exit::ok_if(
+        p.total > 0 && p.unavailable == 0 && report.read_only == 0,
+    ))
+}
+
+fn lines(report: &QuorumReport) -> Vec<String> {
+    let p = report.partitions;
+    let mut lines = vec![format!(
+        "{} partitions: {} with all replicas, {} at quorum, {} without quorum",
+        p.total,
+        p.all_replicas,
+        p.quorum - p.all_replicas,
+        p.unavailable
+    )];
+    if report.read_only > 0 {
+        lines.push(format!("  {} partitions take no writes", report.read_only));
     }
-    Ok(
-        if p.total > 0 && p.unavailable == 0 && report.read_only == 0 {
-            exit::OK
-        } else {
-            exit::FAILED
-        },
-    )
+    let mut missing: BTreeMap<String, usize> = BTreeMap::new();
+    for s in &report.short {
+        let names: Vec<&str> = s.missing.iter().map(NodeId::as_str).collect();
+        *missing.entry(names.join(", ")).or_default() += 1;
+    }
+    lines.extend(
+        missing
+            .iter()
+            .map(|(who, n)| format!("  {n} partitions miss {who}")),
+    );
+    let mut table = Table::new(&[
+        ("IF THIS STOPS", Align::Left),
+        ("PARTITIONS LOST", Align::Right),
+    ]);
+    for w in &report.would_lose {
+        table.row([w.node_id.to_string(), w.partitions.to_string()]);
+    }
+    for w in &report.zones_would_lose {
+        let nodes: Vec<&NodeId> = w.node_ids.iter().collect();
+        let name = format!("zone {} ({})", w.zone, format::names(&nodes));
+        table.row([name, w.partitions.to_string()]);
+    }
+    lines.extend(table.lines());
+    lines
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use serde::{
     de::{MapAccess, SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
-use super::{INPUT_BYTES_MAX, source};
+use crate::source::{self, INPUT_BYTES_MAX};
 
 /// `-` is standard input.
 pub fn from_file(file: &str) -> anyhow::Result<Vec<BatchPut>> {

@@ -1,9 +1,12 @@
-//! Input of the verbs from files and standard input.
+//! Input from files and standard input.
 
 use std::{fs::File, io::Read};
 
 use anyhow::{Context, ensure};
 use ringmaster_shared::text;
+
+/// Longest input of `get` and `put`, bytes; the daemon has its own limits.
+pub const INPUT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// The content of a file, or of standard input for `-`; an error if it is longer than `most` bytes.
 pub fn bytes(path: &str, most: u64) -> anyhow::Result<Vec<u8>> {

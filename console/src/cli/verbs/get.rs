@@ -1,0 +1,56 @@
+//! `ringmaster get`: reads one key, or several in a batch.
+
+use ringmaster_client::Client;
+use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
+
+use crate::{
+    cli::{
+        args::GetArgs,
+        error::{CliError, Result},
+        many,
+    },
+    exit::{self, Exit},
+    output::{Output, print_bytes, print_text, report},
+};
+
+pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
+    let (client, output) = (args.consistency.client(client), args.output.output);
+    let siblings = match (args.keys.as_slice(), args.raw) {
+        ([key], false) => print_value(&client, key, output).await?,
+        ([key], true) => {
+            let (content, siblings) = client.read(|node| node.content(key)).await?;
+            print_bytes(&content.into_bytes());
+            siblings
+        }
+        (_, true) => {
+            return Err(CliError::usage(
+                "--raw takes one key: nothing would separate several values",
+            ));
+        }
+        (keys, false) => {
+            let keys = many::keys(keys, args.batch.as_deref())?;
+            return many::get(&client, &keys, output).await;
+        }
+    };
+    if siblings > 1 && output == Output::Table {
+        report!("this is the newest of {siblings} concurrent versions; see --output json");
+    }
+    Ok(exit::OK)
+}
+
+/// Returns the number of siblings.
+async fn print_value(client: &Client, key: &str, output: Output) -> Result<usize> {
+    let answer = client.read(|node| node.get::<ReadResponse>(key)).await;
+    if let Err(error) = &answer
+        && error.is(ErrorCode::KeyNotFound)
+    {
+        // scripts tell it from a failure by its code
+        output.json(&error.body())?;
+    }
+    let answer = answer?;
+    match output {
+        Output::Json => output.json(&answer)?,
+        Output::Table => print_text(&(answer.value.plain() + "\n")),
+    }
+    Ok(answer.siblings.map_or(1, |siblings| siblings.len()))
+}

@@ -1,0 +1,68 @@
+//! `ringmaster put`: writes one key, or many from a file. A write that may have been stored is not sent to another node.
+
+mod entries;
+
+use ringmaster_client::{
+    Client,
+    admin::{Condition, Content, Mutation},
+};
+use ringmaster_ops::value::value_of;
+use ringmaster_shared::{api::data::WriteResponse, id::NodeId};
+
+use crate::{
+    cli::{
+        args::PutArgs,
+        error::{CliError, Result},
+        many,
+    },
+    exit::{self, Exit},
+    output::Output,
+    source::{self, INPUT_BYTES_MAX},
+};
+
+pub async fn run(client: &Client, args: &PutArgs) -> Result<Exit> {
+    let (client, output) = (args.consistency.client(client), args.output.output);
+    if let Some(file) = &args.batch {
+        return many::put(&client, &entries::from_file(file)?, output).await;
+    }
+    let condition = args.if_match.clone().map(Condition::Match);
+    let put = Mutation::put(content(
+        args.value.as_deref().unwrap_or_default(),
+        args.raw,
+    )?)
+    .with_context(args.context.clone())
+    .with_condition(condition.or(args.if_absent.then_some(Condition::Absent)));
+    write(
+        &client,
+        args.key.as_deref().unwrap_or_default(),
+        &put,
+        output,
+    )
+    .await
+}
+
+pub(super) async fn write(
+    client: &Client,
+    key: &str,
+    mutation: &Mutation,
+    output: Output,
+) -> Result<Exit> {
+    let written = client.write(|node| node.write(key, mutation)).await;
+    let answer: WriteResponse = written.map_err(CliError::Write)?;
+    let synced = answer.replication_result.successful_nodes.iter();
+    let names: Vec<&str> = synced.map(NodeId::as_str).collect();
+    let line = format!("{}: synced on {}", answer.key, names.join(", "));
+    output.print(&answer, [line])?;
+    Ok(exit::OK)
+}
+
+/// `-` reads standard input. JSON when it is JSON, else text; or the bytes as they are.
+fn content(value: &str, raw: bool) -> anyhow::Result<Content> {
+    let json = |text: &str| value_of(text).map_err(anyhow::Error::msg);
+    Ok(match (value, raw) {
+        ("-", true) => Content::Raw(source::bytes("-", INPUT_BYTES_MAX)?),
+        (value, true) => Content::Raw(value.into()),
+        ("-", false) => Content::Json(json(&source::text("-", INPUT_BYTES_MAX)?)?),
+        (value, false) => Content::Json(json(value)?),
+    })
+}

@@ -1,0 +1,70 @@
+//! `ringmaster status`: the health of the cluster, and the node that knows most about it.
+
+use ringmaster_client::Client;
+use ringmaster_ops::{doctor::verdict::Verdict, format::printable};
+use ringmaster_shared::event::Severity;
+
+use super::check;
+use crate::{
+    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    exit::{self, Exit},
+};
+
+pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
+    let found = Diagnosis::take(client).await?;
+    let s = &found.newest.status;
+    let mut document = serde_json::to_value(s).map_err(anyhow::Error::from)?;
+    document["verdict"] = serde_json::json!(found.verdict);
+    args.output.print(&document, lines(&found))?;
+    let is_unavailable = found.verdict == Some(Verdict::Unavailable);
+    Ok(exit::ok_if(
+        s.replication.quorum_available && !is_unavailable,
+    ))
+}
+
+fn lines(found: &Diagnosis) -> Vec<String> {
+    let s = &found.newest.status;
+    let p = s.replication.partitions;
+    let mut lines = vec![
+        format!(
+            "node        {} at {}, {}",
+            s.node.id,
+            s.node.address,
+            s.node.lifecycle.as_str()
+        ),
+        format!(
+            "cluster     {}, epoch {}",
+            s.cluster.cluster_id, s.cluster.ring_epoch
+        ),
+        format!("health      {}", health(found)),
+        format!(
+            "nodes       {} of {} alive",
+            s.replication.alive_nodes, s.replication.total_nodes
+        ),
+        format!(
+            "partitions  {}: {} with all replicas, {} at quorum, {} without quorum",
+            p.total,
+            p.all_replicas,
+            p.quorum - p.all_replicas,
+            p.unavailable
+        ),
+        format!("keys        {} on this node", s.storage.key_count),
+    ];
+    if let Some(waiting) = &s.node.waiting_for {
+        lines.push(format!("waits for   {waiting}"));
+    }
+    if let Some(procedure) = &s.node.procedure {
+        lines.push(format!("restart     {}", printable(&procedure.sentence())));
+    }
+    lines.extend(found.findings.iter().map(|finding| {
+        let is_hint = finding.severity == Severity::Info;
+        let label = if is_hint { "note" } else { "problem" };
+        format!("{label:<11} {}: {}", finding.code, check::describe(finding))
+    }));
+    lines
+}
+
+fn health(found: &Diagnosis) -> String {
+    let verdict = found.verdict.map(|verdict| verdict.to_string());
+    verdict.unwrap_or_else(|| found.unknown())
+}
