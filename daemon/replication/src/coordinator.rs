@@ -4,13 +4,14 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `operation`, `election`, `write`, `read` and `round` decide without I/O; `drive` runs them; `listing` lists keys, `records`
-//! reads whole partitions.
+//! `operation`, `election`, `write`, `read` and `round` decide without I/O; `drive` runs them; `listing` lists keys and
+//! `records` reads whole partitions, both through `gather`.
 
 mod calls;
 mod drive;
 mod election;
 mod finishing;
+mod gather;
 mod latency;
 mod listing;
 mod operation;

@@ -11,10 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{
-    StreamExt,
-    stream::{self, FuturesUnordered},
-};
+use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_rpc::{
@@ -26,13 +23,14 @@ use ringmaster_shared::{
     api::data::{Consistency, ReplicaView},
     id::{NodeId, PartitionId},
     key::Key,
+    quorum::QuorumRequirement,
     topology::{Access, Topology},
     version::RecordVersion,
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Inner, ReplicationError, drive};
-use crate::{reach, replica::KEYS_MAX, replica_client::AskError};
+use super::{Inner, ReplicationError, drive, gather::WithoutQuorum::AwaitAll, round::Round};
+use crate::{reach, replica::KEYS_MAX};
 
 /// Concurrent quorum reads of keys about which replicas disagree.
 const CHECKS_AT_ONCE: usize = 8;
@@ -66,11 +64,6 @@ struct Joined {
     more: bool,
 }
 
-enum Round {
-    Pages(Pages),
-    TopologyChanged,
-}
-
 impl Inner {
     pub(super) async fn list(
         self: &Arc<Self>,
@@ -85,13 +78,8 @@ impl Inner {
         let (mut found, mut more, mut progress) = (Vec::new(), true, false);
         for _ in 0..PAGES_MAX {
             let topology = self.topology()?;
-            let wanted = Request::ListKeys {
-                partitions: Vec::new(),
-                prefix: prefix.to_owned(),
-                after: after.clone(),
-                limit: limit as u32,
-            };
-            let Round::Pages(pages) = self.list_round(&topology, wanted, deadline).await? else {
+            let pages = self.pages(&topology, prefix, after.as_deref(), limit, deadline);
+            let Some(pages) = pages.await? else {
                 continue;
             };
             let joined = join(&pages, limit, |key, node| {
@@ -120,63 +108,49 @@ impl Inner {
         Ok(page(found, limit, after.filter(|_| more)))
     }
 
-    /// Asks every reachable replica; fails unless each partition gets a read quorum.
-    async fn list_round(
+    /// Asks every reachable replica; fails unless each partition gets a read quorum. `None` if the topology has
+    /// changed.
+    async fn pages(
         &self,
-        topology: &Arc<Topology>,
-        wanted: Request,
+        topology: &Topology,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
         deadline: Instant,
-    ) -> Result<Round, ReplicationError> {
-        let mut missing = self.off(topology);
-        let mut asked: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
+    ) -> Result<Option<Pages>, ReplicationError> {
+        let mut groups = Vec::new();
+        let mut partitions: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for partition in 0..topology.partition_count() {
-            for id in topology.requirement(partition, Access::Read).replicas() {
-                if !missing.contains_key(&id) {
-                    asked.entry(id).or_default().push(partition);
-                }
+            let need = topology.requirement(partition, Access::Read);
+            for id in need.replicas() {
+                partitions.entry(id).or_default().push(partition);
             }
+            groups.extend(need.groups);
         }
-        let reachable: BTreeSet<NodeId> = asked.keys().cloned().collect();
-        require_quorums(topology, &reachable, &missing)?;
-        let questions = asked.into_iter().map(|(id, partitions)| {
-            let request = with_partitions(&wanted, partitions);
-            async move {
-                let ask = self
-                    .ctx
-                    .client
-                    .ask(&id, Class::Bulk, topology.epoch, request, deadline);
-                let answer = ask.await;
-                (id, answer)
-            }
-        });
-        let mut answers: FuturesUnordered<_> = questions.collect();
-        let mut pages = Pages::new();
-        let mut have = BTreeSet::new();
-        while let Ok(Some((id, answer))) = timeout_at(deadline, answers.next()).await {
-            match answer {
-                Ok(Response::Keys { keys }) => {
-                    let full = keys.len() >= limit_of(&wanted);
-                    have.insert(id.clone());
-                    pages.insert(id, Page { keys, full });
-                }
-                Ok(_) => {
-                    missing.insert(id, "unexpected response".into());
-                }
-                Err(AskError::Newer { topology, .. }) => {
-                    drop(answers);
-                    let adopted = self.ctx.client.adopt(*topology, deadline).await;
-                    adopted.map_err(ReplicationError::Storage)?;
-                    return Ok(Round::TopologyChanged);
-                }
-                Err(AskError::Failed(failure)) => {
-                    missing.insert(id, failure.why);
-                }
-            }
-            if require_quorums(topology, &have, &missing).is_ok() {
-                return Ok(Round::Pages(pages));
-            }
-        }
-        require_quorums(topology, &have, &missing).map(|()| Round::Pages(pages))
+        let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
+        let reach = self.off(topology).into_iter().collect();
+        let mut round = Round::open(QuorumRequirement { groups }, &replicas, &reach);
+        require_quorums(topology, round.waiting(), round.missing())?;
+        let request = |id: &NodeId| Request::ListKeys {
+            partitions: partitions[id].clone(),
+            prefix: prefix.to_owned(),
+            after: after.map(str::to_owned),
+            limit: limit as u32,
+        };
+        let page = |answer| expect_response!(answer, Response::Keys { keys } => Page { full: keys.len() >= limit, keys });
+        let pages = self.gather(
+            &mut round,
+            AwaitAll,
+            topology.epoch,
+            deadline,
+            request,
+            page,
+        );
+        let Some(pages) = pages.await? else {
+            return Ok(None);
+        };
+        require_quorums(topology, round.responders(), round.missing())?;
+        Ok(Some(pages.into_iter().collect()))
     }
 
     /// Reads disputed keys with a quorum, which also repairs them, and drops the deleted ones.
@@ -260,12 +234,12 @@ fn page(mut keys: Vec<Key>, limit: usize, after: Option<String>) -> Listing {
 /// Whether `have` is a read quorum of every partition.
 fn require_quorums(
     topology: &Topology,
-    have: &BTreeSet<NodeId>,
+    have: &[NodeId],
     missing: &BTreeMap<NodeId, String>,
 ) -> Result<(), ReplicationError> {
     for partition in 0..topology.partition_count() {
         let need = topology.requirement(partition, Access::Read);
-        if need.is_met(have) {
+        if need.is_met_by(have) {
             continue;
         }
         let replicas = need.replicas();
@@ -284,21 +258,6 @@ fn require_quorums(
         });
     }
     Ok(())
-}
-
-fn with_partitions(wanted: &Request, partitions: Vec<PartitionId>) -> Request {
-    let mut request = wanted.clone();
-    if let Request::ListKeys { partitions: p, .. } = &mut request {
-        *p = partitions;
-    }
-    request
-}
-
-fn limit_of(wanted: &Request) -> usize {
-    match wanted {
-        Request::ListKeys { limit, .. } => *limit as usize,
-        _ => 0,
-    }
 }
 
 /// Merges the pages up to the smallest last key of a full page: beyond it that node may hold keys

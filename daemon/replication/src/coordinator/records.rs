@@ -9,10 +9,9 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
 use ringd_rpc::{
+    expect_response,
     frames::{Request, Response},
-    peers::Class,
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
@@ -20,13 +19,10 @@ use ringmaster_shared::{
     topology::{Access, Topology},
     version::Record,
 };
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
-use super::{Inner, ReplicationError, round::Round};
-use crate::replica_client::AskError;
+use super::{Inner, ReplicationError, gather::WithoutQuorum::FailFast, round::Round};
 
-/// A replica that is silent for so long is not waited for, if another one can take its place.
-const PATIENCE: Duration = Duration::from_secs(1);
 /// Attempts, each after a change of the topology.
 const ATTEMPTS: usize = 8;
 
@@ -83,51 +79,32 @@ impl Inner {
         let members = self.ctx.client.network.members();
         let reach = self.selector.reach(&members, me, need.replicas());
         let mut round = Round::choose(need, &reach);
-        let ask = |id: NodeId| async move {
-            let request = Request::Scan {
-                partition,
-                after: after.cloned(),
-                max_bytes,
-            };
-            let client = &self.ctx.client;
-            let answer = client.ask(&id, Class::Bulk, topology.epoch, request, deadline);
-            let answer = answer.await;
-            (id, answer)
+        let request = |_: &NodeId| Request::Scan {
+            partition,
+            after: after.cloned(),
+            max_bytes,
         };
-        let mut calls: FuturesUnordered<_> = round.waiting().iter().cloned().map(ask).collect();
-        let (mut parts, mut hedge) = (Vec::new(), Instant::now() + PATIENCE);
-        while !round.is_met() {
-            if !round.can_be_met() {
-                return Err(round.quorum_unmet().of(partition));
-            }
-            let late = tokio::select! {
-                Some((id, answer)) = calls.next() => {
-                    match answer {
-                        Ok(Response::Page { entries, next, .. }) => {
-                            round.answered(&id);
-                            parts.push(Part { records: entries, next });
-                        }
-                        Ok(_) => round.failed(&id, "unexpected response".to_owned()),
-                        Err(AskError::Newer { topology, .. }) => {
-                            let adopted = self.ctx.client.adopt(*topology, deadline).await;
-                            adopted.map_err(ReplicationError::Storage)?;
-                            return Ok(None);
-                        }
-                        Err(AskError::Failed(failure)) => round.failed(&id, failure.why),
-                    }
-                    round.ask_for_failed()
-                }
-                () = sleep_until(hedge.min(deadline)) => {
-                    if Instant::now() >= deadline {
-                        return Err(round.unanswered(false).of(partition));
-                    }
-                    hedge = deadline;
-                    round.ask_for_late()
-                }
-            };
-            calls.extend(late.into_iter().map(ask));
+        let part = |answer| expect_response!(answer, Response::Page { entries: records, next, .. } => Part { records, next });
+        let parts = self.gather(
+            &mut round,
+            FailFast,
+            topology.epoch,
+            deadline,
+            request,
+            part,
+        );
+        let Some(parts) = parts.await? else {
+            return Ok(None);
+        };
+        if round.is_met() {
+            Ok(Some(merge(
+                parts.into_iter().map(|(_, part)| part).collect(),
+            )))
+        } else if round.can_be_met() || Instant::now() >= deadline {
+            Err(round.unanswered(false).of(partition))
+        } else {
+            Err(round.quorum_unmet().of(partition))
         }
-        Ok(Some(merge(parts)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests on an in-process cluster: real stores, identities, topologies and coordinators over a simulated
 //! network.
 
+mod bulk_reads;
 mod damage;
 mod elections;
 mod repairing;
