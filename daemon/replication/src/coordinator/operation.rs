@@ -40,6 +40,7 @@ pub type Requests = Vec<(NodeId, ReplicaRequest)>;
 pub struct Replicas {
     pub needs: Needs,
     pub reach: Reach,
+    /// False while a member may run 0.1.0.
     pub hold_elections: bool,
 }
 

@@ -11,29 +11,23 @@
 //!   every replica that was sent the record is known not to have stored it (refused as stale).
 //!
 //! **Conditional writes** (`Exactly`, `Absent`) win an election before they come here: see `election`.
-//!
-//! **In a cluster of which a member may not know elections**, they store only if the condition holds for
-//! the version query. Then they ask a read quorum again, and succeed only if that returns no version that they
-//! have not seen. So of all writes with the same condition at most one succeeds, through any
-//! coordinators and despite failures. Take two that are both stored on a write quorum. If the final
-//! query of the first began after the second was stored, it sees the second. Otherwise the final
-//! query of the second began after the first was stored, and sees the first. The write that fails
-//! stays stored, as a sibling, and is reported as `OperationFailure::NotAlone`.
+//! While nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
-    api::data::Consistency,
     clock::Hlc,
     id::NodeId,
     quorum::QuorumRequirement,
-    version::{Dot, Record, RecordVersion, VersionVector},
+    version::{Dot, Record, RecordVersion},
 };
 
 mod condition;
+mod final_query;
 mod request;
 
+use self::final_query::{Exclusion, FinalQuery};
 use super::{
     WriteRequest,
     round::{
@@ -71,16 +65,9 @@ enum WritePhase {
         possible: BTreeSet<NodeId>,
         /// A replica may have stored the record before the topology changed.
         earlier: bool,
-        /// The final query of a conditional write that is stored.
-        check: Option<Check>,
+        /// Begins when a write quorum has the record.
+        final_query: Option<FinalQuery>,
     },
-}
-
-/// The final query of a conditional write, for concurrent writes.
-#[derive(Debug, Clone)]
-struct Check {
-    round: Round,
-    clock: VersionVector,
 }
 
 #[derive(Debug, Clone)]
@@ -100,17 +87,6 @@ pub struct WriteMachine {
     /// Restarts left after a stale refusal.
     attempts_left: u32,
     exclusion: Exclusion,
-}
-
-/// How a conditional write makes sure that no other one succeeds with the same condition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Exclusion {
-    /// By a final query.
-    Query,
-    /// It has won an [`Election`](super::election::Election).
-    Elected,
-    /// Others hold elections by now, and do not notice this one: it reports a conflict.
-    Superseded,
 }
 
 /// The merged responses of the version query.
@@ -179,13 +155,6 @@ impl WriteMachine {
         // others may store it as well
         let step = machine.store(record, true, reach);
         (machine, step)
-    }
-
-    /// For a write without an election, once the cluster holds elections.
-    pub fn supersede(&mut self) {
-        if self.exclusion == Exclusion::Query {
-            self.exclusion = Exclusion::Superseded;
-        }
     }
 
     /// Whether a replica refused the record as stale.
@@ -259,37 +228,28 @@ impl WriteMachine {
             }
             (WritePhase::Store { .. }, ReplicaResponse::Stored) => {}
             (WritePhase::Store { .. }, ReplicaResponse::Version(version)) => {
-                return self.checked(replica, &version.unwrap_or_default());
+                return self.on_final_version(replica, &version.unwrap_or_default());
             }
             // a late response to the previous phase
             _ => return RoundStep::Wait,
         }
         self.round.answered(replica);
-        self.judge()
-    }
-
-    fn checked(&mut self, replica: &NodeId, version: &RecordVersion) -> RoundStep<Written> {
-        if let WritePhase::Store {
-            check: Some(check), ..
-        } = &mut self.phase
-        {
-            check.clock.join(&version.clock);
-            check.round.answered(replica);
-        }
-        self.judge()
+        self.next_step()
     }
 
     pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> RoundStep<Written> {
         if let WritePhase::Store {
-            possible, check, ..
+            possible,
+            final_query,
+            ..
         } = &mut self.phase
         {
-            if let Some(check) = check {
+            if let Some(final_query) = final_query {
                 // the failure does not say which request it belongs to; a confirmed record stays
                 // stored
-                check.round.failed(replica, failure.why.clone());
+                final_query.round.failed(replica, failure.why.clone());
                 if self.round.responders().contains(replica) {
-                    return self.judge();
+                    return self.next_step();
                 }
             }
             if !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage) {
@@ -299,10 +259,10 @@ impl WriteMachine {
         self.stale |= failure.kind == FailureKind::Stale;
         self.refused |= matches!(failure.kind, FailureKind::ReadOnly | FailureKind::Stale);
         self.round.failed(replica, failure.why);
-        self.judge()
+        self.next_step()
     }
 
-    fn judge(&mut self) -> RoundStep<Written> {
+    fn next_step(&mut self) -> RoundStep<Written> {
         match &self.phase {
             WritePhase::Query if self.round.is_met() => self.decide(),
             WritePhase::Query if !self.round.can_be_met() => {
@@ -312,7 +272,10 @@ impl WriteMachine {
                 let more = self.round.ask_for_failed();
                 self.send_query(more)
             }
-            WritePhase::Store { check: Some(_), .. } => self.judge_check(),
+            WritePhase::Store {
+                final_query: Some(_),
+                ..
+            } => self.after_final_query(),
             WritePhase::Store { .. } if self.round.is_met() => self.stored(),
             // disks often fill up on all replicas at once, and so do GC watermarks rise: once
             // the last replica has refused too, it is certain that nothing was stored
@@ -354,64 +317,6 @@ impl WriteMachine {
         self.phase = WritePhase::Stamping;
         RoundStep::Stamp {
             seen: self.seen.hlc,
-        }
-    }
-
-    /// A write quorum has the record; a conditional write starts its final query.
-    fn stored(&mut self) -> RoundStep<Written> {
-        let WritePhase::Store { check, .. } = &mut self.phase else {
-            return RoundStep::Wait;
-        };
-        let needs_check = self.request.condition.excludes_others()
-            && self.request.consistency != Consistency::One
-            && self.exclusion != Exclusion::Elected
-            && !broken("last-question");
-        if !needs_check {
-            return self.done();
-        }
-        // skip replicas that failed to store the record
-        let off = Reach {
-            unreachable: self.round.missing().clone(),
-            ..Reach::default()
-        };
-        let round = Round::open(self.needs.read.clone(), &self.needs.read.replicas(), &off);
-        let asks = round.waiting().iter();
-        let asks: Vec<_> = asks
-            .map(|id| (id.clone(), ReplicaRequest::Version))
-            .collect();
-        let feasible = round.can_be_met();
-        *check = Some(Check {
-            round,
-            clock: VersionVector::default(),
-        });
-        if feasible {
-            RoundStep::Ask(asks)
-        } else {
-            RoundStep::Failed(self.failure())
-        }
-    }
-
-    fn judge_check(&mut self) -> RoundStep<Written> {
-        let WritePhase::Store {
-            record,
-            check: Some(check),
-            ..
-        } = &self.phase
-        else {
-            return RoundStep::Wait;
-        };
-        let superseded = self.exclusion == Exclusion::Superseded;
-        if superseded || !record.clock.dominates(&check.clock) {
-            let mut clock = record.clock.clone();
-            clock.join(&check.clock);
-            return RoundStep::Failed(OperationFailure::NotAlone { clock });
-        }
-        if check.round.is_met() {
-            self.done()
-        } else if check.round.can_be_met() {
-            RoundStep::Wait
-        } else {
-            RoundStep::Failed(self.failure())
         }
     }
 
@@ -461,7 +366,7 @@ impl WriteMachine {
             record,
             possible,
             earlier,
-            check: None,
+            final_query: None,
         };
         if feasible {
             RoundStep::Ask(asks)
@@ -503,8 +408,9 @@ impl WriteMachine {
     pub fn on_deadline(&self) -> OperationFailure {
         let round = match &self.phase {
             WritePhase::Store {
-                check: Some(check), ..
-            } => &check.round,
+                final_query: Some(final_query),
+                ..
+            } => &final_query.round,
             _ => &self.round,
         };
         round.unanswered(self.may_have_written())

@@ -1,7 +1,10 @@
 mod conditional;
 
 use bytes::Bytes;
-use ringmaster_shared::version::{RecordVersion, Value};
+use ringmaster_shared::{
+    api::data::Consistency,
+    version::{RecordVersion, Value, VersionVector},
+};
 
 use super::*;
 use crate::testing::{dot, fails, id, majorities, number, off, record};
