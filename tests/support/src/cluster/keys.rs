@@ -1,13 +1,19 @@
 //! Writes and reads of keys that wait until the cluster can serve them.
+//!
+//! Only seeding uses `ringmaster-client`. Checks use plain HTTP, so that a bug of the client cannot hide one of a node.
 
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use ringmaster_client::Client;
 use ringmaster_shared::api::data::ReplicasResponse;
 use serde_json::{Value, json};
 
 use super::Cluster;
-use crate::wait::{GENEROUS, eventually, same};
+use crate::{
+    node::Node,
+    wait::{GENEROUS, eventually, same},
+};
 
 impl Cluster {
     /// Writes through node `index`, with retries until the write is acknowledged.
@@ -50,11 +56,17 @@ impl Cluster {
         .await;
     }
 
-    /// Writes the keys `kept-0` and so on, through all nodes in turn.
+    /// Writes the keys `kept-0` and so on as an application does, through all nodes in turn.
     pub async fn seed_keys(&mut self, count: usize) {
         self.seeded = count;
-        for (n, (key, value)) in self.seeded_keys().iter().enumerate() {
-            self.write(n % self.nodes.len(), key, value, GENEROUS).await;
+        let connect = |node: &Node| Client::new([node.address()]).expect("a client");
+        let clients: Vec<Client> = self.nodes.iter().map(connect).collect();
+        for ((key, value), client) in self.seeded_keys().iter().zip(clients.iter().cycle()) {
+            // the client does not repeat a write whose outcome is unknown
+            eventually(&format!("a write of {key}"), GENEROUS, async || {
+                Ok(client.put(key, value).await?)
+            })
+            .await;
         }
     }
 
