@@ -3,7 +3,6 @@
 //! The other modules are what several verbs share. They import no verb.
 
 pub mod args;
-mod diagnosis;
 pub mod error;
 mod long_work;
 mod many;

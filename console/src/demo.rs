@@ -15,12 +15,16 @@ use std::{
 };
 
 use anyhow::{Context, bail};
-use ringmaster_client::{Client, admin::Access};
+use ringmaster_client::{
+    Client,
+    admin::{Access, Node},
+};
 use ringmaster_ops::{
     connect,
     format::count,
-    procedure::{Gate, clean::gates::agreed, survey::members},
+    procedure::{Gate, clean::gates::agreed},
     progress::Target,
+    snapshot::ask_each,
 };
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, getpgid, kill_process};
@@ -269,11 +273,7 @@ async fn answers_from(client: &Client, target: &Target, group: Option<Pid>) -> G
 
 async fn all_agree(client: &Client, targets: &[Target]) -> Gate {
     let ids: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
-    let views: Vec<_> = members(client, targets)
-        .await
-        .into_iter()
-        .map(|(t, r)| (t.id, r.map_err(|e| e.to_string())))
-        .collect();
+    let views = ask_each(client, targets, Node::members).await;
     match agreed(&ids, &views) {
         Gate::Met(_) => ring_is_settled(client, targets).await,
         waiting => waiting,

@@ -3,6 +3,7 @@
 //! It has the answers of the nodes, not the state of a console. To open it, the console applies them as if they came
 //! from a connection, with the clock of that moment. So the screens need no code for files.
 
+pub mod collect;
 mod file;
 #[cfg(test)]
 mod tests;
@@ -23,14 +24,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::{Arrival, Cluster, NodeReport, Report},
+    diagnosis::{INTERVAL_MS, apply_round},
     doctor::{Finding, diagnose, verdict::Verdict},
     link::LinkView,
 };
 
 /// Increased when consoles that know only the previous format could not read a file.
 const FORMAT: u32 = 1;
-/// Nothing gets stale while the clock stands still.
-const INTERVAL_MS: u64 = 60_000;
 
 /// The findings come first, for readers without the console.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -130,26 +130,13 @@ impl Bundle {
             cluster.apply(Report::Events(node.events.clone()), at);
         }
         let viewer = self.nodes.iter().find(|node| node.address == self.viewer);
-        let picture = viewer.and_then(|node| node.cluster.as_ref());
+        let view = viewer.and_then(|node| node.cluster.as_ref());
         for look in &self.looks {
             at = Arrival {
                 now_ms: look.ms.into(),
                 utc: look.time,
             };
-            if let Some(picture) = picture {
-                let report = Report::ClusterState {
-                    picture: Box::new(picture.clone()),
-                    interval_ms: INTERVAL_MS,
-                };
-                cluster.apply(report, at);
-            }
-            for answer in &look.answers {
-                let report = NodeReport {
-                    interval_ms: INTERVAL_MS,
-                    ..answer.clone()
-                };
-                cluster.apply(Report::Node(Box::new(report)), at);
-            }
+            apply_round(&mut cluster, view, look.answers.clone(), at);
             cluster.sample(at);
         }
         if let Some(observations) = viewer.and_then(|node| node.observations.clone()) {

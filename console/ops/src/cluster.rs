@@ -281,14 +281,6 @@ impl Cluster {
         })
     }
 
-    /// Whether clients could use another node of the cluster while `nodes` do not answer them.
-    pub fn can_spare(&self, nodes: &[NodeId], now_ms: u64) -> bool {
-        nodes.iter().all(|id| {
-            let mut serving = self.serving_with(id, now_ms);
-            serving.any(|s| s.replication.quorum_available && !nodes.contains(&s.node.id))
-        })
-    }
-
     /// The nodes that gossip reports as available.
     pub fn available(&self) -> BTreeSet<NodeId> {
         self.members

@@ -1,7 +1,7 @@
 //! Restart procedures: a plan that can be previewed, gates between the steps, and a runner.
 //!
-//! [`clean`] and [`rolling`] are pure: they make the plan from the nodes' answers, and evaluate the
-//! gates. [`survey`] asks the nodes, [`runner`] gives the orders and waits, [`gate_timeout`] has the
+//! [`clean`] and [`rolling`] are pure: they make the plan from a [`Snapshot`], and evaluate the
+//! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the
 //! timeouts. After a cancelled or failed procedure the nodes serve again by themselves, because their
 //! standby expires.
 
@@ -11,32 +11,21 @@ mod findings;
 pub mod fixture;
 pub mod gate_timeout;
 pub mod lease;
+pub mod plan;
 pub mod rolling;
 pub mod runner;
-pub mod survey;
 pub mod takeover;
 
-use ringmaster_client::Client;
 use ringmaster_shared::{
-    api::{
-        health::StatusResponse,
-        membership::MembersResponse,
-        procedure::ProcedureStatus,
-        ring::{ClusterResponse, RingResponse},
-    },
+    api::{health::StatusResponse, procedure::ProcedureStatus},
     id::NodeId,
     member::Lifecycle,
 };
-use tokio::sync::{mpsc, watch};
 
 use crate::{
-    cluster::{Cluster, NodeRecord, restart::is_progressing},
-    format,
-    link::{EndpointView, same_address},
-    progress::{Job, Preview, ProcedureKind, Progress, Target},
+    cluster::restart::{current_procedure, is_progressing},
+    snapshot::{Snapshot, describe_state},
 };
-use runner::{Runner, RunnerChannels};
-use survey::{NamedEndpoint, Survey, doing};
 
 /// The state of a gate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +41,10 @@ pub enum Gate {
 impl Gate {
     /// `id` has not reached the required state.
     fn not_yet(id: &NodeId, status: &StatusResponse) -> Self {
-        Self::unmet(is_progressing(status), format!("{id} is {}", doing(status)))
+        Self::unmet(
+            is_progressing(status),
+            format!("{id} is {}", describe_state(status)),
+        )
     }
 
     fn unmet(at_work: bool, why: String) -> Self {
@@ -77,7 +69,7 @@ fn not_serving(id: &NodeId, status: &StatusResponse) -> Option<Gate> {
     if status.node.lifecycle == Lifecycle::Serving {
         return None;
     }
-    let why = format!("{id} is not serving but {}", doing(status));
+    let why = format!("{id} is not serving but {}", describe_state(status));
     Some(if is_progressing(status) {
         Gate::Working(why)
     } else {
@@ -96,13 +88,29 @@ fn remedy(status: &StatusResponse) -> &'static str {
     }
 }
 
-/// Why no other procedure may begin.
-fn occupied(running: &ProcedureStatus) -> Refusal {
-    Refusal(format!(
-        "a {} is under way. Wait until it is done, or take it over: `ringmaster restart --finish --yes` \
-         continues it, `ringmaster restart --abort --yes` aborts it",
-        running.sentence()
-    ))
+/// The procedure under way, as the members report it.
+fn reported(snapshot: &Snapshot) -> Option<ProcedureStatus> {
+    current_procedure(
+        snapshot
+            .statuses()
+            .filter_map(|s| s.node.procedure.as_ref()),
+    )
+}
+
+/// What forbids any restart. `own` is the ID of the procedure if it took over from another console.
+fn preflight(snapshot: &Snapshot, own: Option<&str>) -> Result<(), Refusal> {
+    let other = reported(snapshot).filter(|p| Some(p.procedure.id.as_str()) != own);
+    if let Some(other) = other {
+        return Err(Refusal(format!(
+            "a {} is under way. Wait until it is done, or take it over: `ringmaster restart --finish --yes` \
+             continues it, `ringmaster restart --abort --yes` aborts it",
+            other.sentence()
+        )));
+    }
+    // After a takeover the nodes are restarting, so paths between them fail.
+    let cut = || snapshot.cut_path_message().filter(|_| own.is_none());
+    let obstacle = snapshot.several_clusters_message().or_else(cut);
+    obstacle.map_or(Ok(()), |why| Err(Refusal(why)))
 }
 
 /// Why a procedure does not start, in a sentence.
@@ -110,211 +118,12 @@ fn occupied(running: &ProcedureStatus) -> Refusal {
 #[error("{0}")]
 pub struct Refusal(pub String);
 
-/// What `job` would do, as far as the dashboard knows the cluster; it polls only the endpoints in
-/// `asked`. The runner asks all members again before it acts.
-pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64) -> Preview {
-    let kind = job.kind();
-    let blocked = |why: String| Preview {
-        job: job.clone(),
-        nodes: Vec::new(),
-        steps: Vec::new(),
-        effects: Vec::new(),
-        blocked: vec![why],
-    };
-    if cluster.is_stale(now_ms) {
-        return blocked("the known state of the cluster is too old to act on".to_owned());
-    }
-    let Some(survey) = known(cluster, now_ms) else {
-        return blocked("the ring is not known yet".to_owned());
-    };
-    if let Some(why) = too_many(kind, &survey.targets, asked) {
-        return blocked(why);
-    }
-    let plan = match kind {
-        ProcedureKind::CleanRestart => {
-            clean::plan(&survey, None).map(|p| (p.order.clone(), p.steps(), p.effects()))
-        }
-        ProcedureKind::RollingRestart => {
-            let plan = rolling::plan(&survey, *job == Job::Upgrade);
-            plan.map(|p| (p.order.clone(), p.steps(), rolling::Plan::effects()))
-        }
-    };
-    match plan {
-        Err(refusal) => blocked(refusal.0),
-        Ok((order, steps, effects)) => Preview {
-            job: job.clone(),
-            nodes: order.into_iter().map(|t| t.id).collect(),
-            steps,
-            effects,
-            blocked: Vec::new(),
-        },
-    }
-}
-
-/// Why the dashboard cannot decide, if so: it polls only a limited number of nodes.
-fn too_many(kind: ProcedureKind, members: &[Target], asked: &[EndpointView]) -> Option<String> {
-    let is_asked = |t: &Target| asked.iter().any(|e| same_address(&e.address, &t.address));
-    let others = members.iter().filter(|t| !is_asked(t)).count();
-    let through = asked.first().filter(|_| others > 0)?;
-    let flag = match kind {
-        ProcedureKind::CleanRestart => "--clean",
-        ProcedureKind::RollingRestart => "--rolling",
-    };
-    Some(format!(
-        "this dashboard does not poll {} of {}, so it cannot tell whether they may restart; in a shell, \
-         `ringmaster restart {flag} -e {}` asks all of them",
-        others,
-        format::plural(members.len(), "member"),
-        through.address
-    ))
-}
-
-/// The dashboard's knowledge as a survey: each node's own status, with the members and the ring of the
-/// node that delivers the feed.
-fn known(cluster: &Cluster, now_ms: u64) -> Option<Survey> {
-    let members: &MembersResponse = &cluster.members.as_ref()?.value;
-    let ring: &RingResponse = &cluster.ring.as_ref()?.value;
-    if ring.table.is_empty() {
-        return None;
-    }
-    let mut targets: Vec<Target> = ring
-        .nodes
-        .iter()
-        .map(|n| Target {
-            id: n.id.clone(),
-            address: members
-                .cluster_members
-                .get(&n.id)
-                .map_or_else(|| n.address.clone(), |m| m.address.clone()),
-        })
-        .collect();
-    targets.sort();
-    let view = |node: Option<&NodeRecord>| {
-        let node = node.ok_or("it was never asked")?;
-        if let Some(error) = &node.error {
-            return Err(error.message.clone());
-        }
-        let status = node.status.as_ref().ok_or("it has not answered yet")?;
-        if status.is_stale(now_ms) {
-            return Err("its last answer is too old".to_owned());
-        }
-        let status = status.value.clone();
-        let mut members = members.clone();
-        members
-            .membership_digest
-            .clone_from(&status.cluster.membership_digest);
-        let mut ring = ring.clone();
-        ring.epoch = status.cluster.ring_epoch;
-        ring.digest.clone_from(&status.cluster.ring_digest);
-        Ok(ClusterResponse {
-            status,
-            members,
-            ring,
-        })
-    };
-    let views = targets
-        .iter()
-        .map(|t| view(cluster.nodes.get(&t.id)))
-        .collect();
-    // includes endpoints of this console that are no members
-    let fresh = cluster.nodes.values().filter(|n| n.error.is_none());
-    let heard = fresh.filter_map(|n| {
-        let status = n.status.as_ref().filter(|s| !s.is_stale(now_ms))?;
-        Some(NamedEndpoint::of(&n.address, &status.value))
-    });
-    Some(Survey {
-        heard: heard.collect(),
-        failed: Vec::new(),
-        targets,
-        views,
-    })
-}
-
-/// Runs a procedure. Sends `progress` after every change; the last one has an outcome. If `cancel`
-/// becomes true, it stops at the next safe point.
-pub async fn run(
-    client: Client,
-    job: Job,
-    targets: Vec<Target>,
-    progress: mpsc::Sender<Progress>,
-    cancel: watch::Receiver<bool>,
-) {
-    let endpoints: Vec<String> = targets.into_iter().map(|t| t.address).collect();
-    Runner::new(client, job, RunnerChannels { progress, cancel })
-        .run(&endpoints)
-        .await;
-}
-
 #[cfg(test)]
 mod tests {
     use ringmaster_shared::member::STOPPING_REASON;
 
     use super::*;
-    use crate::{
-        fixture::{self, id},
-        procedure::fixture::status,
-    };
-
-    /// The screen refuses what the command line refuses.
-    #[test]
-    fn there_is_no_preview_if_the_endpoints_belong_to_two_clusters() {
-        let scene = fixture::healthy();
-        let two = fixture::changes::two_clusters();
-        for kind in ProcedureKind::ALL {
-            let fine = preview(
-                &Job::Begin(kind),
-                &scene.cluster,
-                &scene.link.endpoints,
-                scene.now_ms,
-            );
-            assert_eq!(fine.blocked, Vec::<String>::new(), "{kind:?}");
-            let split = preview(
-                &Job::Begin(kind),
-                &two.cluster,
-                &two.link.endpoints,
-                two.now_ms,
-            );
-            let why = split.blocked.join("; ");
-            assert!(why.contains("2 clusters"), "{kind:?}: {why}");
-            assert!(why.contains("localhost:8089 (node-9)"), "{kind:?}: {why}");
-            assert!(split.steps.is_empty());
-        }
-    }
-
-    /// The dashboard polls only some nodes of a large cluster.
-    #[test]
-    fn nodes_that_are_not_polled_are_not_reported_as_silent() {
-        let mut scene = fixture::healthy();
-        scene
-            .cluster
-            .nodes
-            .get_mut(&id("node-3"))
-            .expect("a node")
-            .status = None;
-        let [why] = &preview_of(&scene).blocked[..] else {
-            panic!("one reason");
-        };
-        assert!(why.contains("node-3 (it has not answered yet)"), "{why}");
-        scene
-            .link
-            .endpoints
-            .retain(|e| e.address != fixture::address(2));
-        let [why] = &preview_of(&scene).blocked[..] else {
-            panic!("one reason");
-        };
-        for part in [
-            "does not poll 1 of 3 members",
-            "ringmaster restart --clean -e localhost:8081",
-        ] {
-            assert!(why.contains(part), "no {part}: {why}");
-        }
-    }
-
-    fn preview_of(scene: &fixture::Scene) -> Preview {
-        let (cluster, asked) = (&scene.cluster, &scene.link.endpoints);
-        let job = Job::Begin(ProcedureKind::CleanRestart);
-        preview(&job, cluster, asked, scene.now_ms)
-    }
+    use crate::procedure::fixture::status;
 
     #[test]
     fn a_node_drained_by_an_operator_must_be_resumed() {

@@ -8,6 +8,7 @@ pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
 use crate::merge::Plan;
+pub use crate::snapshot::Target;
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.
 pub const WAIT_SECONDS: u64 = 600;
@@ -93,14 +94,6 @@ impl Progress {
     pub fn is_running(&self) -> bool {
         self.outcome.is_none()
     }
-}
-
-/// A node of a procedure, as it was when the plan was confirmed.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Target {
-    pub id: NodeId,
-    /// `host:port`
-    pub address: String,
 }
 
 /// A command of the screen to the runner.

@@ -20,7 +20,7 @@ use ringmaster_ops::{
     link::driver::{self, LinkHandle},
     merge::{self, Sides},
     order::NodeOrder,
-    procedure::{self, lease::LEASE_SECONDS},
+    procedure::{lease::LEASE_SECONDS, runner::Runner},
     progress::{ProcedureCommand, Progress, Target},
 };
 #[cfg(unix)]
@@ -357,9 +357,11 @@ impl Loop {
     fn command(&mut self, command: ProcedureCommand) {
         match command {
             ProcedureCommand::Start(job, targets) => {
-                let client = self.client.clone();
+                let members: Vec<String> = targets.into_iter().map(|t| t.address).collect();
+                let client = self.client.with_endpoints(&members);
                 self.begin(|progress, cancelled| {
-                    tokio::spawn(procedure::run(client, job, targets, progress, cancelled))
+                    let runner = Runner::new(client, job, progress, cancelled);
+                    tokio::spawn(async { drop(runner.run().await) })
                 });
             }
             ProcedureCommand::Merge { plan, into } => {

@@ -1,15 +1,22 @@
 //! The file of a bundle: compressed JSON.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::{
+    fs::File,
+    io::{BufRead, BufReader, Read, Write},
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, anyhow, ensure};
 use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
 use serde::Deserialize;
 
 use super::{Bundle, FORMAT};
+use crate::staged::staged;
 
 /// Longest text, bytes. Bounds the memory of a console that opens a file from elsewhere.
 const TEXT_MAX: usize = 256 << 20;
+/// Only for the owner: the file names machines and shows logs.
+const MODE: u32 = 0o600;
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 const TOO_LARGE: &str = "a bundle has at most 256 MiB of text";
 const NO_BUNDLE: &str = "it is not a file of `ringmaster bundle`";
@@ -22,6 +29,30 @@ struct Head {
 }
 
 impl Bundle {
+    /// In this directory, with the name or the ID of the cluster and the time.
+    pub fn default_path(&self, name: Option<&str>) -> PathBuf {
+        let id = self.cluster_id.get(..8).unwrap_or("none");
+        let name: String = name
+            .unwrap_or(id)
+            .chars()
+            .map(|c| if c.is_alphanumeric() { c } else { '-' })
+            .collect();
+        let time = self.time.strftime("%Y%m%dT%H%M%SZ");
+        format!("ringmaster-{name}-{time}.json.gz").into()
+    }
+
+    /// The file is complete or absent, and replaces none. Returns its size.
+    pub fn save(&self, path: &Path) -> anyhow::Result<usize> {
+        let content = self.encode()?;
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+        let dir = dir.unwrap_or(Path::new("."));
+        let file = staged(dir, &content, MODE)?;
+        let named = file.persist_noclobber(path).map_err(|failed| failed.error);
+        named.with_context(|| format!("cannot write {}", path.display()))?;
+        File::open(dir)?.sync_all()?;
+        Ok(content.len())
+    }
+
     /// The content of its file.
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
         let text = without_credentials(&serde_json::to_string(self)?);

@@ -8,7 +8,7 @@ use ringmaster_shared::{
     id::NodeId,
 };
 
-use crate::{cluster::paths::takes_part, procedure::survey::Survey};
+use crate::{cluster::paths::takes_part, snapshot::Snapshot};
 
 /// For a member to answer. Those that should be down are asked, too.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -20,30 +20,32 @@ pub async fn plan_change(
     change: &Change,
 ) -> Result<PlanResponse, ClientError> {
     let mut plan = client.node(endpoint).plan(change).await?;
-    let quick = client.with_timeout(ANSWER_TIME);
-    let endpoints = [endpoint.to_owned()];
+    let quick = client
+        .with_timeout(ANSWER_TIME)
+        .with_endpoints(&[endpoint.to_owned()]);
     // the node has just answered; if it is slow now, its plan counts as it is
-    if let Ok(survey) = Survey::take_and_try(&quick, &endpoints).await {
-        plan.obstacles.extend(obstacle(&survey, change));
+    if let Ok(snapshot) = Snapshot::take_with_paths(&quick).await {
+        plan.obstacles.extend(obstacle(&snapshot, change));
     }
     Ok(plan)
 }
 
-fn obstacle(survey: &Survey, change: &Change) -> Option<String> {
+fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
     match change {
         Change::Cancel {} => None,
-        Change::Remove { node } | Change::Replace { dead: node, .. } => still_runs(survey, node),
-        Change::Join { .. } | Change::Leave { .. } | Change::Rebalance {} => survey.cut(),
+        Change::Remove { node } | Change::Replace { dead: node, .. } => still_runs(snapshot, node),
+        Change::Join { .. } | Change::Leave { .. } | Change::Rebalance {} => {
+            snapshot.cut_path_message()
+        }
     }
 }
 
 /// A member that the others consider dead may still run and answer this console. Then it is only cut off, and
 /// would go on with its old ring.
-fn still_runs(survey: &Survey, node: &NodeId) -> Option<String> {
-    let mut members = survey.targets.iter().zip(&survey.views);
-    let (target, view) = members.find(|(target, _)| target.id == *node)?;
-    let lifecycle = view.as_ref().ok()?.status.node.lifecycle;
-    let others = survey.views.iter().flatten();
+fn still_runs(snapshot: &Snapshot, node: &NodeId) -> Option<String> {
+    let target = snapshot.target(node)?;
+    let lifecycle = snapshot.status_of(node)?.node.lifecycle;
+    let others = snapshot.answering().map(|(_, view)| view);
     let mut others = others.filter(|other| other.status.node.id != *node);
     let is_cut = others.any(|other| {
         let seen = other.members.cluster_members.get(node);
@@ -64,11 +66,11 @@ mod tests {
     use ringmaster_shared::member::MemberStatus;
 
     use super::*;
-    use crate::procedure::fixture::{cut, id, survey};
+    use crate::procedure::fixture::{cut, id, snapshot};
 
     #[test]
     fn a_cut_path_prevents_a_change() {
-        let mut three = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         let leave = Change::Leave { node: id("c") };
         assert_eq!(obstacle(&three, &leave), None);
         cut(&mut three, "a", "b");
@@ -76,12 +78,12 @@ mod tests {
         assert_eq!(obstacle(&three, &Change::Cancel {}), None);
         let remove = Change::Remove { node: id("b") };
         assert_eq!(obstacle(&three, &remove), None, "the node refuses the plan");
-        let view = three.views[2].as_mut().expect("a view");
+        let view = three.answers[2].view.as_mut().expect("a view");
         let member = view.members.cluster_members.get_mut(&id("b"));
         member.expect("a member").status = MemberStatus::Dead;
         let why = obstacle(&three, &remove).expect("it runs");
         assert!(why.starts_with("b runs at b:1"), "{why}");
-        three.views[1] = Err("connection refused".to_owned());
+        three.answers[1].view = Err("connection refused".into());
         assert_eq!(obstacle(&three, &remove), None, "it is down");
     }
 }

@@ -138,7 +138,7 @@ fn unstable(case: &Case, id: &NodeId, times: usize) -> Finding {
 fn relieve(case: &Case, id: &NodeId) -> Vec<String> {
     let is_serving = |own: &StatusResponse| own.node.lifecycle == Lifecycle::Serving;
     let alone = std::slice::from_ref(id);
-    let can_spare = case.cluster.can_spare(alone, case.now_ms);
+    let can_spare = crate::snapshot::can_spare(case.cluster.serving_with(id, case.now_ms), alone);
     if !case.answer_of(id).is_none_or(is_serving) || !can_spare {
         return Vec::new();
     }

@@ -14,8 +14,8 @@ use ringmaster_shared::{
     member::Lifecycle,
 };
 
-use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, occupied, survey::Survey};
-use crate::progress::Target;
+use super::{Gate, Refusal, lease::LEASE_SECONDS, not_serving, preflight};
+use crate::snapshot::{Snapshot, Target};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -73,25 +73,11 @@ impl Plan {
 
 /// Makes the plan, or returns why there is none. `own` is the ID of the procedure if it took over from
 /// another console: the nodes may then be in any state between serving and standby.
-pub fn plan(survey: &Survey, own: Option<&str>) -> Result<Plan, Refusal> {
-    let other = survey
-        .procedure()
-        .filter(|p| Some(p.procedure.id.as_str()) != own);
-    if let Some(other) = other {
-        return Err(occupied(&other));
-    }
-    if let Some(split) = survey.split() {
-        return Err(Refusal(split));
-    }
-    // without it the nodes would not find each other, and none would serve
-    if let Some(cut) = survey.cut().filter(|_| own.is_none()) {
-        return Err(Refusal(cut));
-    }
-    let missing: Vec<String> = survey
-        .targets
-        .iter()
-        .zip(&survey.views)
-        .filter_map(|(t, v)| v.as_ref().err().map(|why| format!("{} ({why})", t.id)))
+pub fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
+    preflight(snapshot, own)?;
+    let missing: Vec<String> = snapshot
+        .members()
+        .filter_map(|(t, v)| v.err().map(|why| format!("{} ({why})", t.id)))
         .collect();
     if !missing.is_empty() {
         return Err(Refusal(format!(
@@ -99,18 +85,13 @@ pub fn plan(survey: &Survey, own: Option<&str>) -> Result<Plan, Refusal> {
             missing.join(", ")
         )));
     }
-    let views: Vec<(&Target, &ClusterResponse)> = survey
-        .targets
-        .iter()
-        .zip(&survey.views)
-        .filter_map(|(t, v)| v.as_ref().ok().map(|v| (t, v)))
-        .collect();
+    let views: Vec<(&Target, &ClusterResponse)> = snapshot.answering().collect();
     let ids = views.iter().map(|(_, v)| &v.status.cluster.cluster_id);
     let Some(cluster_id) = ids
         .into_iter()
         .find(|id| ClusterId::new(id.as_str()).is_ok())
     else {
-        return Err(Refusal(survey.nobody()));
+        return Err(Refusal(snapshot.no_cluster_message()));
     };
     for (target, view) in &views {
         let id = &target.id;
@@ -205,13 +186,13 @@ mod tests {
     use ringmaster_shared::member::MemberStatus;
 
     use super::*;
-    use crate::procedure::fixture::{CLUSTER, cut, heard, id, members, survey};
+    use crate::procedure::fixture::{CLUSTER, cut, heard, id, members, snapshot};
 
     #[test]
     fn the_newest_ring_bootstraps_then_the_lowest_id() {
-        let same = plan(&survey(&["a", "b", "c"], &[5, 5, 5]), None).expect("a plan");
+        let same = plan(&snapshot(&["a", "b", "c"], &[5, 5, 5]), None).expect("a plan");
         assert_eq!(same.bootstrap().id, id("a"));
-        let newer = plan(&survey(&["a", "b", "c"], &[5, 6, 6]), None).expect("a plan");
+        let newer = plan(&snapshot(&["a", "b", "c"], &[5, 6, 6]), None).expect("a plan");
         let order: Vec<&str> = newer.order.iter().map(|t| t.id.as_str()).collect();
         assert_eq!((order, newer.epoch), (vec!["b", "a", "c"], 6));
         assert!(newer.steps().iter().any(|l| l == "start c with seed b:1"));
@@ -220,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_cut_path_refuses_it() {
-        let mut three = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         cut(&mut three, "b", "a");
         let why = plan(&three, None).expect_err("refused").0;
         assert!(
@@ -237,13 +218,15 @@ mod tests {
 
     #[test]
     fn it_is_refused_if_a_member_is_missing_changing_or_foreign() {
-        let mut split = survey(&["a"], &[5]);
-        split.heard = vec![heard("z:1", "z", &CLUSTER.replace('0', "1"))];
+        let mut split = snapshot(&["a"], &[5]);
+        split
+            .answers
+            .extend([heard("z:1", "z", &CLUSTER.replace('0', "1"))]);
         let why = plan(&split, None).expect_err("refused").0;
         assert!(why.contains("z:1 (z)"), "{why}");
 
-        let mut missing = survey(&["a", "b"], &[5, 5]);
-        missing.views[1] = Err("b:1 does not answer: connection refused".into());
+        let mut missing = snapshot(&["a", "b"], &[5, 5]);
+        missing.answers[1].view = Err("b:1 does not answer: connection refused".into());
         let why = plan(&missing, None).expect_err("refused").0;
         assert!(why.contains("no answer from b ("), "{why}");
 
@@ -272,8 +255,8 @@ mod tests {
             ),
         ];
         for (edit, want) in edits {
-            let mut bad = survey(&["a", "b"], &[5, 5]);
-            if let Ok(view) = &mut bad.views[1] {
+            let mut bad = snapshot(&["a", "b"], &[5, 5]);
+            if let Ok(view) = &mut bad.answers[1].view {
                 edit(view);
             }
             let why = plan(&bad, None).expect_err("refused").0;
@@ -284,10 +267,10 @@ mod tests {
     #[test]
     fn it_is_refused_while_a_node_outside_the_ring_is_up() {
         let with = |status, lifecycle| {
-            let mut s = survey(&["a", "b"], &[5, 5]);
+            let mut s = snapshot(&["a", "b"], &[5, 5]);
             let stranger = members("b", &[("e", status, lifecycle)]);
             // one view is enough
-            if let Ok(view) = &mut s.views[1] {
+            if let Ok(view) = &mut s.answers[1].view {
                 let all = &mut view.members.cluster_members;
                 all.extend(stranger.cluster_members);
             }

@@ -1,17 +1,13 @@
 //! What the doctor finds in the answers of all members. Restarts wait for it, so a new rule of the doctor
 //! holds them up, too, if it fails one of the [checks](NEEDED) that they need. Pure.
 
-use jiff::Timestamp;
-
-use super::survey::{Survey, newest_of};
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, Report},
+    diagnosis::findings,
     doctor::{
         Finding,
         code::{Check, Code},
-        diagnose,
     },
-    link::LinkView,
+    snapshot::Snapshot,
 };
 
 /// The checks that must pass before a node restarts. What fails the others is cured by a restart, or does
@@ -23,12 +19,9 @@ const NEEDED: [Check; 4] = [
     Check::Quorum,
 ];
 
-/// The answers do not get older while they are judged.
-const INTERVAL_MS: u64 = 60_000;
-
 /// The most urgent finding that forbids restarts.
-pub fn obstacle(survey: &Survey) -> Option<Finding> {
-    findings(survey).into_iter().find(is_obstacle)
+pub fn obstacle(snapshot: &Snapshot) -> Option<Finding> {
+    findings(snapshot).into_iter().find(is_obstacle)
 }
 
 fn is_obstacle(finding: &Finding) -> bool {
@@ -37,50 +30,19 @@ fn is_obstacle(finding: &Finding) -> bool {
         && finding.check().is_some_and(|check| NEEDED.contains(&check))
 }
 
-fn findings(survey: &Survey) -> Vec<Finding> {
-    let Some(newest) = newest_of(survey.views.iter().flatten()) else {
-        return Vec::new();
-    };
-    let at = Arrival {
-        now_ms: 0,
-        utc: Timestamp::from_second(newest.status.timestamp).unwrap_or_default(),
-    };
-    let mut cluster = Cluster::default();
-    let picture = Report::ClusterState {
-        picture: Box::new(newest.clone()),
-        interval_ms: INTERVAL_MS,
-    };
-    cluster.apply(picture, at);
-    for (target, view) in survey.targets.iter().zip(&survey.views) {
-        let report = NodeReport {
-            address: target.address.clone(),
-            result: view
-                .as_ref()
-                .map(|v| v.status.clone())
-                .map_err(Clone::clone),
-            rtt_ms: 0,
-            interval_ms: INTERVAL_MS,
-        };
-        cluster.apply(Report::Node(Box::new(report)), at);
-    }
-    let addresses: Vec<String> = survey.targets.iter().map(|t| t.address.clone()).collect();
-    let link = LinkView::without_feed(newest.status.node.address.clone(), &addresses);
-    diagnose(&cluster, &link, at.now_ms, at.utc)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::procedure::fixture::survey;
+    use crate::procedure::fixture::snapshot;
 
     #[test]
     fn nodes_that_take_no_writes_may_restart() {
-        let mut survey = survey(&["a", "b", "c"], &[5, 5, 5]);
-        for view in survey.views.iter_mut().skip(1).flatten() {
+        let mut snapshot = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        for view in snapshot.answers[1..].iter_mut().flat_map(|a| &mut a.view) {
             view.status.storage.read_only = true;
         }
-        let found = findings(&survey);
+        let found = findings(&snapshot);
         assert!(found.iter().any(|f| f.code == Code::WriteQuorumLost));
-        assert_eq!(obstacle(&survey), None);
+        assert_eq!(obstacle(&snapshot), None);
     }
 }

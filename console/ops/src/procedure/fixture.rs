@@ -17,8 +17,7 @@ use ringmaster_shared::{
     topology::{RingMember, Topology},
 };
 
-use super::survey::{NamedEndpoint, Survey};
-use crate::progress::Target;
+use crate::snapshot::{Answer, Snapshot};
 
 pub const CLUSTER: &str = "0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
 
@@ -46,13 +45,10 @@ pub fn topology(names: &[&str], epoch: Epoch) -> Topology {
 }
 
 /// `from` has not reached `to` for a minute.
-pub fn cut(survey: &mut Survey, from: &str, to: &str) {
-    let mut members = survey.targets.iter().zip(&mut survey.views);
-    let view = members.find_map(|(t, view)| (t.id == id(from)).then_some(view));
-    let status = &mut view
-        .and_then(|v| v.as_mut().ok())
-        .expect("it answers")
-        .status;
+pub fn cut(snapshot: &mut Snapshot, from: &str, to: &str) {
+    let mut views = snapshot.answers.iter_mut().flat_map(|a| &mut a.view);
+    let view = views.find(|view| view.status.node.id == id(from));
+    let status = &mut view.expect("it answers").status;
     status.timestamp = 60;
     status.gossip.get_or_insert_default().unreached = vec![UnreachedMember {
         node_id: id(to),
@@ -123,38 +119,31 @@ pub fn status(who: &str, lifecycle: Lifecycle, epoch: Epoch) -> StatusResponse {
     serde_json::from_value(json).expect("a status")
 }
 
-pub fn survey(names: &[&str], epochs: &[Epoch]) -> Survey {
+pub fn snapshot(names: &[&str], epochs: &[Epoch]) -> Snapshot {
     let all: Vec<_> = names
         .iter()
         .map(|n| (*n, MemberStatus::Alive, Lifecycle::Serving))
         .collect();
-    let view = |(n, e): (&&str, &Epoch)| {
-        Ok(ClusterResponse {
+    let answer = |(n, e): (&&str, &Epoch)| Answer {
+        address: format!("{n}:1"),
+        is_endpoint: false,
+        view: Ok(ClusterResponse {
             status: status(n, Lifecycle::Serving, *e),
             members: members(n, &all),
             ring: ring_response(&topology(names, *e)),
-        })
+        }),
     };
-    Survey {
-        targets: names
-            .iter()
-            .map(|n| Target {
-                id: id(n),
-                address: format!("{n}:1"),
-            })
-            .collect(),
-        views: names.iter().zip(epochs).map(view).collect(),
-        heard: Vec::new(),
-        failed: Vec::new(),
-    }
+    Snapshot::of(names.iter().zip(epochs).map(answer).collect())
 }
 
-/// A named endpoint that answered.
-pub fn heard(endpoint: &str, who: &str, cluster: &str) -> NamedEndpoint {
-    NamedEndpoint {
-        endpoint: endpoint.into(),
-        id: id(who),
-        cluster_id: cluster.into(),
-        state: "serving".into(),
+/// An endpoint that answered.
+pub fn heard(endpoint: &str, who: &str, cluster: &str) -> Answer {
+    let mut answer = snapshot(&[who], &[5]).answers.remove(0);
+    let view = answer.view.as_mut().expect("a view");
+    view.status.cluster.cluster_id = cluster.into();
+    Answer {
+        address: endpoint.into(),
+        is_endpoint: true,
+        ..answer
     }
 }

@@ -21,7 +21,7 @@ use ringmaster_shared::{
 use tokio::{task::JoinHandle, time::sleep};
 
 pub use crate::cluster::restart::LEASE_SECONDS;
-use crate::progress::Target;
+use crate::snapshot::Target;
 
 /// Four renewals may be lost.
 const RENEW_EVERY: Duration = Duration::from_secs(2);

@@ -12,14 +12,12 @@ use ringmaster_shared::{
     quorum::partition_counts,
 };
 
-use super::{
-    Gate, Refusal,
-    findings::obstacle,
-    is_progressing, not_serving, occupied,
-    survey::{Survey, doing},
+use super::{Gate, Refusal, findings::obstacle, is_progressing, not_serving, preflight};
+use crate::{
+    cluster::restart::awaits_restart,
+    format,
+    snapshot::{Snapshot, Target, describe_state},
 };
-
-use crate::{cluster::restart::awaits_restart, format, progress::Target};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -51,51 +49,37 @@ impl Plan {
 
 /// Makes the plan, or returns why there is none. `only_outdated`: for nodes that [await a
 /// restart](awaits_restart).
-pub fn plan(survey: &Survey, only_outdated: bool) -> Result<Plan, Refusal> {
-    if let Some(other) = survey.procedure() {
-        return Err(occupied(&other));
-    }
-    if let Some(split) = survey.split() {
-        return Err(Refusal(split));
-    }
-    if let Some(cut) = survey.cut() {
-        return Err(Refusal(cut));
-    }
-    let first = survey.views.iter().find_map(|v| v.as_ref().ok());
-    let Some(first) = first else {
-        let why = survey.views.iter().find_map(|view| view.as_ref().err());
+pub fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
+    preflight(snapshot, None)?;
+    let Some(first) = snapshot.statuses().next() else {
+        let why = snapshot.members().find_map(|(_, view)| view.err());
         return Err(Refusal(match why {
             Some(why) => format!("no member answers: {why}"),
-            None => survey.nobody(),
+            None => snapshot.no_cluster_message(),
         }));
     };
     let mut plan = Plan {
-        cluster_id: first.status.cluster.cluster_id.clone(),
-        order: survey.targets.clone(),
+        cluster_id: first.cluster.cluster_id.clone(),
+        order: snapshot.targets.clone(),
     };
     if only_outdated {
-        let members = survey.targets.iter().zip(&survey.views);
-        let outdated = members.filter(|(_, view)| {
-            let view = view.as_ref().ok();
-            view.is_some_and(|view| awaits_restart(&view.status.node))
-        });
+        let members = snapshot.answering();
+        let outdated = members.filter(|(_, view)| awaits_restart(&view.status.node));
         plan.order = outdated.map(|(target, _)| target.clone()).collect();
         if plan.order.is_empty() {
             let why = "every node that answers runs the program on its disk, and no restart was interrupted";
             return Err(Refusal(why.to_owned()));
         }
     }
-    if let Some(why) = all_serve(survey).why() {
+    if let Some(why) = unsettled(snapshot).as_ref().and_then(Gate::why) {
         return Err(Refusal(why.to_owned()));
     }
-    if let Some(finding) = obstacle(survey) {
+    if let Some(finding) = obstacle(snapshot) {
         return Err(Refusal(finding.title));
     }
     // the restart waits for pending hints, but not for space on a disk
-    for (from, to, n) in pending_hints(survey) {
-        let mut targets = survey.targets.iter().zip(&survey.views);
-        let receiver = targets.find_map(|(t, view)| view.as_ref().ok().filter(|_| t.id == *to));
-        if receiver.is_some_and(|view| view.status.storage.read_only) {
+    for (from, to, n) in pending_hints(snapshot) {
+        if snapshot.status_of(to).is_some_and(|s| s.storage.read_only) {
             return Err(Refusal(format!(
                 "{to} is read-only and cannot take the {n} hints that {from} has for it; free space on its \
                  disk first"
@@ -103,7 +87,7 @@ pub fn plan(survey: &Survey, only_outdated: bool) -> Result<Plan, Refusal> {
         }
     }
     for target in &plan.order {
-        if let Some(why) = keeps_quorum(survey, &target.id).why() {
+        if let Some(why) = keeps_quorum(snapshot, &target.id).why() {
             return Err(Refusal(why.to_owned()));
         }
     }
@@ -111,71 +95,64 @@ pub fn plan(survey: &Survey, only_outdated: bool) -> Result<Plan, Refusal> {
 }
 
 /// Whether `node` may be restarted now.
-pub fn may_go(survey: &Survey, node: &NodeId) -> Gate {
-    let ready = all_serve(survey);
-    if ready.why().is_some() {
-        return ready;
+pub fn may_go(snapshot: &Snapshot, node: &NodeId) -> Gate {
+    if let Some(gate) = unsettled(snapshot) {
+        return gate;
     }
-    if let Some(cut) = survey.cut() {
+    if let Some(cut) = snapshot.cut_path_message() {
         return Gate::Waiting(cut);
     }
-    if let Some(finding) = obstacle(survey) {
+    if let Some(finding) = obstacle(snapshot) {
         return Gate::Waiting(finding.title);
     }
-    if let Some((from, to, n)) = pending_hints(survey).next() {
+    if let Some((from, to, n)) = pending_hints(snapshot).next() {
         return Gate::Working(format!("{from} still has {n} hints pending for {to}"));
     }
-    keeps_quorum(survey, node)
+    keeps_quorum(snapshot, node)
 }
 
 /// The node that has hints, the node that they are for, and their number.
-fn pending_hints(survey: &Survey) -> impl Iterator<Item = (&NodeId, &NodeId, u64)> {
-    let all = survey.targets.iter().zip(&survey.views);
-    let answering = all.filter_map(|(target, view)| Some((&target.id, view.as_ref().ok()?)));
-    answering.flat_map(|(from, view)| {
-        let hints = view.status.storage.hints_owed.iter();
-        let pending = hints.filter(|(_, n)| **n > 0);
-        pending.map(move |(to, n)| (from, to, *n))
+fn pending_hints(snapshot: &Snapshot) -> impl Iterator<Item = (&NodeId, &NodeId, u64)> {
+    snapshot.statuses().flat_map(|status| {
+        let pending = status.storage.hints_owed.iter().filter(|(_, n)| **n > 0);
+        pending.map(|(to, n)| (&status.node.id, to, *n))
     })
 }
 
-/// Whether every member serves and sees the others, without a ring change.
-fn all_serve(survey: &Survey) -> Gate {
-    for (target, view) in survey.targets.iter().zip(&survey.views) {
-        match view {
-            Err(why) => return Gate::Waiting(format!("{} must answer first: {why}", target.id)),
-            Ok(v) if v.ring.transition.is_some() => {
-                return Gate::Waiting("a ring change is under way".to_owned());
-            }
-            Ok(v) => {
-                if let Some(gate) = not_serving(&target.id, &v.status) {
-                    return gate;
-                }
-                let sees_all = survey.targets.iter().find_map(|t| {
-                    match v.members.cluster_members.get(&t.id) {
-                        Some(m) if m.status == MemberStatus::Alive => None,
-                        Some(m) => Some(format!("{} as {}", t.id, m.status.as_str())),
-                        None => Some(format!("no {}", t.id)),
-                    }
-                });
-                if let Some(what) = sees_all {
-                    return Gate::Waiting(format!("{} sees {what}", target.id));
-                }
-            }
+/// Why the cluster is not at rest; `None` if every member serves and sees the others, without a ring change.
+fn unsettled(snapshot: &Snapshot) -> Option<Gate> {
+    snapshot.members().find_map(|(Target { id, .. }, view)| {
+        let view = match view {
+            Ok(view) => view,
+            Err(why) => return Some(Gate::Waiting(format!("{id} must answer first: {why}"))),
+        };
+        if view.ring.transition.is_some() {
+            return Some(Gate::Waiting("a ring change is under way".to_owned()));
         }
-    }
-    Gate::Met("all members serve".to_owned())
+        let not_alive = |other: &Target| match view.members.cluster_members.get(&other.id) {
+            Some(m) if m.status == MemberStatus::Alive => None,
+            Some(m) => Some(format!("{id} sees {} as {}", other.id, m.status.as_str())),
+            None => Some(format!("{id} sees no {}", other.id)),
+        };
+        not_serving(id, &view.status).or_else(|| {
+            snapshot
+                .targets
+                .iter()
+                .find_map(not_alive)
+                .map(Gate::Waiting)
+        })
+    })
 }
 
 /// Whether every partition keeps its quorum while only `node` is away.
-fn keeps_quorum(survey: &Survey, node: &NodeId) -> Gate {
-    let others = survey
+fn keeps_quorum(snapshot: &Snapshot, node: &NodeId) -> Gate {
+    let others = snapshot
         .targets
         .iter()
         .map(|t| &t.id)
         .filter(|id| *id != node);
     let others: BTreeSet<NodeId> = others.cloned().collect();
-    let Some(topology) = survey.topology() else {
+    let Some(topology) = snapshot.topology() else {
         return Gate::Waiting("no member shows a ring".to_owned());
     };
     let counts = partition_counts(&topology, &others);
@@ -185,14 +162,12 @@ fn keeps_quorum(survey: &Survey, node: &NodeId) -> Gate {
             counts.unavailable, counts.total
         ));
     }
-    let unwritable = survey
+    let unwritable = snapshot
         .quorums_lost_without(std::slice::from_ref(node))
         .partitions();
     if unwritable > 0 {
-        let members = survey.targets.iter().zip(&survey.views);
-        let full =
-            members.filter(|(_, view)| view.as_ref().is_ok_and(|v| v.status.storage.read_only));
-        let full: Vec<&NodeId> = full.map(|(target, _)| &target.id).collect();
+        let full = snapshot.statuses().filter(|s| s.storage.read_only);
+        let full: Vec<&NodeId> = full.map(|s| &s.node.id).collect();
         return Gate::Waiting(format!(
             "without {node}, {unwritable} of {} partitions would take no writes, because {} cannot write \
              either; free space there first",
@@ -207,12 +182,12 @@ fn keeps_quorum(survey: &Survey, node: &NodeId) -> Gate {
 }
 
 /// Whether `node` is back from its restart, for itself and for every peer.
-pub fn is_back(survey: &Survey, node: &NodeId, old: Generation) -> Gate {
+pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
     // its own status comes first: the others only see that it is down
-    if let Some(gate) = not_back(survey, node, old) {
+    if let Some(gate) = not_back(snapshot, node, old) {
         return gate;
     }
-    for (target, view) in survey.targets.iter().zip(&survey.views) {
+    for (target, view) in snapshot.members() {
         let view = match view {
             Ok(view) => view,
             Err(why) => return Gate::Waiting(format!("{}: {why}", target.id)),
@@ -239,32 +214,31 @@ pub fn is_back(survey: &Survey, node: &NodeId, old: Generation) -> Gate {
             return Gate::Working(format!("{} has {n} hints pending for {node}", target.id));
         }
     }
-    let digests: BTreeSet<&str> = survey
-        .views
-        .iter()
-        .flatten()
-        .map(|v| v.members.membership_digest.as_str())
+    let digests: BTreeSet<&str> = snapshot
+        .answering()
+        .map(|(_, v)| v.members.membership_digest.as_str())
         .collect();
     if digests.len() > 1 {
         return Gate::Waiting("the views differ".to_owned());
     }
     Gate::Met(format!(
         "{node} serving, seen by all {}",
-        survey.targets.len()
+        snapshot.targets.len()
     ))
 }
 
 /// Why `node` is not back by its own status; `None` once its new process serves.
-fn not_back(survey: &Survey, node: &NodeId, old: Generation) -> Option<Gate> {
-    let mut own = survey.targets.iter().zip(&survey.views);
-    let (_, view) = own.find(|(t, _)| &t.id == node)?;
-    let status = match view {
+fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
+    let status = match snapshot.view_of(snapshot.target(node)?) {
         Ok(view) => &view.status,
         Err(why) => return Some(Gate::Waiting(format!("{node}: {why}"))),
     };
     let lifecycle = status.node.lifecycle;
     if status.node.generation <= old {
-        let why = format!("{node} has not restarted yet, it is {}", doing(status));
+        let why = format!(
+            "{node} has not restarted yet, it is {}",
+            describe_state(status)
+        );
         return Some(Gate::unmet(is_progressing(status), why));
     }
     (lifecycle != Lifecycle::Serving).then(|| Gate::not_yet(node, status))
@@ -273,15 +247,15 @@ fn not_back(survey: &Survey, node: &NodeId, old: Generation) -> Option<Gate> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::fixture::{cut, heard, id, survey},
+        super::fixture::{cut, heard, id, snapshot},
         *,
     };
 
     #[test]
     fn a_node_may_restart_only_if_quorum_holds_without_it() {
-        let three = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         assert!(matches!(may_go(&three, &id("b")), Gate::Met(_)));
-        let two = survey(&["a", "b"], &[5, 5]);
+        let two = snapshot(&["a", "b"], &[5, 5]);
         let why = plan(&two, false).expect_err("quorum of two is two").0;
         assert!(why.contains("would have no quorum"), "{why}");
     }
@@ -289,9 +263,9 @@ mod tests {
     /// An upgrade whose console ended after the first node.
     #[test]
     fn an_interrupted_upgrade_continues_with_the_rest() {
-        let mut three = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         assert!(plan(&three, true).is_err(), "nothing is left");
-        for view in three.views[1..].iter_mut().flatten() {
+        for view in three.answers[1..].iter_mut().flat_map(|a| &mut a.view) {
             view.status.node.program_replaced = true;
         }
         let plan = plan(&three, true).expect("a plan");
@@ -301,9 +275,9 @@ mod tests {
 
     #[test]
     fn the_reason_why_no_member_answers_is_named() {
-        let mut two = survey(&["a", "b"], &[5, 5]);
-        for view in &mut two.views {
-            *view = Err("a:1: failed to lookup address".to_owned());
+        let mut two = snapshot(&["a", "b"], &[5, 5]);
+        for answer in &mut two.answers {
+            answer.view = Err("a:1: failed to lookup address".into());
         }
         let why = plan(&two, false).expect_err("refused").0;
         let want = "no member answers: a:1: failed to lookup address";
@@ -312,7 +286,7 @@ mod tests {
 
     #[test]
     fn a_cut_path_refuses_it() {
-        let mut three = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         cut(&mut three, "a", "b");
         let why = plan(&three, false).expect_err("refused").0;
         assert!(
@@ -324,21 +298,21 @@ mod tests {
 
     #[test]
     fn it_is_refused_if_the_endpoints_belong_to_two_clusters() {
-        let mut split = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut split = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         assert!(plan(&split, false).is_ok());
-        split.heard = vec![heard("z:1", "z", "another")];
+        split.answers.extend([heard("z:1", "z", "another")]);
         let why = plan(&split, false).expect_err("two clusters").0;
         assert!(why.contains("another at z:1 (z)"), "{why}");
-        let mut nobody = survey(&[], &[]);
-        nobody.heard = vec![heard("z:1", "z", "")];
+        let mut nobody = snapshot(&[], &[]);
+        nobody.answers.extend([heard("z:1", "z", "")]);
         let why = plan(&nobody, false).expect_err("no ring").0;
         assert!(why.contains("z:1 (z) is serving"), "{why}");
     }
 
     #[test]
     fn pending_hints_and_missing_nodes_delay_it() {
-        let mut pending = survey(&["a", "b", "c"], &[5, 5, 5]);
-        if let Ok(v) = &mut pending.views[2] {
+        let mut pending = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        if let Ok(v) = &mut pending.answers[2].view {
             v.status.storage.hints_owed.insert(id("a"), 7);
         }
         assert_eq!(
@@ -346,14 +320,14 @@ mod tests {
             Gate::Working("c still has 7 hints pending for a".into())
         );
         assert!(plan(&pending, false).is_ok(), "the restart waits for them");
-        if let Ok(v) = &mut pending.views[0] {
+        if let Ok(v) = &mut pending.answers[0].view {
             v.status.storage.read_only = true;
         }
         let why = plan(&pending, false).expect_err("its disk is full").0;
         assert!(why.starts_with("a is read-only"), "{why}");
 
-        let mut dead = survey(&["a", "b", "c"], &[5, 5, 5]);
-        if let Ok(v) = &mut dead.views[0] {
+        let mut dead = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        if let Ok(v) = &mut dead.answers[0].view {
             let m = v.members.cluster_members.get_mut(&id("c")).expect("c");
             m.status = MemberStatus::Suspected;
         }
@@ -362,16 +336,16 @@ mod tests {
             Gate::Waiting("a sees c as suspected".into())
         );
 
-        let mut silent = survey(&["a", "b", "c"], &[5, 5, 5]);
-        silent.views[1] = Err("no answer in time".into());
+        let mut silent = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        silent.answers[1].view = Err("no answer in time".into());
         assert!(matches!(may_go(&silent, &id("a")), Gate::Waiting(_)));
     }
 
     /// Reads would continue, but two of three replicas have to take a write.
     #[test]
     fn no_node_restarts_while_writes_depend_on_it() {
-        let mut full = survey(&["a", "b", "c"], &[5, 5, 5]);
-        if let Ok(v) = &mut full.views[2] {
+        let mut full = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        if let Ok(v) = &mut full.answers[2].view {
             v.status.storage.read_only = true;
         }
         let Gate::Waiting(why) = may_go(&full, &id("a")) else {
@@ -387,8 +361,8 @@ mod tests {
 
     #[test]
     fn what_the_doctor_finds_holds_it_up() {
-        let mut forked = survey(&["a", "b", "c"], &[5, 5, 5]);
-        for view in forked.views.iter_mut().flatten() {
+        let mut forked = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        for view in forked.answers.iter_mut().flat_map(|a| &mut a.view) {
             let c = view.members.cluster_members.get_mut(&id("c")).expect("c");
             c.ring_digest = "another ring".into();
         }
@@ -396,8 +370,8 @@ mod tests {
         assert_eq!(may_go(&forked, &id("a")), Gate::Waiting(want.into()));
         assert_eq!(plan(&forked, false), Err(Refusal(want.into())));
         // a restart cures it
-        let mut outdated = survey(&["a", "b", "c"], &[5, 5, 5]);
-        for view in outdated.views.iter_mut().flatten() {
+        let mut outdated = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        for view in outdated.answers.iter_mut().flat_map(|a| &mut a.view) {
             view.status.node.program_replaced = true;
         }
         assert!(matches!(may_go(&outdated, &id("a")), Gate::Met(_)));
@@ -405,8 +379,8 @@ mod tests {
 
     #[test]
     fn a_drained_node_must_be_resumed_first() {
-        let mut drained = survey(&["a", "b", "c"], &[5, 5, 5]);
-        if let Ok(v) = &mut drained.views[2] {
+        let mut drained = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        if let Ok(v) = &mut drained.answers[2].view {
             v.status.node.lifecycle = Lifecycle::Draining;
             v.status.node.waiting_for = Some("drained by an operator (backup)".into());
         }
@@ -420,13 +394,13 @@ mod tests {
 
     #[test]
     fn back_needs_every_peer() {
-        let mut s = survey(&["a", "b", "c"], &[5, 5, 5]);
+        let mut s = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         assert!(
             matches!(is_back(&s, &id("b"), 1), Gate::Waiting(_)),
             "same generation"
         );
         assert!(matches!(is_back(&s, &id("b"), 0), Gate::Met(_)));
-        if let Ok(v) = &mut s.views[2] {
+        if let Ok(v) = &mut s.answers[2].view {
             let m = v.members.cluster_members.get_mut(&id("b")).expect("b");
             m.lifecycle = Lifecycle::Joining;
         }
@@ -438,14 +412,14 @@ mod tests {
     #[test]
     fn a_stopping_or_starting_node_is_working() {
         let with = |generation, lifecycle, waits: Option<&str>| {
-            let mut s = survey(&["a", "b", "c"], &[5, 5, 5]);
-            if let Ok(v) = &mut s.views[1] {
+            let mut s = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+            if let Ok(v) = &mut s.answers[1].view {
                 v.status.node.generation = generation;
                 v.status.node.lifecycle = lifecycle;
                 v.status.node.waiting_for = waits.map(str::to_owned);
             }
             // the others only see that it is down
-            for view in s.views.iter_mut().flatten() {
+            for view in s.answers.iter_mut().flat_map(|a| &mut a.view) {
                 let m = view.members.cluster_members.get_mut(&id("b")).expect("b");
                 m.status = MemberStatus::Stopped;
             }

@@ -27,7 +27,8 @@ use super::{
 };
 use crate::{
     format::with_node_id,
-    progress::{Job, Procedure, ProcedureKind, Progress, StepState, Target, record::Record},
+    progress::{Job, Procedure, ProcedureKind, Progress, StepState, record::Record},
+    snapshot::{Snapshot, Target},
 };
 use canary::Canary;
 
@@ -61,14 +62,6 @@ impl From<ClientError> for Stop {
     }
 }
 
-/// Where progress goes, and how it is cancelled.
-pub struct RunnerChannels {
-    /// The newest progress; slow readers skip.
-    pub progress: mpsc::Sender<Progress>,
-    /// Becomes true to cancel.
-    pub cancel: watch::Receiver<bool>,
-}
-
 /// One run of a procedure.
 pub struct Runner {
     client: Client,
@@ -87,11 +80,18 @@ pub struct Runner {
 }
 
 impl Runner {
-    pub fn new(client: Client, job: Job, wires: RunnerChannels) -> Self {
+    /// `progress` gets every change, and the last one has an outcome; slow readers skip. If `cancel` becomes true, the
+    /// run stops at the next safe point.
+    pub fn new(
+        client: Client,
+        job: Job,
+        progress: mpsc::Sender<Progress>,
+        cancel: watch::Receiver<bool>,
+    ) -> Self {
         Self {
             client,
-            cancel: wires.cancel,
-            record: Record::new(job.kind().title(), wires.progress),
+            cancel,
+            record: Record::new(job.kind().title(), progress),
             job,
             lease: None,
             began: Instant::now(),
@@ -106,11 +106,11 @@ impl Runner {
     }
 
     /// Runs to the end; the returned progress has the outcome.
-    pub async fn run(mut self, endpoints: &[String]) -> Progress {
+    pub async fn run(mut self) -> Progress {
         let result = match (self.job.clone(), self.job.kind()) {
-            (Job::Abort(taken), _) => self.abort(endpoints, &taken).await,
-            (_, ProcedureKind::CleanRestart) => self.clean(endpoints).await,
-            (_, ProcedureKind::RollingRestart) => self.rolling(endpoints).await,
+            (Job::Abort(taken), _) => self.abort(&taken).await,
+            (_, ProcedureKind::CleanRestart) => self.clean().await,
+            (_, ProcedureKind::RollingRestart) => self.rolling().await,
         };
         self.end(result).await
     }
@@ -205,6 +205,21 @@ impl Runner {
             // a cancel ends the interval early
             let _ = tokio::time::timeout(POLL, self.cancel.changed()).await;
         }
+    }
+
+    /// [`Self::gate`] on a new snapshot each time.
+    async fn snapshot_gate(
+        &mut self,
+        client: &Client,
+        gate: impl Fn(&Snapshot) -> Gate,
+    ) -> Result<String, Stop> {
+        self.gate(&[], || async {
+            match Snapshot::take(client).await {
+                Ok(snapshot) => gate(&snapshot),
+                Err(error) => Gate::Waiting(error.to_string()),
+            }
+        })
+        .await
     }
 
     /// Waits until a write through one node can be read through it.

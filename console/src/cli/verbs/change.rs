@@ -15,7 +15,7 @@ use ringmaster_ops::{
         words,
     },
     format,
-    procedure::survey::seeing_first,
+    snapshot::visibility::rank_endpoints,
 };
 use ringmaster_shared::{
     api::ring::{ApplyResponse, Change, PlanResponse, RingResponse},
@@ -168,7 +168,7 @@ fn in_front(first: &str, endpoints: &[String]) -> Vec<String> {
 /// The first plan that an endpoint can make, and that endpoint. Planning has no effect, so all may be
 /// asked. A node that sees only itself comes last: it would consider all others down.
 async fn planned(client: &Client, change: &Change) -> Result<(PlanResponse, String), ClientError> {
-    let ranked = client.with_endpoints(&seeing_first(client, client.endpoints()).await);
+    let ranked = rank_endpoints(client).await;
     // planning asks all members, after the node's own deadline
     let ranked = ranked.without_hedging().with_timeout(2 * PATIENT_TIMEOUT);
     ranked

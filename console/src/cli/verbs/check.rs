@@ -3,6 +3,7 @@
 use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::Cluster,
+    diagnosis::Diagnosis,
     doctor::{Finding, code::Check},
     format,
 };
@@ -11,7 +12,7 @@ use serde::Serialize;
 use strum::IntoEnumIterator;
 
 use crate::{
-    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
 };
 
@@ -45,7 +46,7 @@ fn results(found: &Diagnosis) -> Vec<CheckResult> {
         return vec![CheckResult {
             check: Check::MembersAnswer,
             ok: false,
-            message: found.unknown(),
+            message: found.no_verdict_message(),
         }];
     }
     Check::iter()
@@ -173,12 +174,7 @@ fn passed(check: Check, cluster: &Cluster) -> String {
 mod tests {
     use ringmaster_ops::{
         doctor::{diagnose, verdict::Verdict},
-        procedure::{rolling, survey::Survey},
-        progress::Target,
-    };
-    use ringmaster_shared::{
-        api::ring::{ClusterResponse, ring_response},
-        topology::RingMember,
+        procedure::rolling,
     };
 
     use super::*;
@@ -211,31 +207,6 @@ mod tests {
         }
     }
 
-    /// What a rolling restart would ask of the members.
-    fn survey(app: &App) -> Option<Survey> {
-        let topology = app.cluster.topology.as_ref()?;
-        let members = &app.cluster.members.as_ref()?.value;
-        let view = |id: &NodeId| {
-            let node = app.cluster.nodes.get(id);
-            let status = node.and_then(|node| node.answer(app.now_ms));
-            Ok(ClusterResponse {
-                status: status.ok_or("no answer")?.clone(),
-                members: members.clone(),
-                ring: ring_response(topology),
-            })
-        };
-        let target = |m: &RingMember| Target {
-            id: m.id.clone(),
-            address: m.address.clone(),
-        };
-        Some(Survey {
-            targets: topology.members.iter().map(target).collect(),
-            views: topology.members.iter().map(|m| view(&m.id)).collect(),
-            heard: Vec::new(),
-            failed: Vec::new(),
-        })
-    }
-
     /// The gates of restarts judge each fresh answer before the findings. Both must see the same.
     #[test]
     fn a_restart_begins_only_if_these_checks_pass() {
@@ -249,10 +220,10 @@ mod tests {
         ];
         let (mut planned, mut refused) = (0, 0);
         for (name, app) in fixture::all() {
-            let Some(survey) = survey(&app) else {
+            let Some(snapshot) = app.cluster.snapshot(app.now_ms) else {
                 continue;
             };
-            if rolling::plan(&survey, false).is_err() {
+            if rolling::plan(&snapshot, false).is_err() {
                 refused += 1;
                 continue;
             }

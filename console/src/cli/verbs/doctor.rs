@@ -1,37 +1,22 @@
 //! `ringmaster doctor`: the findings of the console's doctor, for scripts.
 
-use std::time::Duration;
-
 use ringmaster_client::Client;
-use ringmaster_ops::{doctor::Finding, format};
-use tokio::time::sleep;
+use ringmaster_ops::{diagnosis::Diagnosis, doctor::Finding, format};
 
 use crate::{
-    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
 };
 
-/// A node that is paused now and then looks fine at most moments, and the members need seconds to mark one dead: so
-/// many looks before the result is final.
-const LOOKS: usize = 5;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-
 pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
-    let mut found = Diagnosis::take(client).await?;
-    for _ in 0..LOOKS {
-        if !found.is_well() && !found.is_undecided() {
-            break;
-        }
-        sleep(LOOK_EVERY).await;
-        found.look_again().await;
-    }
+    let found = Diagnosis::watch(client).await?;
     let (findings, is_well) = (&found.findings, found.is_well());
     let text = if !findings.is_empty() {
         findings.iter().flat_map(lines).collect()
     } else if is_well {
         vec!["no problems found".to_owned()]
     } else {
-        vec![found.unknown()]
+        vec![found.no_verdict_message()]
     };
     let document =
         serde_json::json!({"ok": is_well, "verdict": found.verdict, "findings": findings});

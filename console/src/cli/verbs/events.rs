@@ -1,16 +1,14 @@
 //! `ringmaster events`: the event logs of all nodes as one, sorted by time.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use futures_util::future::join_all;
 use jiff::Timestamp;
-use ringmaster_client::{Client, Error as ClientError, admin::EventMark};
+use ringmaster_client::Client;
 use ringmaster_ops::{
+    events::EventReader,
     format,
-    procedure::survey::{members_of, newest_answer},
     reports::{Merged, first_of, merged},
 };
-use ringmaster_shared::{event::Event, id::NodeId};
 
 use crate::{
     cli::{
@@ -27,9 +25,9 @@ const LIMIT: usize = 100;
 const PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
-    let mut marks = BTreeMap::new();
+    let mut reader = EventReader::default();
     let output = args.output.output;
-    let mut events = new_events(client, &mut marks).await?;
+    let mut events = reader.read(client).await?;
     if let Some(since) = args.since {
         let from = Timestamp::now()
             .saturating_sub(since)
@@ -56,7 +54,7 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             return Ok(exit::OK);
         }
         tokio::time::sleep(PAUSE).await;
-        events = match new_events(client, &mut marks).await {
+        events = match reader.read(client).await {
             Ok(events) => {
                 silent = false;
                 events
@@ -70,31 +68,6 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             }
         };
     }
-}
-
-/// The events of all members since the last call, by time. Members that do not answer are skipped, and
-/// caught up with later.
-async fn new_events(
-    client: &Client,
-    marks: &mut BTreeMap<NodeId, EventMark>,
-) -> Result<Vec<Event>, ClientError> {
-    let view = newest_answer(client, client.endpoints()).await?;
-    let asked = members_of(&view).into_iter().map(|member| {
-        let mark = marks.get(&member.id).copied().unwrap_or_default();
-        async move {
-            let new = client.node(&member.address).new_events(mark).await;
-            (member.id, new)
-        }
-    });
-    let mut all = Vec::new();
-    for (id, new) in join_all(asked.collect::<Vec<_>>()).await {
-        if let Ok((events, mark)) = new {
-            marks.insert(id, mark);
-            all.extend(events);
-        }
-    }
-    all.sort_by_key(|event| event.time);
-    Ok(all)
 }
 
 fn line(merged: &Merged) -> String {

@@ -1,7 +1,7 @@
 //! `ringmaster members`: the members as one node sees them.
 
 use ringmaster_client::Client;
-use ringmaster_ops::procedure::survey::first_answer;
+use ringmaster_ops::snapshot::visibility::best_view;
 
 use crate::{
     cli::{
@@ -13,7 +13,7 @@ use crate::{
 };
 
 pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
-    let view = first_answer(client, client.endpoints()).await?;
+    let view = best_view(client).await?;
     let m = &view.members;
     let mut table = Table::new(&[
         ("NODE", Align::Left),

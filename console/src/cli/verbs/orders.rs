@@ -8,7 +8,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     format,
     order::{NodeOrder, OrderFailure, effect_on_clients},
-    procedure::survey::Survey,
+    snapshot::{Snapshot, can_spare},
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 use serde::Serialize;
@@ -70,10 +70,10 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
     if args.yes {
         return send(client, nodes, order, output).await;
     }
-    let survey = Survey::take(client, client.endpoints()).await?;
+    let snapshot = Snapshot::take(client).await?;
     let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
     let mut effects: Vec<String> = effects.collect();
-    effects.push(effect_on_clients(survey.quorums_lost_without(nodes)));
+    effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
     output.print(&serde_json::json!({"effects": effects}), effects)?;
     report!("nothing was changed; --yes does it");
     Ok(exit::OK)
@@ -82,16 +82,15 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
 /// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
 async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Output) -> Result<Exit> {
     let mut nodes = nodes.to_vec();
-    let survey = Survey::take(client, client.endpoints()).await?;
-    let members = || survey.targets.iter().zip(&survey.views);
+    let snapshot = Snapshot::take(client).await?;
     if nodes.is_empty() {
-        let held = members().filter(|(_, view)| {
+        let held = snapshot.members().filter(|(_, view)| {
             let lifecycle = view.as_ref().map(|v| v.status.node.lifecycle);
             lifecycle == Ok(Lifecycle::Standby)
         });
         nodes = held.map(|(member, _)| member.id.clone()).collect();
         if nodes.is_empty() {
-            let silent = members().filter(|(_, view)| view.is_err());
+            let silent = snapshot.members().filter(|(_, view)| view.is_err());
             let silent: Vec<&NodeId> = silent.map(|(member, _)| &member.id).collect();
             if silent.is_empty() {
                 report!("no node is in standby");
@@ -102,24 +101,26 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
             return Err(CliError::failed(why));
         }
     }
-    if matches!(order, NodeOrder::Drain { .. }) && !survey.can_spare(&nodes) {
+    // the only member of a cluster may be drained anyway
+    let may_drain = snapshot.targets.len() == 1 || can_spare(snapshot.statuses(), &nodes);
+    if matches!(order, NodeOrder::Drain { .. }) && !may_drain {
         let names = format::names(&nodes);
         return Err(CliError::refused(format!(
             "without {names}, no node would answer clients"
         )));
     }
-    let lost = survey.quorums_lost_without(&nodes);
+    let lost = snapshot.quorums_lost_without(&nodes);
     // a smaller cluster can spare no node
-    if order.interrupts() && lost.partitions() > 0 && survey.targets.len() > SPARES_NONE {
+    if order.interrupts() && lost.partitions() > 0 && snapshot.targets.len() > SPARES_NONE {
         let names = format::names(&nodes);
         let effect = effect_on_clients(lost);
         return Err(CliError::refused(format!("without {names}, {effect}")));
     }
     let results = join_all(nodes.into_iter().map(|id| {
-        let member = members().find(|(member, _)| member.id == id);
+        let member = snapshot.members().find(|(member, _)| member.id == id);
         let place = match member {
             None => Err("is not a member of the ring".to_owned()),
-            Some((_, Err(why))) => Err(why.clone()),
+            Some((_, Err(why))) => Err(why),
             Some((member, Ok(_))) => Ok(member.address.clone()),
         };
         let order = &order;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringmaster_client::Client;
-use ringmaster_ops::{cluster::Cluster, format};
+use ringmaster_ops::{cluster::Cluster, diagnosis::Diagnosis, format};
 use ringmaster_shared::{
     id::NodeId,
     quorum::{PartitionCounts, PartitionHealth, partition_counts, partition_health},
@@ -13,7 +13,6 @@ use serde::Serialize;
 use crate::{
     cli::{
         args::OutputArgs,
-        diagnosis::Diagnosis,
         error::{CliError, Result},
         table::{Align, Table},
     },

@@ -5,7 +5,7 @@
 //! too few other voters are left to commit an epoch.
 
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_ops::procedure::survey::newest_answer;
+use ringmaster_ops::snapshot::Snapshot;
 use ringmaster_shared::{
     api::{admin::RefillOrder, health::StatusResponse},
     id::NodeId,
@@ -24,7 +24,8 @@ const CODES: [&str; 2] = ["REFILL_BLOCKED", "VOTES_FORGOTTEN"];
 
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     let (node, output) = (&args.node, args.output.output);
-    let view = newest_answer(client, client.endpoints()).await?;
+    let snapshot = Snapshot::of_endpoints(client).await;
+    let view = snapshot.newest()?;
     let Some(member) = view.members.cluster_members.get(node) else {
         return Err(CliError::failed(format!(
             "{node} is not a member of the cluster"

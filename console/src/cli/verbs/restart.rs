@@ -7,14 +7,12 @@ use futures_util::{Stream, StreamExt};
 use ringmaster_client::Client;
 use ringmaster_ops::{
     procedure::{
-        Refusal, clean,
         lease::LEASE_SECONDS,
-        rolling,
-        runner::{Runner, RunnerChannels},
-        survey::Survey,
-        takeover,
+        plan::{RestartAction, plan},
+        runner::Runner,
     },
-    progress::{Job, ProcedureKind, Progress, StepState, StepView},
+    progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
+    snapshot::Snapshot,
 };
 use ringmaster_shared::id::NodeId;
 use serde::Serialize;
@@ -26,16 +24,6 @@ use crate::{
     output::{Output, print_lines, report},
     signals,
 };
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum RestartAction {
-    Begin(ProcedureKind),
-    /// A rolling restart of the nodes whose program file was replaced.
-    Upgrade,
-    /// Take over the restart of another console and continue it.
-    Finish,
-    Abort,
-}
 
 /// The result as JSON.
 #[derive(Serialize)]
@@ -67,12 +55,12 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
         _ => RestartAction::Begin(ProcedureKind::RollingRestart),
     };
     let output = args.output.output;
-    let survey = Survey::take_and_try(client, client.endpoints()).await?;
-    let plan = plan(&survey, what)?;
+    let snapshot = Snapshot::take_with_paths(client).await?;
+    let (title, plan) = plan(&snapshot, what)?;
     if output == Output::Table {
-        print_plan(&plan);
+        print_plan(title, &plan);
     }
-    let Plan {
+    let Preview {
         job,
         steps,
         effects,
@@ -97,66 +85,11 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     Ok(exit::OK)
 }
 
-struct Plan {
-    job: Job,
-    title: String,
-    steps: Vec<String>,
-    effects: Vec<String>,
-}
-
-fn plan(survey: &Survey, what: RestartAction) -> Result<Plan, Refusal> {
-    let (job, title, (steps, effects)) = match what {
-        RestartAction::Begin(kind) => {
-            let plan = match kind {
-                ProcedureKind::CleanRestart => {
-                    clean::plan(survey, None).map(|p| (p.steps(), p.effects()))
-                }
-                ProcedureKind::RollingRestart => {
-                    rolling::plan(survey, false).map(|p| (p.steps(), rolling::Plan::effects()))
-                }
-            };
-            (Job::Begin(kind), kind.title().to_owned(), plan?)
-        }
-        RestartAction::Upgrade => {
-            let plan = rolling::plan(survey, true)?;
-            let title = "Rolling restart of the nodes that still run their old program";
-            let what = (plan.steps(), rolling::Plan::effects());
-            (Job::Upgrade, title.to_owned(), what)
-        }
-        RestartAction::Finish | RestartAction::Abort => {
-            let running = survey.procedure().ok_or_else(|| {
-                Refusal(format!(
-                    "no restart is under way. Without contact to its console, nodes serve again by \
-                     themselves after {LEASE_SECONDS} s"
-                ))
-            })?;
-            let title = running.sentence();
-            if what == RestartAction::Finish {
-                let plan = takeover::finishes(&running.procedure);
-                (Job::Finish(running.procedure), title, plan)
-            } else {
-                let plan = takeover::aborts(&running.procedure);
-                (Job::Abort(running.procedure), title, plan)
-            }
-        }
-    };
-    Ok(Plan {
-        job,
-        title,
-        steps,
-        effects,
-    })
-}
-
-fn print_plan(plan: &Plan) {
+fn print_plan(title: String, plan: &Preview) {
     let effects = plan.effects.iter().map(|e| format!("  {e}"));
     let steps = plan.steps.iter().enumerate();
     let steps = steps.map(|(n, s)| format!("  {}. {s}", n + 1));
-    print_lines(
-        std::iter::once(plan.title.clone())
-            .chain(effects)
-            .chain(steps),
-    );
+    print_lines(std::iter::once(title).chain(effects).chain(steps));
 }
 
 /// Runs to the end or to the second interrupt; also returns whether there was an interrupt.
@@ -169,16 +102,9 @@ async fn carry_out(
     let (progress, mut reports) = mpsc::channel(16);
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
-    let runner = Runner::new(
-        client.clone(),
-        job,
-        RunnerChannels {
-            progress,
-            cancel: cancelled,
-        },
-    );
+    let runner = Runner::new(client.clone(), job, progress, cancelled);
     let mut last = runner.progress().clone();
-    let mut run = std::pin::pin!(runner.run(client.endpoints()));
+    let mut run = std::pin::pin!(runner.run());
     let mut interrupts = std::pin::pin!(interrupts);
     let mut printer = Printer::default();
     let mut interrupted = false;

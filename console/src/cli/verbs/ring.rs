@@ -1,7 +1,7 @@
 //! `ringmaster ring`: the ring, and the replicas of a key.
 
 use ringmaster_client::Client;
-use ringmaster_ops::procedure::survey::{first_answer, seeing_first};
+use ringmaster_ops::snapshot::visibility::{best_view, rank_endpoints};
 use ringmaster_shared::{api::ring::LocateResponse, topology::Step};
 
 use super::change;
@@ -40,7 +40,7 @@ pub async fn run(client: &Client, args: &RingArgs) -> Result<Exit> {
 }
 
 async fn owners(client: &Client, output: Output) -> Result<Exit> {
-    let view = first_answer(client, client.endpoints()).await?;
+    let view = best_view(client).await?;
     let r = &view.ring;
     let mut table = Table::new(&[
         ("NODE", Align::Left),
@@ -85,7 +85,7 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
 }
 
 async fn locate(client: &Client, key: &str, output: Output) -> Result<Exit> {
-    let client = client.with_endpoints(&seeing_first(client, client.endpoints()).await);
+    let client = rank_endpoints(client).await;
     let l: LocateResponse = client.read(|node| node.locate(key)).await?;
     let mut table = Table::new(&[
         ("REPLICA", Align::Left),

@@ -1,12 +1,12 @@
 //! `ringmaster status`: the health of the cluster, and the node that knows most about it.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{doctor::verdict::Verdict, format::printable};
+use ringmaster_ops::{diagnosis::Diagnosis, doctor::verdict::Verdict, format::printable};
 use ringmaster_shared::event::Severity;
 
 use super::check;
 use crate::{
-    cli::{args::OutputArgs, diagnosis::Diagnosis, error::Result},
+    cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},
 };
 
@@ -66,5 +66,5 @@ fn lines(found: &Diagnosis) -> Vec<String> {
 
 fn health(found: &Diagnosis) -> String {
     let verdict = found.verdict.map(|verdict| verdict.to_string());
-    verdict.unwrap_or_else(|| found.unknown())
+    verdict.unwrap_or_else(|| found.no_verdict_message())
 }

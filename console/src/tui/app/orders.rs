@@ -4,6 +4,7 @@ use ringmaster_ops::{
     format,
     order::{NodeOrder, effect_on_clients},
     progress::Target,
+    snapshot::can_spare,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 use tui_input::Input;
@@ -21,8 +22,9 @@ pub(super) fn ask(app: &mut App, order: NodeOrder, mut nodes: Vec<NodeId>) -> Re
     }
     // the only member of a cluster may be drained anyway
     let members = app.cluster.topology.as_ref().map_or(0, |t| t.members.len());
-    let can_spare = members <= 1 || app.cluster.can_spare(&nodes, app.now_ms);
-    if matches!(order, NodeOrder::Drain { .. }) && !can_spare {
+    let is_spare = |id: &NodeId| can_spare(app.cluster.serving_with(id, app.now_ms), &nodes);
+    let may_drain = members <= 1 || nodes.iter().all(is_spare);
+    if matches!(order, NodeOrder::Drain { .. }) && !may_drain {
         let names = format::names(&nodes);
         return Err(format!("without {names}, no node would answer clients"));
     }

@@ -51,7 +51,7 @@ pub(super) fn preview(app: &mut App, job: &Job) {
 }
 
 fn preview_now(app: &App, job: &Job) -> Preview {
-    procedure::preview(job, &app.cluster, &app.link.endpoints, app.now_ms)
+    procedure::plan::preview(job, &app.cluster, &app.link.endpoints, app.now_ms)
 }
 
 pub(super) fn confirm_procedure(app: &mut App) {

@@ -7,14 +7,14 @@ use ringmaster_shared::{
 };
 
 use super::Plan;
-use crate::procedure::{
-    Gate, is_progressing, not_serving,
-    survey::{Survey, doing},
+use crate::{
+    procedure::{Gate, is_progressing, not_serving},
+    snapshot::{Snapshot, describe_state},
 };
 
 /// No node is stopping: it would accept no orders.
-pub fn none_stops(survey: &Survey) -> Gate {
-    for (target, view) in survey.targets.iter().zip(&survey.views) {
+pub fn none_stops(snapshot: &Snapshot) -> Gate {
+    for (target, view) in snapshot.members() {
         match view {
             Err(why) => return Gate::Waiting(format!("{}: {why}", target.id)),
             Ok(v) if v.status.node.lifecycle == Lifecycle::Draining => {
@@ -51,7 +51,7 @@ pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
             Ok(s) if s.node.lifecycle == Lifecycle::Standby => standing.push(id.to_string()),
             Ok(s) => {
                 at_work |= is_progressing(s);
-                waiting.push(format!("{id} is {}", doing(s)));
+                waiting.push(format!("{id} is {}", describe_state(s)));
             }
             // the port is closed for a moment while the process restarts
             Err(why) => waiting.push(format!("{id}: {why}")),
@@ -66,19 +66,19 @@ pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
 
 /// Reports nodes that entered standby without their cluster, because they lost their data directory
 /// during the restart. Started alone, such a node would found a second cluster.
-pub fn forgot(
+pub fn lost_data_directory(
     plan: &Plan,
     statuses: &[(NodeId, Result<StatusResponse, String>)],
 ) -> Option<String> {
-    let forgot = statuses.iter().filter_map(|(id, status)| {
+    let lost = statuses.iter().filter_map(|(id, status)| {
         let status = status.as_ref().ok()?;
         (status.cluster.cluster_id != plan.cluster_id).then(|| id.to_string())
     });
-    let forgot: Vec<String> = forgot.collect();
-    (!forgot.is_empty()).then(|| {
+    let lost: Vec<String> = lost.collect();
+    (!lost.is_empty()).then(|| {
         format!(
             "{} entered standby without its cluster: its --data-dir was lost or changed during the restart",
-            forgot.join(", ")
+            lost.join(", ")
         )
     })
 }
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
     use crate::procedure::{
         clean::plan,
-        fixture::{id, members, status, survey},
+        fixture::{id, members, snapshot, status},
     };
 
     #[test]
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_node_that_opens_its_store_is_working() {
-        let plan = plan(&survey(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
         let mut opens = status("a", Lifecycle::Joining, 5);
         opens.node.waiting_for = Some("the store to open".into());
         let opens = Ok(opens);
@@ -242,7 +242,7 @@ mod tests {
     /// It needs the others to recover, so only the last gate waits for it.
     #[test]
     fn a_recovering_node_does_not_delay_the_others() {
-        let plan = plan(&survey(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
         let mut recovering = status("a", Lifecycle::Recovering, 5);
         recovering.node.waiting_for = Some("its data to be copied back".into());
         let mut poor = status("b", Lifecycle::Serving, 5);
@@ -265,12 +265,15 @@ mod tests {
 
     #[test]
     fn a_node_that_lost_its_data_directory_is_reported() {
-        let plan = plan(&survey(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
         let stands = |n: &str| (id(n), Ok(status(n, Lifecycle::Standby, 5)));
-        assert_eq!(forgot(&plan, &[stands("a"), stands("b")]), None);
+        assert_eq!(
+            lost_data_directory(&plan, &[stands("a"), stands("b")]),
+            None
+        );
         let mut empty = stands("a");
         empty.1.as_mut().expect("stands").cluster.cluster_id.clear();
-        let why = forgot(&plan, &[empty, stands("b")]).expect("a message");
+        let why = lost_data_directory(&plan, &[empty, stands("b")]).expect("a message");
         assert!(
             why.starts_with("a entered standby without its cluster"),
             "{why}"
@@ -307,7 +310,7 @@ mod tests {
 
     #[test]
     fn the_end_needs_one_epoch_and_quorum() {
-        let plan = plan(&survey(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
         let at = |n: &str, e| (id(n), Ok(status(n, Lifecycle::Serving, e)));
         assert!(matches!(
             verified(&plan, &[at("a", 5), at("b", 5)]),

@@ -3,14 +3,17 @@
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use ringmaster_client::{Client, admin::Order};
+use ringmaster_client::{
+    Client,
+    admin::{Node, Order},
+};
 use ringmaster_shared::{
     api::admin::StartOrder,
     id::{Generation, NodeId},
     member::Lifecycle,
 };
 
-use super::{POLL, Runner, Stop, clean::plain};
+use super::{POLL, Runner, Stop};
 use crate::{
     format::with_node_id,
     procedure::{
@@ -19,9 +22,9 @@ use crate::{
         gate_timeout::GateTimeout,
         is_progressing,
         lease::{LEASE_SECONDS, is_taken_over},
-        survey::{Survey, doing, statuses},
     },
-    progress::{Procedure, StepState, Target},
+    progress::{Procedure, StepState},
+    snapshot::{Snapshot, Target, ask_each, describe_state},
 };
 
 /// How long a node may be silent before it is left to itself.
@@ -29,22 +32,18 @@ const SILENT_MAX: Duration = Duration::from_secs(LEASE_SECONDS + 2);
 
 impl Runner {
     /// Takes a procedure over and has every node serve again.
-    pub(super) async fn abort(
-        &mut self,
-        endpoints: &[String],
-        taken: &Procedure,
-    ) -> Result<String, Stop> {
+    pub(super) async fn abort(&mut self, taken: &Procedure) -> Result<String, Stop> {
         let titles = ["take over", "start all"].map(str::to_owned).to_vec();
         self.record.lay_out(taken.nodes.clone(), titles);
         self.record.open(0);
-        let survey = Survey::take(&self.client, endpoints).await?;
-        self.take_lease(&survey.in_order_of(&taken.nodes)).await?;
+        let snapshot = Snapshot::take(&self.client).await?;
+        self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
         let done = format!("from {}", taken.operator);
         self.record.close(StepState::Done, done);
         self.open(1).await?;
         // again, because the other console gave orders until now
-        let survey = Survey::take(&self.client, endpoints).await?;
-        let held = survey.targets.iter().zip(&survey.views);
+        let snapshot = Snapshot::take(&self.client).await?;
+        let held = snapshot.members();
         let held = held.filter(|(_, view)| match view.as_ref().map(|v| &v.status) {
             Ok(status) => match status.node.lifecycle {
                 Lifecycle::Standby => true,
@@ -56,7 +55,7 @@ impl Runner {
         });
         self.sent = held.map(|(target, _)| target.id.clone()).collect();
         if !self.sent.is_empty() {
-            self.start_all(&survey).await;
+            self.start_all(&snapshot).await;
         }
         // so that a node that enters standby only now does not wait for orders
         if let Some(lease) = self.lease.take() {
@@ -65,7 +64,7 @@ impl Runner {
         let client = self.client.clone();
         let detail = self
             .gate(&[], || async {
-                gates::all_serve(&plain(statuses(&client, &survey.targets).await))
+                gates::all_serve(&ask_each(&client, &snapshot.targets, Node::status).await)
             })
             .await?;
         self.record.close(StepState::Done, detail);
@@ -73,12 +72,12 @@ impl Runner {
     }
 
     /// Starts all nodes that were sent to standby, at once. Each outcome is logged as soon as it is known.
-    pub(super) async fn start_all(&mut self, before: &Survey) {
+    pub(super) async fn start_all(&mut self, before: &Snapshot) {
         let Ok(orders) = self.orders() else { return };
-        let sent = before.targets.iter().zip(&before.views);
+        let sent = before.members();
         let sent = sent.filter(|(target, _)| self.sent.contains(&target.id));
         let answers = sent.map(|(target, view)| {
-            let old = view.as_ref().map_or(0, |v| v.status.node.generation);
+            let old = view.map_or(0, |v| v.status.node.generation);
             let others = before.targets.iter().filter(|t| *t != target);
             let others = others.map(|t| t.address.clone()).collect();
             let line = start_node(&orders, target, old, others);
@@ -128,8 +127,8 @@ async fn start_node(
         let seen = status.as_ref().ok().map(|(lifecycle, ..)| *lifecycle);
         let gate = match status {
             Ok((Lifecycle::Standby, _, status)) => {
-                let forgot = status.cluster.cluster_id.is_empty();
-                let seeds = forgot.then(|| others.clone());
+                let has_no_cluster = status.cluster.cluster_id.is_empty();
+                let seeds = has_no_cluster.then(|| others.clone());
                 let order = Order::Start(StartOrder { seeds });
                 let answer = orders.node(&target.address).order(&order).await;
                 match answer.map(|a| a.message) {
@@ -143,9 +142,10 @@ async fn start_node(
             {
                 return format!("{id}: is {} again", lifecycle.as_str());
             }
-            Ok((_, _, status)) => {
-                Gate::unmet(is_progressing(&status), format!("still {}", doing(&status)))
-            }
+            Ok((_, _, status)) => Gate::unmet(
+                is_progressing(&status),
+                format!("still {}", describe_state(&status)),
+            ),
             Err(e) => Gate::Waiting(e.to_string()),
         };
         // its lease has expired: if it runs, it starts by itself

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     json_text::JsonText,
 };
 
-use crate::progress::Target;
+use crate::snapshot::Target;
 
 /// Deleted at the end of a run.
 pub(super) const KEY: &str = "ringmaster:canary";

@@ -6,8 +6,10 @@
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use ringmaster_client::admin::Order;
-use ringmaster_client::{Error as ClientError, Outcome};
+use ringmaster_client::{
+    Outcome,
+    admin::{Node, Order},
+};
 use ringmaster_shared::{
     api::admin::{StandbyOrder, StartOrder},
     id::NodeId,
@@ -21,22 +23,25 @@ use crate::{
         clean::{self, gates},
         gate_timeout::StandbyRenewal,
         lease::Lease,
-        survey::{Survey, members, statuses},
     },
-    progress::{Job, StepState, Target},
+    progress::{Job, StepState},
+    snapshot::{Snapshot, Target, ask_each},
 };
 
 impl Runner {
-    pub(super) async fn clean(&mut self, endpoints: &[String]) -> Result<String, Stop> {
+    pub(super) async fn clean(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let mut survey = Survey::take_and_try(&self.client, endpoints).await?;
+        let mut snapshot = Snapshot::take_with_paths(&self.client).await?;
         let plan = if let Job::Finish(taken) = self.job.clone() {
-            self.take_lease(&survey.in_order_of(&taken.nodes)).await?;
-            survey = self.wait_until_none_stops(endpoints).await?;
+            self.take_lease(&snapshot.in_order_of(&taken.nodes)).await?;
+            // the previous console may have ordered nodes to stop just before the takeover
+            self.snapshot_gate(&self.client.clone(), gates::none_stops)
+                .await?;
+            snapshot = Snapshot::take(&self.client).await?;
             let own = self.lease.as_ref().map(Lease::id);
-            clean::plan(&survey, own.as_deref()).map_err(|r| Stop::Failed(r.0))?
+            clean::plan(&snapshot, own.as_deref()).map_err(|r| Stop::Failed(r.0))?
         } else {
-            let plan = clean::plan(&survey, None).map_err(|r| Stop::Failed(r.0))?;
+            let plan = clean::plan(&snapshot, None).map_err(|r| Stop::Failed(r.0))?;
             self.take_lease(&plan.order).await?;
             plan
         };
@@ -56,7 +61,7 @@ impl Runner {
             // reported before the nodes are started, which takes time
             self.record.close(StepState::Failed, stop.sentence());
             if !matches!(stop, Stop::TakenOver(_)) {
-                self.start_all(&survey).await;
+                self.start_all(&snapshot).await;
             }
         }
         result?;
@@ -64,19 +69,6 @@ impl Runner {
             "clean restart done in {:.1} s",
             began.elapsed().as_secs_f64()
         ))
-    }
-
-    /// The previous console may have ordered nodes to stop just before the takeover.
-    async fn wait_until_none_stops(&mut self, endpoints: &[String]) -> Result<Survey, Stop> {
-        let client = self.client.clone();
-        self.gate(&[], || async {
-            match Survey::take(&client, endpoints).await {
-                Ok(survey) => gates::none_stops(&survey),
-                Err(e) => Gate::Waiting(e.to_string()),
-            }
-        })
-        .await?;
-        Ok(Survey::take(&self.client, endpoints).await?)
     }
 
     fn lay_out_clean(&mut self, plan: &clean::Plan) {
@@ -115,12 +107,12 @@ impl Runner {
         for _ in 0..2 {
             detail = self
                 .gate(&plan.order, || async {
-                    gates::barrier(&plain(statuses(&client, &plan.order).await))
+                    gates::barrier(&ask_each(&client, &plan.order, Node::status).await)
                 })
                 .await?;
         }
-        let standing = plain(statuses(&client, &plan.order).await);
-        if let Some(why) = gates::forgot(plan, &standing) {
+        let standing = ask_each(&client, &plan.order, Node::status).await;
+        if let Some(why) = gates::lost_data_directory(plan, &standing) {
             return Err(Stop::Failed(why));
         }
         self.record
@@ -138,7 +130,7 @@ impl Runner {
         self.open(plan.order.len() + 3).await?;
         let detail = self
             .gate(&[], || async {
-                gates::verified(plan, &plain(statuses(&client, &plan.order).await))
+                gates::verified(plan, &ask_each(&client, &plan.order, Node::status).await)
             })
             .await?;
         for target in &plan.order {
@@ -169,9 +161,8 @@ impl Runner {
             started.push(target.clone());
             let held = &plan.order[n + 1..];
             let own = || async {
-                let status = statuses(&client, std::slice::from_ref(target)).await;
-                let own = plain(status).into_iter().next().map(|(_, s)| s);
-                own.unwrap_or_else(|| Err("no answer".into()))
+                let status = client.node(&target.address).status().await;
+                status.map_err(|e| e.to_string())
             };
             let detail = if n == 0 {
                 self.gate(held, || async { gates::bootstrapped(plan, &own().await) })
@@ -181,7 +172,7 @@ impl Runner {
                 self.gate(held, || async {
                     match gates::started(&target.id, &own().await) {
                         Gate::Met(_) => {
-                            gates::agreed(&ids, &plain(members(&client, &started).await))
+                            gates::agreed(&ids, &ask_each(&client, &started, Node::members).await)
                         }
                         not_yet => not_yet,
                     }
@@ -204,11 +195,14 @@ impl Runner {
             return;
         }
         let order = Order::Standby(standby());
-        let renewed = statuses(&self.client, &waiting).await.into_iter();
-        let held = renewed.filter_map(|(target, status)| {
-            (status.ok()?.node.lifecycle == Lifecycle::Standby).then_some(target)
-        });
-        let held: Vec<Target> = held.collect();
+        let statuses = ask_each(&self.client, &waiting, Node::status).await;
+        let held = waiting
+            .iter()
+            .zip(statuses)
+            .filter_map(|(target, (_, status))| {
+                (status.ok()?.node.lifecycle == Lifecycle::Standby).then_some(target)
+            });
+        let held: Vec<&Target> = held.collect();
         let failed = join_all(held.iter().map(|target| async {
             let answer = self.client.node(&target.address).order(&order).await;
             let why = answer.err()?;
@@ -241,14 +235,4 @@ fn standby() -> StandbyOrder {
         hold_seconds: Some(HOLD_SECONDS),
         reason: Some("clean restart".to_owned()),
     }
-}
-
-/// Answers by node, with errors as text, for the pure gates.
-pub(super) fn plain<T>(
-    answers: Vec<(Target, Result<T, ClientError>)>,
-) -> Vec<(NodeId, Result<T, String>)> {
-    answers
-        .into_iter()
-        .map(|(t, r)| (t.id, r.map_err(|e| e.to_string())))
-        .collect()
 }

@@ -4,28 +4,29 @@
 use std::time::Instant;
 
 use futures_util::future::join_all;
-use ringmaster_client::admin::Order;
+use ringmaster_client::{Client, admin::Order};
 use ringmaster_shared::api::admin::RestartOrder;
 
 use super::{Runner, Stop};
 use crate::{
-    procedure::{Gate, rolling, survey::Survey},
-    progress::{Job, StepState, Target},
+    procedure::rolling,
+    progress::{Job, StepState},
+    snapshot::{Snapshot, Target},
 };
 
 impl Runner {
-    pub(super) async fn rolling(&mut self, endpoints: &[String]) -> Result<String, Stop> {
+    pub(super) async fn rolling(&mut self) -> Result<String, Stop> {
         let began = Instant::now();
-        let survey = Survey::take_and_try(&self.client, endpoints).await?;
+        let snapshot = Snapshot::take_with_paths(&self.client).await?;
         // after a takeover the node of the current step restarts again: it is unknown whether it did
         let (order, done, detail) = if let Job::Finish(taken) = &self.job {
-            let order = survey.in_order_of(&taken.nodes);
+            let order = snapshot.in_order_of(&taken.nodes);
             let detail = format!("taken over from {}", taken.operator);
             (order, taken.step.saturating_sub(1), detail)
         } else {
-            let plan = rolling::plan(&survey, self.job == Job::Upgrade);
+            let plan = rolling::plan(&snapshot, self.job == Job::Upgrade);
             let plan = plan.map_err(|r| Stop::Failed(r.0))?;
-            let detail = format!("{} nodes answer and agree", survey.targets.len());
+            let detail = format!("{} nodes answer and agree", snapshot.targets.len());
             (plan.order, 0, detail)
         };
         self.take_lease(&order).await?;
@@ -37,8 +38,9 @@ impl Runner {
         self.test_restarts(order.get(done..).unwrap_or_default())
             .await?;
         self.record.close(StepState::Done, detail);
-        let everyone = survey.targets.iter();
+        let everyone = snapshot.targets.iter();
         let everyone: Vec<String> = everyone.map(|t| t.address.clone()).collect();
+        let everyone = self.client.with_endpoints(&everyone);
         for (n, target) in order.iter().enumerate() {
             if n < done {
                 self.record.open(n + 1);
@@ -79,16 +81,9 @@ impl Runner {
         Ok(())
     }
 
-    async fn roll(&mut self, target: &Target, everyone: &[String]) -> Result<(), Stop> {
-        let client = self.client.clone();
-        let fresh = || async { Survey::take(&client, everyone).await };
-        self.gate(&[], || async {
-            match fresh().await {
-                Ok(survey) => rolling::may_go(&survey, &target.id),
-                Err(e) => Gate::Waiting(e.to_string()),
-            }
-        })
-        .await?;
+    async fn roll(&mut self, target: &Target, everyone: &Client) -> Result<(), Stop> {
+        self.snapshot_gate(everyone, |now| rolling::may_go(now, &target.id))
+            .await?;
         let before = self.client.node(&target.address).status().await?;
         let order = RestartOrder {
             reason: Some("rolling restart".to_owned()),
@@ -104,12 +99,7 @@ impl Runner {
         ordered?;
         let old = before.node.generation;
         let detail = self
-            .gate(&[], || async {
-                match fresh().await {
-                    Ok(survey) => rolling::is_back(&survey, &target.id, old),
-                    Err(e) => Gate::Waiting(e.to_string()),
-                }
-            })
+            .snapshot_gate(everyone, |now| rolling::is_back(now, &target.id, old))
             .await?;
         if let Some(lease) = &self.lease {
             lease.renew().await;

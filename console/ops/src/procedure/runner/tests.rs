@@ -9,21 +9,19 @@ use ringmaster_shared::{
 use serde_json::Value;
 
 use super::*;
-use crate::procedure::fixture::{Fakes, accepted, id, status};
+use crate::{
+    fixture::client,
+    procedure::fixture::{Fakes, accepted, id, status},
+};
 
-fn runner(kind: ProcedureKind) -> (Runner, mpsc::Receiver<Progress>, watch::Sender<bool>) {
+fn runner(
+    kind: ProcedureKind,
+    client: Client,
+) -> (Runner, mpsc::Receiver<Progress>, watch::Sender<bool>) {
     let (progress, reports) = mpsc::channel(10_000);
     let (cancel, cancelled) = watch::channel(false);
-    let wires = RunnerChannels {
-        progress,
-        cancel: cancelled,
-    };
-    let client = crate::fixture::client(&[]);
-    (
-        Runner::new(client, Job::Begin(kind), wires),
-        reports,
-        cancel,
-    )
+    let runner = Runner::new(client, Job::Begin(kind), progress, cancelled);
+    (runner, reports, cancel)
 }
 
 fn read_of(value: &Value) -> Reply {
@@ -96,7 +94,7 @@ async fn the_canary_passes_only_when_the_written_value_is_read() {
         ..Kept::default()
     }));
     let node = keeping(&kept, |_| {}).await;
-    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart);
+    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart, client(&[]));
     let passed = runner.pass_canary(&node.target(0, "a")).await;
     assert!(passed.is_ok(), "in the end");
     assert_eq!(kept.lock().expect("unpoisoned").reads, 3);
@@ -109,7 +107,7 @@ async fn a_run_that_ends_early_deletes_its_canary() {
         stale: usize::MAX,
         ..Kept::default()
     }));
-    let (mut runner, _reports, cancel) = runner(ProcedureKind::RollingRestart);
+    let (mut runner, _reports, cancel) = runner(ProcedureKind::RollingRestart, client(&[]));
     let node = keeping(&kept, move |reads| {
         if reads == 2 {
             let _ = cancel.send(true);
@@ -135,7 +133,7 @@ async fn a_canary_that_remains_is_logged() {
         request.starts_with("PUT").then(written)
     })
     .await;
-    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart);
+    let (mut runner, _reports, _cancel) = runner(ProcedureKind::RollingRestart, client(&[]));
     let target = node.target(0, "a");
     let client = runner.client.clone();
     runner.canary.write(&client, &target).await.expect("put");
@@ -169,8 +167,8 @@ async fn nodes_that_got_no_order_are_not_waited_for() {
         }
     })
     .await;
-    let (runner, mut reports, _cancel) = runner(ProcedureKind::CleanRestart);
-    let end = runner.run(&nodes.endpoints()).await;
+    let (runner, mut reports, _cancel) = runner(ProcedureKind::CleanRestart, nodes.client());
+    let end = runner.run().await;
     let why = end.outcome.expect("ended").expect_err("failed");
     assert!(why.contains("not now"), "{why}");
     let told = "starting every node in standby from the state on its disk";
@@ -196,8 +194,8 @@ async fn while_no_node_is_stopped_no_write_is_refused() {
         })
     })
     .await;
-    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart);
-    let end = runner.run(&nodes.endpoints()).await;
+    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart, nodes.client());
+    let end = runner.run().await;
     assert!(end.outcome.is_some_and(|o| o.is_err()));
     assert_eq!(
         end.log,
@@ -242,8 +240,8 @@ async fn losing_the_lease(holder: Option<&'static str>) -> (Progress, usize) {
         }
     })
     .await;
-    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart);
-    let end = runner.run(&nodes.endpoints()).await;
+    let (runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart, nodes.client());
+    let end = runner.run().await;
     let starts = *starts.lock().expect("unpoisoned");
     (end, starts)
 }

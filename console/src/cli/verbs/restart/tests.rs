@@ -37,7 +37,7 @@ async fn a_second_interrupt_does_not_wait_for_the_nodes() {
         heard.recv().await.map(|()| ((), heard))
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
-    let client = ringmaster_ops::fixture::client(&nodes.endpoints());
+    let client = nodes.client();
     let run = carry_out(&client, job, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");

@@ -1,22 +1,26 @@
-//! Decides from the answers of the nodes whether a cluster is ready. Pure.
+//! Decides from a snapshot whether a cluster is ready. Pure.
 //!
 //! A member counts as serving only if it answered in this round, and a quorum counts only if every
 //! serving node can reach it. A stale membership list or the view of a single node is not enough.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmaster_ops::{
-    format::{names, plural},
-    procedure::survey::{doing, members_of},
-};
 use ringmaster_shared::{
-    api::ring::{ClusterResponse, topology_from_response},
-    id::{ClusterId, Epoch, NodeId},
+    api::ring::ClusterResponse,
+    id::{Epoch, NodeId},
     member::{Lifecycle, MemberStatus},
     quorum::partition_counts,
     topology::Topology,
 };
 use serde::Serialize;
+
+use crate::{
+    format::{names, plural},
+    snapshot::{
+        Answer, NoView, Snapshot, clusters::several_clusters, describe_state, members_of,
+        topology_of,
+    },
+};
 
 /// Reasons listed in a message; further ones are only counted.
 const REASONS_MAX: usize = 4;
@@ -39,13 +43,6 @@ impl Goal {
             Self::Quorum => "a quorum of every partition".to_owned(),
         }
     }
-}
-
-/// The answer of one endpoint or member.
-#[derive(Debug, Clone)]
-pub struct Answer {
-    pub endpoint: String,
-    pub view: Result<ClusterResponse, String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -78,27 +75,26 @@ impl Readiness {
     }
 }
 
-pub fn readiness(answers: &[Answer], goal: Goal) -> Readiness {
+pub fn readiness(snapshot: &Snapshot, goal: Goal) -> Readiness {
     let mut found = Readiness::default();
-    let views: BTreeMap<&NodeId, &ClusterResponse> = answers
-        .iter()
-        .filter_map(|a| a.view.as_ref().ok())
-        .map(|view| (&view.status.node.id, view))
-        .collect();
-    if views.is_empty() {
-        found.missing = answers.iter().filter_map(silence).collect();
+    let Ok(newest) = snapshot.newest() else {
+        found.missing = snapshot.answers.iter().filter_map(failure).collect();
+        return found;
+    };
+    let nodes = snapshot.views();
+    let nodes = nodes.map(|(at, view)| (&*view.status.cluster.cluster_id, at.to_owned()));
+    if let Some((count, list)) = several_clusters(nodes, |id, at| format!("{id} at {at}")) {
+        found.missing = vec![format!(
+            "the endpoints belong to {count} clusters ({list}); `ringmaster check` says how to merge them"
+        )];
         return found;
     }
-    if let Some(why) = several_clusters(answers) {
-        found.missing = vec![why];
-        return found;
-    }
-    let newest = views.values().max_by_key(|view| view.ring.epoch);
-    let topology = newest.and_then(|view| {
-        let cluster = ClusterId::new(&view.status.cluster.cluster_id).ok()?;
-        Some((view, topology_from_response(&view.ring, &cluster)?))
-    });
-    let Some((newest, topology)) = topology else {
+    // a member counts wherever it answers, because no order is sent to it
+    let views = snapshot
+        .views()
+        .map(|(_, view)| (&view.status.node.id, view));
+    let views: BTreeMap<&NodeId, &ClusterResponse> = views.collect();
+    let Some(topology) = topology_of(newest) else {
         found.missing = views.values().map(|view| state(view)).collect();
         return found;
     };
@@ -109,12 +105,12 @@ pub fn readiness(answers: &[Answer], goal: Goal) -> Readiness {
 
     let mut serving: BTreeMap<&NodeId, &ClusterResponse> = BTreeMap::new();
     let mut absent = Vec::new();
-    for member in members_of(newest) {
+    for member in members_of(&newest.ring, &newest.members) {
         found.members += 1;
         let Some((id, view)) = views.get_key_value(&member.id) else {
-            let asked = answers.iter().find(|a| a.endpoint == member.address);
+            let asked = snapshot.answer_at(&member.address);
             let why = asked.and_then(|a| a.view.as_ref().err());
-            let why = why.map_or("another node answers there", String::as_str);
+            let why = why.map_or("another node answers there", NoView::reason);
             absent.push(format!("{} at {}: {why}", member.id, member.address));
             continue;
         };
@@ -181,14 +177,18 @@ fn out_of_reach(
     serving.iter().filter_map(of).collect()
 }
 
-fn silence(answer: &Answer) -> Option<String> {
-    let why = answer.view.as_ref().err()?;
-    Some(format!("{}: {why}", answer.endpoint))
+fn failure(answer: &Answer) -> Option<String> {
+    let why = answer.view.as_ref().err()?.reason();
+    Some(format!("{}: {why}", answer.address))
 }
 
 /// `node-3 is joining, waiting for its data`
 fn state(view: &ClusterResponse) -> String {
-    format!("{} is {}", view.status.node.id, doing(&view.status))
+    format!(
+        "{} is {}",
+        view.status.node.id,
+        describe_state(&view.status)
+    )
 }
 
 /// Why a member cannot take reads and writes.
@@ -223,30 +223,6 @@ fn newcomers(views: &BTreeMap<&NodeId, &ClusterResponse>, newest: &ClusterRespon
     }
     found.retain(|id, _| !is_member(id));
     found.into_values().collect()
-}
-
-fn several_clusters(answers: &[Answer]) -> Option<String> {
-    let mut clusters: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for answer in answers {
-        if let Ok(view) = &answer.view
-            && !view.status.cluster.cluster_id.is_empty()
-        {
-            let at = clusters.entry(&view.status.cluster.cluster_id).or_default();
-            at.push(&answer.endpoint);
-        }
-    }
-    if clusters.len() < 2 {
-        return None;
-    }
-    let parts: Vec<String> = clusters
-        .iter()
-        .map(|(cluster, at)| format!("{cluster} at {}", at.join(", ")))
-        .collect();
-    Some(format!(
-        "the endpoints belong to {} clusters ({}); `ringmaster check` says how to merge them",
-        clusters.len(),
-        parts.join("; ")
-    ))
 }
 
 #[cfg(test)]

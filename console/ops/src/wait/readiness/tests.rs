@@ -1,21 +1,15 @@
-use ringmaster_ops::procedure::fixture::{CLUSTER, id, members, survey, topology};
 use ringmaster_shared::api::ring::ring_response;
 
 use super::*;
+use crate::procedure::fixture::{CLUSTER, id, members, snapshot, topology};
 
 const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
 
 /// The answers of a healthy cluster of three, changed.
-fn answers(change: impl FnOnce(&mut Vec<Answer>)) -> Vec<Answer> {
-    let healthy = survey(&["a", "b", "c"], &[5, 5, 5]);
-    let answer = |(target, view): (ringmaster_ops::progress::Target, _)| Answer {
-        endpoint: target.address,
-        view,
-    };
-    let each = healthy.targets.into_iter().zip(healthy.views);
-    let mut answers = each.map(answer).collect();
+fn answers(change: impl FnOnce(&mut Vec<Answer>)) -> Snapshot {
+    let mut answers = snapshot(&["a", "b", "c"], &[5, 5, 5]).answers;
     change(&mut answers);
-    answers
+    Snapshot::of(answers)
 }
 
 fn view(answers: &mut [Answer], i: usize) -> &mut ClusterResponse {
@@ -23,7 +17,7 @@ fn view(answers: &mut [Answer], i: usize) -> &mut ClusterResponse {
 }
 
 fn silent(answers: &mut [Answer], i: usize) {
-    answers[i].view = Err("connection refused".to_owned());
+    answers[i].view = Err("connection refused".into());
 }
 
 /// Node `i` considers these alone alive.
@@ -128,7 +122,7 @@ fn what_is_missing_for_each_goal() {
             "a fourth node is joining",
             |a| {
                 let mut fourth = a[0].clone();
-                fourth.endpoint = "d:1".to_owned();
+                fourth.address = "d:1".to_owned();
                 a.push(fourth);
                 let status = &mut view(a, 3).status;
                 status.node.id = id("d");
@@ -177,10 +171,11 @@ fn what_is_missing_for_each_goal() {
 fn a_member_counts_wherever_it_answers() {
     // with forwarded ports, the advertised address may be unreachable from here
     let forwarded = answers(|a| {
-        a[2].endpoint = "localhost:8083".to_owned();
+        a[2].address = "localhost:8083".to_owned();
         a.push(Answer {
-            endpoint: "c:1".to_owned(),
-            view: Err("no such host".to_owned()),
+            address: "c:1".to_owned(),
+            is_endpoint: false,
+            view: Err("no such host".into()),
         });
     });
     let found = readiness(&forwarded, Goal::AllMembers);
@@ -192,7 +187,7 @@ fn a_member_counts_wherever_it_answers() {
 #[test]
 fn a_node_without_a_ring_says_what_it_waits_for() {
     let mut alone = answers(|a| a.truncate(1));
-    let own = view(&mut alone, 0);
+    let own = view(&mut alone.answers, 0);
     own.status.cluster.cluster_id = String::new();
     own.status.node.lifecycle = Lifecycle::Joining;
     own.status.node.waiting_for = Some("a seed".to_owned());

@@ -1,0 +1,135 @@
+//! Asks all nodes for the content of a bundle. A node that does not answer never fails it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use futures_util::future::{join, join_all};
+use jiff::Timestamp;
+use ringmaster_client::{
+    Client, Error as ClientError,
+    admin::{EventMark, ObservationScope},
+};
+use ringmaster_shared::{api::ring::ClusterResponse, id::Generation};
+use tokio::time::sleep;
+
+use super::{Bundle, Look, NodeAnswers};
+use crate::{
+    diagnosis::{ANSWER_TIMEOUT, ROUND_PAUSE, addresses_to_probe, ask_endpoints, probe},
+    link::same_address,
+    snapshot::Snapshot,
+};
+
+/// As long as `doctor` watches. Unreachable nodes delay the rounds, but not the end.
+pub const WATCH: Duration = Duration::from_secs(5);
+
+pub struct Collector {
+    client: Client,
+    snapshot: Snapshot,
+    newest: ClusterResponse,
+}
+
+impl Collector {
+    /// An error only if no endpoint answers.
+    pub async fn find_nodes(client: &Client) -> Result<Self, ClientError> {
+        let (snapshot, newest) = ask_endpoints(client).await?;
+        Ok(Self {
+            client: client.with_timeout(ANSWER_TIMEOUT),
+            snapshot,
+            newest,
+        })
+    }
+
+    pub fn node_count(&self) -> usize {
+        addresses_to_probe(&self.snapshot).len()
+    }
+
+    /// Takes at least [`WATCH`].
+    pub async fn collect(self) -> Bundle {
+        let client = &self.client;
+        let viewer = self.newest.status.node.address.clone();
+        let mut addresses = addresses_to_probe(&self.snapshot);
+        let failed = self.snapshot.answers.iter().filter(|a| a.view.is_err());
+        let mut failed: BTreeSet<&String> = failed.map(|answer| &answer.address).collect();
+        // a member is known by its own address
+        failed.retain(|other| !addresses.iter().any(|known| same_address(known, other)));
+        addresses.extend(failed.into_iter().cloned());
+        if !addresses.contains(&viewer) {
+            addresses.push(viewer.clone());
+        }
+        let began = Instant::now();
+        let mut looks = Vec::new();
+        while began.elapsed() < WATCH {
+            looks.push(look(client, &addresses, began).await);
+            sleep(ROUND_PAUSE).await;
+        }
+        let answers = addresses
+            .iter()
+            .map(|address| answers_of(client, address, *address == viewer));
+        let (mut nodes, last) = join(join_all(answers), look(client, &addresses, began)).await;
+        looks.push(last);
+        if let Some(node) = nodes.iter_mut().find(|node| node.address == viewer) {
+            // it may have died since
+            node.cluster.get_or_insert(self.newest);
+        }
+        Bundle::new(client.endpoints(), viewer, nodes, looks)
+    }
+}
+
+async fn look(client: &Client, addresses: &[String], began: Instant) -> Look {
+    let answers = join_all(addresses.iter().map(|address| probe(client, address))).await;
+    Look {
+        ms: u32::try_from(began.elapsed().as_millis()).unwrap_or(u32::MAX),
+        time: Timestamp::now(),
+        answers,
+    }
+}
+
+async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnswers {
+    let observations = async {
+        let all = ObservationScope::All;
+        if is_viewer {
+            Some(client.node(address).observations(all).await)
+        } else {
+            None
+        }
+    };
+    let (cluster, events, history, log, metrics, observations) = tokio::join!(
+        client.node(address).cluster(),
+        client
+            .node(address)
+            .events(Generation::default(), EventMark::default()),
+        client.node(address).history(),
+        client.node(address).log(None),
+        client.node(address).metrics(),
+        observations,
+    );
+    let mut missing = BTreeMap::new();
+    let node = NodeAnswers {
+        address: address.to_owned(),
+        cluster: given("cluster", cluster, &mut missing),
+        events: given("events", events, &mut missing).map_or(Vec::new(), |(events, _)| events),
+        history: given("history", history, &mut missing),
+        log: given("log", log, &mut missing),
+        metrics: given("metrics", metrics, &mut missing),
+        observations: observations.and_then(|views| given("observations", views, &mut missing)),
+        missing: BTreeMap::new(),
+    };
+    NodeAnswers { missing, ..node }
+}
+
+fn given<T>(
+    route: &str,
+    answer: Result<T, ClientError>,
+    missing: &mut BTreeMap<String, String>,
+) -> Option<T> {
+    match answer {
+        Ok(answer) => Some(answer),
+        Err(error) if error.is_unsupported() => None,
+        Err(error) => {
+            missing.insert(route.to_owned(), error.why().to_owned());
+            None
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! What the nodes of a cluster answered at one moment. Plans and gates are pure functions of it.
+//!
+//! Every endpoint is asked, because one may belong to another cluster: a result for "all members" would not cover it.
+//! An unreachable endpoint alone is no problem. No address is asked twice, because a timeout takes seconds.
+
+pub mod clusters;
+mod dashboard;
+pub mod visibility;
+
+use std::collections::BTreeSet;
+
+use futures_util::future::join_all;
+use ringmaster_client::{Client, Error as ClientError, admin::Node};
+use ringmaster_shared::{
+    api::{
+        health::StatusResponse,
+        membership::MembersResponse,
+        ring::{ClusterResponse, RingNode, RingResponse, topology_from_response},
+    },
+    id::{ClusterId, NodeId},
+    member::Lifecycle,
+    quorum::{LostQuorums, Serving},
+    topology::Topology,
+};
+
+use self::{clusters::several_clusters, visibility::newest_of};
+use crate::cluster::paths::{CutPath, Runs, cut_paths, refusal, takes_part, uptime_s};
+
+#[derive(Debug, Clone, Default)]
+pub struct Snapshot {
+    /// The members of the newest ring that an endpoint knows, sorted by ID.
+    pub targets: Vec<Target>,
+    /// One for each address that was asked: the endpoints in their order, then the other members.
+    pub answers: Vec<Answer>,
+    /// The paths that failed in [`Self::take_with_paths`].
+    pub failed_paths: Vec<CutPath>,
+}
+
+/// A member of the ring, and where to reach it.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    pub id: NodeId,
+    /// `host:port`
+    pub address: String,
+}
+
+#[derive(Debug, Clone)]
+pub struct Answer {
+    /// `host:port`
+    pub address: String,
+    /// Whether the operator named this address. The node there need not be a member.
+    pub is_endpoint: bool,
+    pub view: Result<ClusterResponse, NoView>,
+}
+
+/// Why an address gave no view.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum NoView {
+    #[error(transparent)]
+    Failed(ClientError),
+    /// The dashboard has no recent answer.
+    #[error("{0}")]
+    Unknown(String),
+}
+
+impl NoView {
+    /// The message without the address.
+    pub fn reason(&self) -> &str {
+        match self {
+            Self::Failed(error) => error.why(),
+            Self::Unknown(reason) => reason,
+        }
+    }
+}
+
+impl From<&str> for NoView {
+    fn from(reason: &str) -> Self {
+        Self::Unknown(reason.to_owned())
+    }
+}
+
+impl Snapshot {
+    /// Asks the endpoints, and then the members of their newest ring. An error only if no endpoint answers.
+    pub async fn take(client: &Client) -> Result<Self, ClientError> {
+        let mut snapshot = Self::of_endpoints(client).await;
+        snapshot.newest()?;
+        snapshot.ask_members(client, snapshot.targets.clone()).await;
+        Ok(snapshot)
+    }
+
+    /// [`Self::take`], and has every member connect to the others: their status shows a cut path only after seconds.
+    pub async fn take_with_paths(client: &Client) -> Result<Self, ClientError> {
+        let mut snapshot = Self::take(client).await?;
+        let running = snapshot.answering();
+        let running = running.filter(|(_, view)| takes_part(view.status.node.lifecycle));
+        let running: Vec<Target> = running.map(|(target, _)| target.clone()).collect();
+        for (from, tried) in ask_each(client, &running, Node::try_paths).await {
+            // versions without this route report cut paths in their status only
+            let unreached = tried.iter().flat_map(|tried| &tried.unreached);
+            let cut = unreached.filter(|path| running.iter().any(|to| to.id == path.node_id));
+            let cut = cut.map(|path| CutPath::new(&from, path));
+            snapshot.failed_paths.extend(cut);
+        }
+        Ok(snapshot)
+    }
+
+    /// The first half of [`Self::take`].
+    pub async fn of_endpoints(client: &Client) -> Self {
+        let endpoints = client.endpoints().iter();
+        let answers = join_all(endpoints.map(|address| ask(client, address.clone(), true)));
+        Self::of(answers.await)
+    }
+
+    pub fn of(answers: Vec<Answer>) -> Self {
+        let newest = newest_of(answers.iter().flat_map(|answer| &answer.view));
+        Self {
+            targets: newest.map_or_else(Vec::new, |view| members_of(&view.ring, &view.members)),
+            answers,
+            failed_paths: Vec::new(),
+        }
+    }
+
+    /// The second half of [`Self::take`].
+    pub(crate) async fn ask_members(&mut self, client: &Client, mut members: Vec<Target>) {
+        members.retain(|member| self.answer_at(&member.address).is_none());
+        let members = members.into_iter();
+        let answers = join_all(members.map(|member| ask(client, member.address, false)));
+        self.answers.extend(answers.await);
+    }
+
+    pub fn answer_at(&self, address: &str) -> Option<&Answer> {
+        self.answers.iter().find(|answer| answer.address == address)
+    }
+
+    /// The view of every node that answered, member or not, with the address at which it did.
+    pub fn views(&self) -> impl Iterator<Item = (&str, &ClusterResponse)> {
+        let answers = self.answers.iter();
+        answers.filter_map(|answer| Some((answer.address.as_str(), answer.view.as_ref().ok()?)))
+    }
+
+    /// The view with the newest ring. An error only if no node answered.
+    pub fn newest(&self) -> Result<&ClusterResponse, ClientError> {
+        newest_of(self.views().map(|(_, view)| view)).ok_or_else(|| {
+            let mut last = ClientError::no_endpoint();
+            for answer in &self.answers {
+                if let Err(NoView::Failed(error)) = &answer.view {
+                    last.keep_more_informative(error.clone());
+                }
+            }
+            last
+        })
+    }
+
+    /// Each member with its own view, or the reason why there is none.
+    pub fn members(&self) -> impl Iterator<Item = (&Target, Result<&ClusterResponse, String>)> {
+        let targets = self.targets.iter();
+        targets.map(|target| (target, self.view_of(target)))
+    }
+
+    /// The members that answered.
+    pub fn answering(&self) -> impl Iterator<Item = (&Target, &ClusterResponse)> {
+        let members = self.members();
+        members.filter_map(|(target, view)| Some((target, view.ok()?)))
+    }
+
+    /// The statuses of the members that answered.
+    pub fn statuses(&self) -> impl Iterator<Item = &StatusResponse> {
+        self.answering().map(|(_, view)| &view.status)
+    }
+
+    pub fn target(&self, id: &NodeId) -> Option<&Target> {
+        self.targets.iter().find(|target| target.id == *id)
+    }
+
+    /// The status of a member that answered.
+    pub fn status_of(&self, id: &NodeId) -> Option<&StatusResponse> {
+        Some(&self.view_of(self.target(id)?).ok()?.status)
+    }
+
+    /// A member counts only if that very node answers at its address, because orders go there.
+    pub fn view_of(&self, Target { id, address }: &Target) -> Result<&ClusterResponse, String> {
+        let mut views = self.views();
+        let own = views.find(|(at, view)| *at == address.as_str() && view.status.node.id == *id);
+        own.map(|(_, view)| view).ok_or_else(|| {
+            match self.answer_at(address).map(|answer| &answer.view) {
+                Some(Ok(other)) => format!("{address} is {}, not {id}", other.status.node.id),
+                Some(Err(error)) => error.to_string(),
+                None => "it was never asked".to_owned(),
+            }
+        })
+    }
+
+    /// The members among `ids`, in that order.
+    pub fn in_order_of(&self, ids: &[NodeId]) -> Vec<Target> {
+        let targets = ids.iter().filter_map(|id| self.target(id));
+        targets.cloned().collect()
+    }
+
+    /// The newest ring that a member knows.
+    pub fn topology(&self) -> Option<Topology> {
+        topology_of(newest_of(self.answering().map(|(_, view)| view))?)
+    }
+
+    /// What is lost while `nodes` serve nothing.
+    pub fn quorums_lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
+        let Some(topology) = self.topology() else {
+            return LostQuorums::default();
+        };
+        let available = self.statuses().map(|status| &status.node);
+        let available = available.filter(|node| node.lifecycle.counts_for_quorum());
+        let available = available.map(|node| node.id.clone()).collect();
+        let is_read_only = |id: &NodeId| self.status_of(id).is_some_and(|s| s.storage.read_only);
+        Serving::new(available, is_read_only).lost_without(&topology, nodes)
+    }
+
+    /// Names a cut path between the members, and what to do; `None` if all are open.
+    pub fn cut_path_message(&self) -> Option<String> {
+        let runs = |id: &NodeId| {
+            let status = self.status_of(id)?;
+            let for_s = uptime_s(status);
+            takes_part(status.node.lifecycle).then_some(Runs::Answers { for_s })
+        };
+        refusal(&self.failed_paths).or_else(|| refusal(&cut_paths(self.statuses(), runs)))
+    }
+
+    /// For the case that no node that answered has a ring.
+    pub fn no_cluster_message(&self) -> String {
+        let states = self.endpoint_statuses().map(state_at);
+        let states = states.collect::<Vec<_>>().join("; ");
+        format!("no node that answers has joined a cluster: {states}")
+    }
+
+    /// Names the clusters of the endpoints and members, and what to do; `None` if there is only one.
+    pub fn several_clusters_message(&self) -> Option<String> {
+        let members = self.answering();
+        let members = members.map(|(target, view)| (target.address.as_str(), &view.status));
+        let nodes = self.endpoint_statuses().chain(members);
+        let nodes = nodes.map(|(at, s)| (&*s.cluster.cluster_id, format!("{at} ({})", s.node.id)));
+        let nodes: BTreeSet<_> = nodes.collect();
+        let (count, list) = several_clusters(nodes, |id, at| format!("{id} at {at}"))?;
+        Some(format!(
+            "these endpoints belong to {count} clusters: {list}. Merge them with `ringmaster adopt` (see \
+             docs/operations/maintenance.md, \"Merge two clusters\"), or name only the \
+             endpoints of one cluster"
+        ))
+    }
+
+    fn endpoint_statuses(&self) -> impl Iterator<Item = (&str, &StatusResponse)> {
+        let endpoints = self.answers.iter().filter(|answer| answer.is_endpoint);
+        endpoints.filter_map(|a| Some((a.address.as_str(), &a.view.as_ref().ok()?.status)))
+    }
+}
+
+/// The members of the newest ring, without asking them. An error only if no endpoint answers.
+pub async fn find_targets(client: &Client) -> Result<Vec<Target>, ClientError> {
+    let snapshot = Snapshot::of_endpoints(client).await;
+    snapshot.newest()?;
+    Ok(snapshot.targets)
+}
+
+async fn ask(client: &Client, address: String, is_endpoint: bool) -> Answer {
+    let view = client.node(&address).cluster().await;
+    Answer {
+        address,
+        is_endpoint,
+        view: view.map_err(NoView::Failed),
+    }
+}
+
+/// Sends one request to each target at once. For gates that poll often, and need less than a whole view.
+pub async fn ask_each<'a, T, F>(
+    client: &'a Client,
+    targets: &'a [Target],
+    request: impl Fn(Node<'a>) -> F,
+) -> Vec<(NodeId, Result<T, String>)>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let answers = join_all(targets.iter().map(|t| request(client.node(&t.address))));
+    let answers = answers.await.into_iter().zip(targets);
+    let answers = answers.map(|(answer, t)| (t.id.clone(), answer.map_err(|e| e.to_string())));
+    answers.collect()
+}
+
+/// The members of the ring, with their addresses from gossip, which learns a changed one before the ring does.
+pub fn members_of(ring: &RingResponse, gossip: &MembersResponse) -> Vec<Target> {
+    let target = |node: &RingNode| {
+        let listed = gossip.cluster_members.get(&node.id);
+        Target {
+            id: node.id.clone(),
+            address: listed.map_or(&node.address, |m| &m.address).clone(),
+        }
+    };
+    let mut targets: Vec<Target> = ring.nodes.iter().map(target).collect();
+    targets.sort();
+    targets
+}
+
+/// `None` if the node belongs to no cluster.
+pub fn topology_of(view: &ClusterResponse) -> Option<Topology> {
+    let cluster = ClusterId::new(&view.status.cluster.cluster_id).ok()?;
+    topology_from_response(&view.ring, &cluster)
+}
+
+/// Whether another node of `cluster` serves clients while `nodes` do not.
+pub fn can_spare<'a>(
+    mut cluster: impl Iterator<Item = &'a StatusResponse>,
+    nodes: &[NodeId],
+) -> bool {
+    cluster.any(|other| {
+        other.node.lifecycle == Lifecycle::Serving
+            && other.replication.quorum_available
+            && !nodes.contains(&other.node.id)
+    })
+}
+
+/// `joining, waiting for the store to open`, `draining: it is about to stop`
+pub fn describe_state(status: &StatusResponse) -> String {
+    let lifecycle = status.node.lifecycle;
+    let name = lifecycle.as_str();
+    match &status.node.waiting_for {
+        Some(why) if lifecycle == Lifecycle::Draining => format!("{name}: {why}"),
+        Some(what) => format!("{name}, waiting for {what}"),
+        None => name.to_owned(),
+    }
+}
+
+/// `localhost:8081 (node-1) is standby`
+pub(crate) fn state_at((address, status): (&str, &StatusResponse)) -> String {
+    let (id, state) = (&status.node.id, describe_state(status));
+    format!("{address} ({id}) is {state}")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,132 @@
+use super::{
+    visibility::{best_view, rank_endpoints},
+    *,
+};
+use crate::procedure::fixture::{CLUSTER, heard, id, snapshot};
+
+const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
+
+#[test]
+fn silent_and_joining_nodes_are_no_split() {
+    let mut one = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+    assert_eq!(one.several_clusters_message(), None);
+    one.answers[1].view = Err("connection refused".into());
+    one.answers
+        .extend([heard("a:1", "a", CLUSTER), heard("d:1", "d", "")]);
+    assert_eq!(one.several_clusters_message(), None);
+}
+
+#[test]
+fn a_split_names_every_cluster_and_its_endpoints() {
+    let mut two = snapshot(&["a"], &[5]);
+    two.answers
+        .extend([heard("a:1", "a", CLUSTER), heard("b:1", "b", OTHER)]);
+    let why = two.several_clusters_message().expect("two clusters");
+    for part in [
+        "2 clusters",
+        &format!("{CLUSTER} at a:1 (a)"),
+        &format!("{OTHER} at b:1 (b)"),
+        "ringmaster adopt",
+        "Merge two clusters",
+    ] {
+        assert!(why.contains(part), "no {part}: {why}");
+    }
+    // a member of another cluster counts, even if it was not named
+    let mut inner = snapshot(&["a", "b"], &[5, 5]);
+    if let Ok(view) = &mut inner.answers[1].view {
+        view.status.cluster.cluster_id = OTHER.into();
+    }
+    let why = inner.several_clusters_message().expect("two clusters");
+    assert!(why.contains(&format!("{OTHER} at b:1 (b)")), "{why}");
+}
+
+#[test]
+fn the_newest_ring_counts_and_of_equals_the_first() {
+    let refused = || Answer {
+        address: "d:1".to_owned(),
+        is_endpoint: true,
+        view: Err(NoView::Failed(ClientError::no_endpoint())),
+    };
+    let mut answers = snapshot(&["a", "b", "c"], &[0, 7, 7]).answers;
+    answers.insert(0, refused());
+    let all = Snapshot::of(answers);
+    assert_eq!(all.newest().expect("an answer").status.node.id, id("b"));
+    let none = Snapshot::of(vec![refused()]);
+    assert!(none.newest().expect_err("no answer").is_unreachable());
+}
+
+#[test]
+fn a_member_does_not_count_if_another_node_has_its_address() {
+    let mut two = snapshot(&["a", "b"], &[5, 5]);
+    two.answers[1].view = heard("b:1", "z", OTHER).view;
+    assert_eq!(two.view_of(&two.targets[1]), Err("b:1 is z, not b".into()));
+    assert_eq!(two.status_of(&id("b")), None);
+    assert_eq!(two.answering().count(), 1);
+}
+
+/// The view of a node in this lifecycle, with or without gossip.
+fn view(who: &str, lifecycle: Lifecycle, gossips: bool) -> ClusterResponse {
+    let view = snapshot(&[who], &[7]).answers.remove(0).view;
+    let mut view = view.expect("a view");
+    view.status.node.lifecycle = lifecycle;
+    view.status.gossip = gossips.then(Default::default);
+    view
+}
+
+#[test]
+fn of_equal_rings_the_node_that_sees_most_counts() {
+    use Lifecycle::{Draining, Joining, Recovering, Serving, Standby};
+    let held = || view("held", Standby, false);
+    let cases = [
+        (vec![held(), view("b", Serving, true)], "b"),
+        (
+            vec![view("a", Joining, false), view("b", Recovering, true)],
+            "b",
+        ),
+        (
+            vec![view("a", Draining, true), view("b", Serving, true)],
+            "b",
+        ),
+        // a joining node that copies its data knows the others
+        (vec![held(), view("b", Joining, true)], "b"),
+        (vec![held(), view("a", Standby, false)], "held"),
+    ];
+    for (views, best) in cases {
+        let found = newest_of(views.iter()).expect("an answer");
+        assert_eq!(found.status.node.id, id(best));
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_sees_only_itself_is_the_last_choice() {
+    use fake_node::{FakeNode, nobody, ok};
+
+    let node = async |view: ClusterResponse| {
+        let answers = move |request: &str, _: &_| match request {
+            "GET /api/v1/status" => ok(&view.status),
+            _ => ok(&view),
+        };
+        FakeNode::start(answers).await
+    };
+    let held = node(view("held", Lifecycle::Standby, false)).await;
+    let going = node(view("going", Lifecycle::Draining, true)).await;
+    let serves = node(view("serves", Lifecycle::Serving, true)).await;
+    let [held, going, serves] = [&held, &going, &serves].map(|n| n.address.clone());
+    let silent = nobody();
+    let cases = [
+        (vec![&held, &silent, &serves, &going], "serves"),
+        (vec![&held, &going, &silent], "going"),
+        (vec![&silent, &held], "held"),
+    ];
+    for (endpoints, best) in cases {
+        let endpoints: Vec<String> = endpoints.into_iter().cloned().collect();
+        let client = crate::fixture::client(&endpoints);
+        let answer = best_view(&client).await.expect("an answer");
+        assert_eq!(answer.status.node.id, id(best));
+        let order = rank_endpoints(&client).await.endpoints().to_vec();
+        let first = client.node(&order[0]).status().await.expect("a status");
+        assert_eq!((first.node.id, order.len()), (id(best), endpoints.len()));
+    }
+    let nobody = best_view(&crate::fixture::client(&[silent])).await;
+    assert!(nobody.expect_err("silence").is_unreachable());
+}
