@@ -16,9 +16,10 @@ const START: &str = "start";
 const PREFIX: &str = "RINGMASTER_";
 
 /// The colours that the terminal supports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ColorTier {
     /// No colours, only bold, dim and reverse.
+    #[default]
     None,
     /// The terminal's own sixteen.
     Ansi16,
@@ -27,7 +28,7 @@ pub enum ColorTier {
 }
 
 /// What the terminal can display; the theme is made from it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Display {
     pub tier: ColorTier,
     /// Only ASCII glyphs.

@@ -361,7 +361,7 @@ fn each_problem_has_one_finding() {
             add_event(app, EventCode::RingChangeStalled);
         }),
         (Code::CandidateWaiting, |app| {
-            let waiting = fixture::candidate().cluster.members.expect("members");
+            let waiting = fixture::candidate().ctx.cluster.members.expect("members");
             let node = waiting.value.cluster_members[&id("node-4")].clone();
             let members = &mut app.cluster.members.as_mut().expect("members").value;
             members.cluster_members.insert(id("node-4"), node);

@@ -152,7 +152,7 @@ fn a_member_that_is_marked_dead_but_answers_is_not_to_be_started() {
 fn with_all_nodes_in_standby_the_fix_ends_the_standby() {
     let mut app = fixture::connected_to_standby();
     let held = ["node-1", "node-2", "node-3"].map(|node| (node, Lifecycle::Standby));
-    let mut all = fixture::healthy().cluster;
+    let mut all = fixture::healthy().ctx.cluster;
     fixture::stop_gossip(&mut all, &held);
     app.cluster.nodes = all.nodes;
     let own = app.cluster.nodes[&id("node-1")].status.clone();

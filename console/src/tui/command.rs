@@ -11,12 +11,18 @@ use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use crate::{
     config::clusters::Clusters,
-    tui::{app::ScreenId, keymap::Hint, message::DataOp},
+    tui::{
+        action::{Action, ScreenId},
+        chord::Hint,
+        message::DataOp,
+    },
 };
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum Command {
     Open(ScreenId),
+    /// What a key does on another screen.
+    Act(ScreenId, Action),
     Quit,
     Data(DataOp),
     Locate(String),
@@ -33,6 +39,8 @@ pub enum Command {
     Choose(ChangeVerb),
     /// Opens the plan of a ring change; it is confirmed there.
     Change(Change),
+    /// Plans to remove a dead node, or offers the candidates that can replace it.
+    TakeOutDead(NodeId),
     /// Asks the nodes of both clusters, then for a confirmation.
     Merge(Sides),
     /// Asks for a confirmation. A start without nodes is for all that are in standby.
@@ -74,152 +82,28 @@ const fn spec(
     }
 }
 
+#[rustfmt::skip]
 static SPECS: &[Spec] = &[
-    spec(&["overview"], ":overview", "open a screen", Follow::Nothing),
-    spec(
-        &["members"],
-        ":members",
-        "members and their views",
-        Follow::Nothing,
-    ),
-    spec(
-        &["quorum"],
-        ":quorum",
-        "quorum of every partition",
-        Follow::Nothing,
-    ),
-    spec(&["ring"], ":ring", "partition owners", Follow::Nothing),
-    spec(&["data"], ":data", "read and write keys", Follow::Nothing),
-    spec(&["events"], ":events", "event log", Follow::Nothing),
-    spec(
-        &["procedures"],
-        ":procedures",
-        "restarts and ring changes",
-        Follow::Nothing,
-    ),
-    spec(
-        &["doctor"],
-        ":doctor",
-        "problems and how to fix them",
-        Follow::Nothing,
-    ),
-    spec(
-        &["log"],
-        ":log",
-        "log of the selected node",
-        Follow::Nothing,
-    ),
-    spec(&["help"], ":help", "keys and commands", Follow::Nothing),
     spec(&["get"], ":get KEY", "read a key", Follow::Text),
-    spec(
-        &["put"],
-        ":put KEY VALUE",
-        "write a key: valid JSON as JSON, else text",
-        Follow::Text,
-    ),
-    spec(
-        &["del", "delete"],
-        ":del KEY",
-        "delete a key; asks first",
-        Follow::Text,
-    ),
-    spec(
-        &["locate"],
-        ":locate KEY",
-        "find a key on the ring",
-        Follow::Text,
-    ),
+    spec(&["put"], ":put KEY VALUE", "write a key: valid JSON as JSON, else text", Follow::Text),
+    spec(&["del", "delete"], ":del KEY", "delete a key; asks first", Follow::Text),
+    spec(&["locate"], ":locate KEY", "find a key on the ring", Follow::Text),
     spec(&["node"], ":node ID", "details of a node", Follow::Nodes),
-    spec(
-        &["filter"],
-        ":filter WORDS",
-        "filter the table; alone: show all",
-        Follow::Text,
-    ),
-    spec(
-        &["restart"],
-        ":restart rolling|clean|NODE",
-        "restart all nodes or one; finish|abort: another console's",
-        Follow::Restarts,
-    ),
-    spec(
-        &["drain"],
-        ":drain NODE...",
-        "have nodes forward client requests",
-        Follow::Nodes,
-    ),
-    spec(
-        &["resume"],
-        ":resume NODE...",
-        "have drained nodes serve clients again",
-        Follow::Nodes,
-    ),
-    spec(
-        &["standby"],
-        ":standby NODE...",
-        "restart nodes into standby",
-        Follow::Nodes,
-    ),
-    spec(
-        &["start"],
-        ":start [NODE...]",
-        "end the standby of nodes; alone: of all",
-        Follow::Nodes,
-    ),
-    spec(
-        &["join"],
-        ":join NODE...",
-        "plan to add candidates",
-        Follow::Nodes,
-    ),
-    spec(
-        &["leave"],
-        ":leave NODE",
-        "plan to decommission a live node",
-        Follow::Nodes,
-    ),
-    spec(
-        &["remove"],
-        ":remove NODE",
-        "plan to remove a dead node",
-        Follow::Nodes,
-    ),
-    spec(
-        &["replace"],
-        ":replace DEAD WITH",
-        "plan to replace a dead node",
-        Follow::Nodes,
-    ),
-    spec(
-        &["rebalance"],
-        ":rebalance",
-        "plan to rebalance the members",
-        Follow::Nothing,
-    ),
-    spec(
-        &["cancel"],
-        ":cancel",
-        "plan to cancel the current ring change",
-        Follow::Nothing,
-    ),
-    spec(
-        &["cluster"],
-        ":cluster NAME",
-        "show another cluster of the config file",
-        Follow::Clusters,
-    ),
-    spec(
-        &["retry"],
-        ":retry",
-        "retry the connection now",
-        Follow::Nothing,
-    ),
-    spec(
-        &["freeze"],
-        ":freeze",
-        "freeze or unfreeze the display",
-        Follow::Nothing,
-    ),
+    spec(&["filter"], ":filter WORDS", "filter the table; alone: show all", Follow::Text),
+    spec(&["restart"], ":restart rolling|clean|NODE", "restart all nodes or one; finish|abort: another console's", Follow::Restarts),
+    spec(&["drain"], ":drain NODE...", "have nodes forward client requests", Follow::Nodes),
+    spec(&["resume"], ":resume NODE...", "have drained nodes serve clients again", Follow::Nodes),
+    spec(&["standby"], ":standby NODE...", "restart nodes into standby", Follow::Nodes),
+    spec(&["start"], ":start [NODE...]", "end the standby of nodes; alone: of all", Follow::Nodes),
+    spec(&["join"], ":join NODE...", "plan to add candidates", Follow::Nodes),
+    spec(&["leave"], ":leave NODE", "plan to decommission a live node", Follow::Nodes),
+    spec(&["remove"], ":remove NODE", "plan to remove a dead node", Follow::Nodes),
+    spec(&["replace"], ":replace DEAD WITH", "plan to replace a dead node", Follow::Nodes),
+    spec(&["rebalance"], ":rebalance", "plan to rebalance the members", Follow::Nothing),
+    spec(&["cancel"], ":cancel", "plan to cancel the current ring change", Follow::Nothing),
+    spec(&["cluster"], ":cluster NAME", "show another cluster of the config file", Follow::Clusters),
+    spec(&["retry"], ":retry", "retry the connection now", Follow::Nothing),
+    spec(&["freeze"], ":freeze", "freeze or unfreeze the display", Follow::Nothing),
     spec(&["q", "quit"], ":q", "quit", Follow::Nothing),
 ];
 
@@ -239,11 +123,10 @@ const RESTARTS: [(&str, Command); 5] = [
 
 /// The commands for the help screen.
 pub fn help() -> Vec<Hint> {
-    let hint = |s: &Spec| Hint {
-        keys: s.usage,
-        what: s.what,
-    };
-    SPECS.iter().map(hint).collect()
+    let screens = ScreenId::ALL.into_iter().map(|screen| screen.tab().help);
+    let screens = screens.map(|[.., usage, what]| Hint::new(usage, what));
+    let others = SPECS.iter().map(|s| Hint::new(s.usage, s.what));
+    screens.chain(others).collect()
 }
 
 /// Parses a line; the error says what is expected.
@@ -251,6 +134,11 @@ pub fn parse(line: &str) -> Result<Command, String> {
     let line = line.trim();
     let (name, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
     let rest = rest.trim();
+    match ScreenId::ALL.into_iter().find(|s| s.command() == name) {
+        Some(screen) if rest.is_empty() => return Ok(Command::Open(screen)),
+        Some(_) => return Err(format!(":{name} takes no arguments")),
+        None => {}
+    }
     let Some(spec) = SPECS.iter().find(|s| s.names.contains(&name)) else {
         return Err(format!("no command {name:?}; Tab completes, ? lists them"));
     };
@@ -310,7 +198,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "retry" => Command::RetryNow,
         "freeze" => Command::Freeze,
         "q" => Command::Quit,
-        screen => Command::Open(screen_named(screen).ok_or("no such screen")?),
+        other => return Err(format!("no command {other:?}")),
     })
 }
 
@@ -355,16 +243,14 @@ fn key(text: &str) -> Result<String, String> {
         .map_err(|e| e.to_string())
 }
 
-fn screen_named(name: &str) -> Option<ScreenId> {
-    ScreenId::ALL
-        .into_iter()
-        .find(|s| s.title().eq_ignore_ascii_case(name))
-}
-
 /// The lines that Tab goes through: `line` with each word that completes it.
 pub fn completions(line: &str, nodes: &[NodeId], clusters: &Clusters) -> Vec<String> {
     let (before, words): (&str, Vec<&str>) = match line.split_once(' ') {
-        None => ("", SPECS.iter().flat_map(|s| s.names).copied().collect()),
+        None => {
+            let screens = ScreenId::ALL.map(ScreenId::command);
+            let others = SPECS.iter().flat_map(|s| s.names).copied();
+            ("", screens.into_iter().chain(others).collect())
+        }
         Some((name, typed)) => {
             let spec = SPECS.iter().find(|s| s.names.contains(&name));
             let words = match spec.map(|s| s.follow) {
@@ -495,7 +381,7 @@ mod tests {
                 "{line:?}"
             );
         }
-        assert!(completions("", &nodes, &Clusters::new()).len() > SPECS.len());
+        assert!(completions("", &nodes, &Clusters::new()).len() > help().len());
     }
 
     #[test]

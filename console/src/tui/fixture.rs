@@ -11,8 +11,26 @@ pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
 pub use ringmaster_ops::fixture::*;
 use ringmaster_ops::{fixture as scenes, link::LinkState};
 
-use super::app::{App, LinkChange};
+use super::{
+    app::App,
+    context::{Context, LinkChange},
+};
 use crate::config::{ColorTier, Display};
+
+/// Tests reach the context without naming it: `app.cluster`.
+impl std::ops::Deref for App {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.ctx
+    }
+}
+
+impl std::ops::DerefMut for App {
+    fn deref_mut(&mut self) -> &mut Context {
+        &mut self.ctx
+    }
+}
 
 impl From<Scene> for App {
     fn from(scene: Scene) -> Self {
@@ -20,7 +38,7 @@ impl From<Scene> for App {
             tier: ColorTier::None,
             ascii: false,
         };
-        let mut app = App::new(display, true, utc());
+        let mut app = App::new(Context::new(display, true, utc()));
         app.set_time(scene.now_ms, scene.utc);
         app.link = scene.link;
         app.cluster = scene.cluster;

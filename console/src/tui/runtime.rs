@@ -23,7 +23,6 @@ use ringmaster_ops::{
     procedure::{lease::LEASE_SECONDS, runner::Runner},
     progress::{ProcedureCommand, Progress, Target},
 };
-#[cfg(unix)]
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::{
     sync::{mpsc, watch},
@@ -36,13 +35,14 @@ use crate::{
     exit,
     output::report,
     tui::{
-        app::{App, Tone, key_list::PAGE, update},
-        editor,
+        app::{App, update},
+        context::{Context, Tone},
+        editor, frame,
         message::{
             ChangeAnswer, ChangeOutcome, ChangeRequest, DataAnswer, DataRequest, Effect,
             KeysRequest, Msg,
         },
-        screen,
+        screen::data::key_list::PAGE,
         terminal::Screen,
     },
 };
@@ -139,12 +139,16 @@ impl Loop {
         let epoch = Instant::now();
         let (sender, messages) = mpsc::channel(QUEUE);
         let link = driver::spawn(&settings.endpoints, &client, epoch, sender.clone());
-        let mut app = App::new(settings.display, settings.read_only, Timestamp::now());
-        app.size = screen.size()?;
-        app.clusters.clone_from(&settings.clusters);
-        app.name.clone_from(&settings.name);
+        let mut app = App::new(Context::new(
+            settings.display,
+            settings.read_only,
+            Timestamp::now(),
+        ));
+        app.ctx.size = screen.size()?;
+        app.ctx.clusters.clone_from(&settings.clusters);
+        app.ctx.name.clone_from(&settings.name);
         if !settings.warnings.is_empty() {
-            app.notify(Tone::Warning, settings.warnings.join("; "));
+            app.ctx.notify(Tone::Warning, settings.warnings.join("; "));
         }
         Ok(Self {
             settings,
@@ -211,8 +215,8 @@ impl Loop {
 
     fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
         let (now_ms, utc) = self.now();
-        self.app.set_time(now_ms, utc);
-        screen.draw(|frame| screen::draw(frame, &self.app))?;
+        self.app.ctx.set_time(now_ms, utc);
+        screen.draw(|frame| frame::draw(frame, &self.app))?;
         self.draw_at = None;
         self.drawn = Instant::now();
         Ok(())
@@ -257,9 +261,9 @@ impl Loop {
 
     fn take(&mut self, msg: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
         let (now_ms, utc) = self.now();
-        self.app.set_time(now_ms, utc);
+        self.app.ctx.set_time(now_ms, utc);
         let can_wait = matches!(msg, Msg::Report(_) | Msg::Second);
-        let is_first = self.app.cluster.members.is_none();
+        let is_first = self.app.ctx.cluster.members.is_none();
         let pause = if can_wait && !is_first {
             REPORTS_FRAME
         } else {
@@ -286,7 +290,7 @@ impl Loop {
                     match connect::client(&settings.endpoints, &settings.access) {
                         // ends the connections to the other cluster, and forgets its state
                         Ok(client) => *self = Self::new(settings, client, screen)?,
-                        Err(error) => self.app.notify(Tone::Warning, format!("{error:#}")),
+                        Err(error) => self.app.ctx.notify(Tone::Warning, format!("{error:#}")),
                     }
                 }
             }
@@ -394,7 +398,7 @@ pub fn yank(app: &mut App, screen: &mut Screen, text: &str) -> io::Result<()> {
     // tmux drops the text by default, without a word
     if std::env::var_os("TMUX").is_some() {
         let text = "sent to tmux; if nothing arrives: tmux set -g set-clipboard on, then y again";
-        app.notify(Tone::Info, text);
+        app.ctx.notify(Tone::Info, text);
     }
     Ok(())
 }
@@ -510,16 +514,12 @@ async fn change(
 
 /// Signals that end the console.
 pub struct Signals {
-    #[cfg(unix)]
     interrupt: Signal,
-    #[cfg(unix)]
     terminate: Signal,
-    #[cfg(unix)]
     hangup: Signal,
 }
 
 impl Signals {
-    #[cfg(unix)]
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -529,37 +529,17 @@ impl Signals {
     }
 
     /// Drops a SIGINT that has already arrived.
-    #[cfg(unix)]
     fn ignore_interrupt(&mut self) -> io::Result<()> {
         self.interrupt = signal(SignalKind::interrupt())?;
         Ok(())
     }
 
-    #[cfg(unix)]
     pub async fn next(&mut self) -> exit::Exit {
         tokio::select! {
             _ = self.interrupt.recv() => exit::INTERRUPTED,
             _ = self.terminate.recv() => exit::OK,
             // The terminal is gone.
             _ = self.hangup.recv() => exit::OK,
-        }
-    }
-
-    #[cfg(not(unix))]
-    pub fn new() -> io::Result<Self> {
-        Ok(Self {})
-    }
-
-    #[cfg(not(unix))]
-    fn ignore_interrupt(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-
-    #[cfg(not(unix))]
-    pub async fn next(&mut self) -> exit::Exit {
-        match tokio::signal::ctrl_c().await {
-            Ok(()) => exit::INTERRUPTED,
-            Err(_) => std::future::pending().await,
         }
     }
 }

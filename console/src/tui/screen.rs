@@ -1,179 +1,85 @@
-//! Draws the open screen and the frame around it, in a layout for the terminal's size.
+//! The registry of the screens. Each has one module with its state, keys, hints and drawing.
 //!
-//! Drawing only reads the console's state, and works for every size. All data comes from
-//! `cluster.rs`; each panel shows its age.
+//! A screen imports the context and the view, and never another screen's state.
+//! To add one, write its module, give it a [`ScreenId`], and list it here.
 
-mod change;
 pub mod data;
 pub mod doctor;
-mod events;
-mod footer;
-mod graphs;
-mod header;
+pub mod events;
 pub mod help;
-mod log;
-mod matrix;
-mod member_table;
+mod interface;
+pub mod log;
 pub mod members;
 pub mod overview;
 pub mod procedures;
 pub mod quorum;
-pub mod remote_restart;
 pub mod ring;
-pub mod ring_view;
-mod step;
 #[cfg(test)]
 mod tests;
-mod view;
-mod work;
 
-use ratatui::{Frame, buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_ops::format;
+use crate::tui::{action::ScreenId, keymap::Keymap};
+pub use interface::Screen;
 
-use crate::tui::{
-    app::{self, App, ConfirmAction, PromptKind, ScreenId},
-    theme::Tone,
-    widget::{self, confirm::Confirm, prompt::Prompt, toast::Toast},
-};
-use view::View;
+pub const KEYMAP: Keymap = &[
+    members::KEYS,
+    quorum::KEYS,
+    ring::KEYS,
+    ring::HIGHLIGHT_KEYS,
+    data::KEYS,
+    events::KEYS,
+    log::KEYS,
+    procedures::KEYS,
+    doctor::KEYS,
+];
 
-/// Smaller terminals show only this size.
-pub const MIN_WIDTH: u16 = 60;
-pub const MIN_HEIGHT: u16 = 16;
-
-pub fn draw(frame: &mut Frame, app: &App) {
-    let area = frame.area();
-    let cursor = draw_on(frame.buffer_mut(), area, app);
-    if let Some(cursor) = cursor {
-        frame.set_cursor_position(cursor);
-    }
+#[derive(Debug, Clone, Default)]
+pub struct Screens {
+    pub overview: overview::Overview,
+    pub members: members::MembersState,
+    pub quorum: quorum::QuorumState,
+    pub ring: ring::RingState,
+    pub data: data::DataState,
+    pub events: events::EventsState,
+    pub procedures: procedures::ProceduresState,
+    pub doctor: doctor::DoctorState,
+    pub log: log::LogState,
+    pub help: help::HelpState,
 }
 
-/// Draws into a buffer; returns the position of the terminal's cursor, if it is visible.
-pub fn draw_on(buf: &mut Buffer, area: Rect, app: &App) -> Option<(u16, u16)> {
-    draw_view(buf, area, &View::new(app))
-}
+impl Screens {
+    pub fn new() -> Self {
+        let mut screens = Self::default();
+        screens.help.keymap = KEYMAP;
+        screens
+    }
 
-fn draw_view(buf: &mut Buffer, area: Rect, view: &View) -> Option<(u16, u16)> {
-    if area.width < MIN_WIDTH || area.height < MIN_HEIGHT {
-        let text = format!(
-            "need {MIN_WIDTH}x{MIN_HEIGHT}, have {}x{}",
-            area.width, area.height
-        );
-        widget::draw_line(buf, area, &Line::raw(text));
-        return None;
-    }
-    let (app, theme) = (view.app, &view.theme);
-    let mut rows = widget::Rows::new(area);
-    // low terminals have no rules
-    let ruled = area.height >= 20;
-    header::render(view, buf, rows.take(1));
-    header::tabs(view, buf, rows.take(1));
-    if ruled {
-        widget::rule(buf, rows.take(1), theme);
-    }
-    let below = if ruled { 2 } else { 1 };
-    let body = rows.take(rows.left() - below);
-    if ruled {
-        widget::rule(buf, rows.take(1), theme);
-    }
-    let foot = rows.take(1);
-    screen(view, buf, body);
-    let mut cursor = None;
-    match &app.prompt {
-        Some(prompt) => cursor = draw_prompt(view, prompt, buf, foot),
-        None => footer::render(view, buf, foot),
-    }
-    if let Some(toast) = app.toast.as_ref().filter(|t| t.until_ms > app.now_ms) {
-        let tone = match toast.tone {
-            app::Tone::Info => Tone::Good,
-            app::Tone::Warning => Tone::Warn,
-            app::Tone::Error => Tone::Bad,
-        };
-        let text = &toast.text;
-        Toast { text, tone }.render(buf, body, theme);
-    }
-    if let Some(confirm) = &app.confirm {
-        cursor = draw_confirm(view, confirm, buf, body);
-    }
-    if theme.is_ascii() {
-        widget::to_ascii(buf, area);
-    }
-    cursor
-}
-
-fn screen(view: &View, buf: &mut Buffer, area: Rect) {
-    match view.app.screen {
-        ScreenId::Help => help::draw(view, buf, area),
-        ScreenId::Doctor => doctor::draw(view, buf, area),
-        ScreenId::Procedures => procedures::draw(view, buf, area),
-        _ if view.is_empty() => overview::draw_never_connected(view, buf, area),
-        ScreenId::Overview => overview::draw(view, buf, area),
-        ScreenId::Members => members::draw(view, buf, area),
-        ScreenId::Quorum => quorum::draw(view, buf, area),
-        ScreenId::Ring => ring::draw(view, buf, area),
-        ScreenId::Data => data::draw(view, buf, area),
-        ScreenId::Events => events::draw(view, buf, area),
-        ScreenId::Log => log::draw(view, buf, area),
-    }
-}
-
-fn draw_prompt(
-    view: &View,
-    prompt: &app::Prompt,
-    buf: &mut Buffer,
-    area: Rect,
-) -> Option<(u16, u16)> {
-    let edited;
-    let lead = match prompt.kind {
-        PromptKind::Command => ":",
-        PromptKind::Filter => "/",
-        PromptKind::Locate => "key ",
-        PromptKind::Value => {
-            let key = view.app.data.edit.as_ref().map_or("", |edit| &edit.key);
-            edited = format!("{} = ", format::truncate(&format::printable(key), 24, "…"));
-            &edited
+    pub fn get(&self, id: ScreenId) -> &dyn Screen {
+        match id {
+            ScreenId::Overview => &self.overview,
+            ScreenId::Members => &self.members,
+            ScreenId::Quorum => &self.quorum,
+            ScreenId::Ring => &self.ring,
+            ScreenId::Data => &self.data,
+            ScreenId::Events => &self.events,
+            ScreenId::Procedures => &self.procedures,
+            ScreenId::Doctor => &self.doctor,
+            ScreenId::Log => &self.log,
+            ScreenId::Help => &self.help,
         }
-    };
-    let hint = match (&prompt.error, prompt.kind) {
-        (Some(error), _) => error.as_str(),
-        (None, PromptKind::Command) => "Tab complete   Enter run   Esc cancel",
-        (None, PromptKind::Value) => "Enter write   Esc cancel",
-        (None, PromptKind::Filter) if view.app.screen == ScreenId::Data => {
-            "the start of the keys   Esc clear"
-        }
-        (None, PromptKind::Filter) => "text  !not  ~fuzzy  column:text   Esc clear",
-        (None, PromptKind::Locate) => "Enter show on the ring   Esc cancel",
-    };
-    let ghost = prompt.ghost();
-    let widget = Prompt {
-        lead,
-        text: prompt.input.value(),
-        cursor: prompt.input.cursor(),
-        ghost: &ghost,
-        hint,
-    };
-    widget.render(buf, area, &view.theme)
-}
-
-fn draw_confirm(
-    view: &View,
-    confirm: &app::Confirm,
-    buf: &mut Buffer,
-    area: Rect,
-) -> Option<(u16, u16)> {
-    let mut effects = confirm.effects.clone();
-    if let ConfirmAction::Delete { key, .. } = &confirm.action
-        && effects.is_empty()
-    {
-        effects.push(format!("Deletes {key}"));
     }
-    let widget = Confirm {
-        title: &confirm.title,
-        effects,
-        word: &confirm.expected,
-        typed: confirm.input.value(),
-        refused: confirm.error.as_deref(),
-    };
-    widget.render(buf, area, &view.theme)
+
+    pub fn get_mut(&mut self, id: ScreenId) -> &mut dyn Screen {
+        match id {
+            ScreenId::Overview => &mut self.overview,
+            ScreenId::Members => &mut self.members,
+            ScreenId::Quorum => &mut self.quorum,
+            ScreenId::Ring => &mut self.ring,
+            ScreenId::Data => &mut self.data,
+            ScreenId::Events => &mut self.events,
+            ScreenId::Procedures => &mut self.procedures,
+            ScreenId::Doctor => &mut self.doctor,
+            ScreenId::Log => &mut self.log,
+            ScreenId::Help => &mut self.help,
+        }
+    }
 }

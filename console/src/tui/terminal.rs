@@ -134,15 +134,9 @@ fn hook_panics() {
     }));
 }
 
-#[cfg(unix)]
 fn stop_self() -> io::Result<()> {
     use rustix::process::{Signal, kill_current_process_group};
     // Signals the whole process group, as the terminal does for Ctrl+Z outside raw mode: the shell
     // waits until every process of the job has stopped, including other parts of a pipeline.
     kill_current_process_group(Signal::TSTP).map_err(io::Error::from)
-}
-
-#[cfg(not(unix))]
-fn stop_self() -> io::Result<()> {
-    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
-use anyhow::Context;
+use anyhow::Context as _;
 use crossterm::event::EventStream;
 use futures_util::StreamExt;
 use ringmaster_ops::{bundle::Bundle, cluster::log::NodeLog, link::IS_FILE};
@@ -17,10 +17,11 @@ use crate::{
     exit::{self, Exit},
     output::report,
     tui::{
-        app::{App, Tone, update},
+        app::{App, update},
+        context::{Context, Tone},
+        frame,
         message::Effect,
         runtime::{Signals, input, yank},
-        screen,
         terminal::Screen,
     },
 };
@@ -47,26 +48,26 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
 /// A dashboard that shows the bundle. Its clock stands still.
 fn dashboard(bundle: &Bundle, display: Display) -> App {
     let (cluster, at) = bundle.replay();
-    let mut app = App::new(display, true, at.utc);
-    app.set_time(at.now_ms, at.utc);
-    app.link = bundle.link();
-    app.cluster = cluster;
+    let mut app = App::new(Context::new(display, true, at.utc));
+    app.ctx.set_time(at.now_ms, at.utc);
+    app.ctx.link = bundle.link();
+    app.ctx.cluster = cluster;
     app
 }
 
 async fn show(mut app: App) -> anyhow::Result<Exit> {
     let mut screen = Screen::enter().context("the dashboard needs a terminal")?;
-    app.size = screen.size()?;
+    app.ctx.size = screen.size()?;
     let mut keys = EventStream::new();
     let mut signals = Signals::new()?;
     let mut seconds = interval(Duration::from_millis(SECOND_MS));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        screen.draw(|frame| screen::draw(frame, &app))?;
+        screen.draw(|frame| frame::draw(frame, &app))?;
         let event = tokio::select! {
             event = keys.next() => event,
             end = signals.next() => return Ok(end),
-            _ = seconds.tick(), if app.toast.is_some() => {
+            _ = seconds.tick(), if app.ctx.toast.is_some() => {
                 age_notification(&mut app);
                 continue;
             }
@@ -82,13 +83,13 @@ async fn show(mut app: App) -> anyhow::Result<Exit> {
                 Effect::Suspend => screen.suspend()?,
                 Effect::Yank(text) => yank(&mut app, &mut screen, &text)?,
                 Effect::Log { node, .. } => {
-                    let logs = &mut app.cluster.logs;
+                    let logs = &mut app.ctx.cluster.logs;
                     logs.entry(node).or_insert_with(|| NodeLog {
                         problem: Some("it is not in this file".to_owned()),
                         ..NodeLog::default()
                     });
                 }
-                _ => app.notify(Tone::Warning, IS_FILE),
+                _ => app.ctx.notify(Tone::Warning, IS_FILE),
             }
         }
     }
@@ -96,11 +97,11 @@ async fn show(mut app: App) -> anyhow::Result<Exit> {
 
 /// The clock of the screens stands still, but a notification must not stay.
 fn age_notification(app: &mut App) {
-    if let Some(toast) = &mut app.toast {
+    if let Some(toast) = &mut app.ctx.toast {
         toast.until_ms = toast.until_ms.saturating_sub(SECOND_MS);
     }
-    let now_ms = app.now_ms;
-    app.toast.take_if(|toast| toast.until_ms <= now_ms);
+    let now_ms = app.ctx.now_ms;
+    app.ctx.toast.take_if(|toast| toast.until_ms <= now_ms);
 }
 
 #[cfg(test)]

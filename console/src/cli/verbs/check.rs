@@ -178,19 +178,19 @@ mod tests {
     };
 
     use super::*;
-    use crate::tui::{app::App, fixture};
+    use crate::tui::{app::App, context::Context, fixture};
 
     /// In every state that the tests know, the dashboard, the doctor, `check` and `status` say the same.
     #[test]
     fn all_verdicts_agree() {
         for (name, app) in fixture::all() {
-            let App {
+            let Context {
                 cluster,
                 link,
                 now_ms,
                 utc,
                 ..
-            } = &app;
+            } = &app.ctx;
             let findings = diagnose(cluster, link, *now_ms, *utc);
             let Some(verdict) = Verdict::of(cluster, &findings, *now_ms) else {
                 continue;

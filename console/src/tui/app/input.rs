@@ -2,77 +2,93 @@
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ringmaster_ops::format::is_unsafe_for_terminal;
+use ringmaster_shared::{id::NodeId, member::MemberStatus};
 use tui_input::{Input, InputRequest};
 
-use super::{App, Prompt, PromptKind, Tone, act, edit, write};
-use crate::tui::{command, message::Effect};
+use super::{App, act};
+use crate::tui::{
+    command,
+    context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
+    screen::data::edit,
+};
 
-/// Longest line that can be typed or pasted, characters.
-pub(super) const LINE_MAX: usize = 8 * 1024;
 /// Typed commands kept in the history.
 const HISTORY_MAX: usize = 100;
 
-pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) -> Vec<Effect> {
+pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
     let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
     match key.code {
         KeyCode::Esc => cancel(app),
         _ if ctrl_c => cancel(app),
-        KeyCode::Enter => return enter(app),
+        KeyCode::Enter => enter(app),
         KeyCode::Tab => complete(app),
         KeyCode::Up => recall(app, true),
         KeyCode::Down => recall(app, false),
         _ => {
-            let Some(prompt) = &mut app.prompt else {
-                return Vec::new();
+            let Some(prompt) = &mut app.ctx.prompt else {
+                return;
             };
             edit(&mut prompt.input, key);
             changed(app);
         }
     }
-    Vec::new()
 }
 
 /// Closes the prompt and clears its filter or located key.
 fn cancel(app: &mut App) {
-    let Some(prompt) = app.prompt.take() else {
+    let Some(prompt) = app.ctx.prompt.take() else {
         return;
     };
     match prompt.kind {
         PromptKind::Command => {}
-        PromptKind::Value => app.data.edit = None,
-        PromptKind::Filter => app.set_filter(""),
-        PromptKind::Locate => app.ring.located = None,
+        PromptKind::Value => app.screens.data.edit = None,
+        PromptKind::Filter => set_filter(app, ""),
+        PromptKind::Locate => app.screens.ring.located = None,
     }
 }
 
-fn enter(app: &mut App) -> Vec<Effect> {
-    let Some(prompt) = app.prompt.take() else {
-        return Vec::new();
+fn enter(app: &mut App) {
+    let Some(prompt) = app.ctx.prompt.take() else {
+        return;
     };
     let line = prompt.input.value().to_owned();
     let result = match prompt.kind {
         PromptKind::Filter => {
-            app.set_filter(&line);
-            Ok(Vec::new())
+            set_filter(app, &line);
+            Ok(())
         }
-        PromptKind::Locate if line.is_empty() => Ok(Vec::new()),
-        PromptKind::Locate => app.locate(&line).map(|()| Vec::new()),
-        PromptKind::Value => edit::write_edit(app, &line),
-        PromptKind::Command if line.trim().is_empty() => Ok(Vec::new()),
+        PromptKind::Locate if line.is_empty() => Ok(()),
+        PromptKind::Locate => app.screens.ring.locate(&app.ctx, &line),
+        PromptKind::Value => {
+            let allowed = app.ctx.may_write();
+            allowed.and_then(|()| edit::write_value(&mut app.screens.data, &mut app.ctx, &line))
+        }
+        PromptKind::Command if line.trim().is_empty() => Ok(()),
         PromptKind::Command => {
             remember(app, &line);
             command::parse(&line).and_then(|command| act::run(app, command))
         }
     };
-    result.unwrap_or_else(|why| {
+    if let Err(why) = result {
         // The line stays, so that the operator can correct it.
-        app.prompt = Some(Prompt {
+        app.ctx.prompt = Some(Prompt {
             error: Some(why.clone()),
             ..prompt
         });
-        app.notify(Tone::Warning, why);
-        Vec::new()
-    })
+        app.ctx.notify(Tone::Warning, why);
+    }
+}
+
+fn set_filter(app: &mut App, text: &str) {
+    let screen = app.screens.get_mut(app.ctx.screen);
+    screen.set_filter(&mut app.ctx, text);
+}
+
+/// Node IDs for completion; nodes that left come last.
+fn node_ids(app: &App) -> Vec<NodeId> {
+    let mut rows = rows::all_members(app.ctx.shown());
+    rows.sort_by_key(|r| r.status == Some(MemberStatus::Left));
+    rows.into_iter().map(|r| r.id).collect()
 }
 
 fn remember(app: &mut App, line: &str) {
@@ -84,29 +100,30 @@ fn remember(app: &mut App, line: &str) {
 }
 
 fn recall(app: &mut App, older: bool) {
-    let is_command = app.prompt.as_ref().map(|p| p.kind) == Some(PromptKind::Command);
-    if !is_command || app.history.is_empty() {
+    let prompt = app
+        .ctx
+        .prompt
+        .as_mut()
+        .filter(|p| p.kind == PromptKind::Command);
+    let Some((prompt, last)) = prompt.zip(app.history.len().checked_sub(1)) else {
         return;
-    }
-    let last = app.history.len() - 1;
-    let at = match (app.recalled, older) {
+    };
+    let at = match (prompt.recalled, older) {
         (None, true) => Some(last),
         (Some(at), true) => Some(at.saturating_sub(1)),
         (Some(at), false) if at < last => Some(at + 1),
         (None | Some(_), false) => None,
     };
-    app.recalled = at;
+    prompt.recalled = at;
     let line = at.and_then(|at| app.history.get(at)).cloned();
-    if let Some(prompt) = &mut app.prompt {
-        prompt.input = Input::new(line.unwrap_or_default());
-    }
+    prompt.input = Input::new(line.unwrap_or_default());
     changed(app);
 }
 
 /// The next line among those that complete what was typed.
 fn complete(app: &mut App) {
-    let (nodes, clusters) = (act::node_ids(app), app.clusters.clone());
-    let Some(prompt) = &mut app.prompt else {
+    let (nodes, clusters) = (node_ids(app), app.ctx.clusters.clone());
+    let Some(prompt) = &mut app.ctx.prompt else {
         return;
     };
     if prompt.kind != PromptKind::Command {
@@ -127,8 +144,8 @@ fn complete(app: &mut App) {
 
 /// Updates the completion, and applies filters and searches while the operator types.
 fn changed(app: &mut App) {
-    let nodes = act::node_ids(app);
-    let Some(prompt) = &mut app.prompt else {
+    let nodes = node_ids(app);
+    let Some(prompt) = &mut app.ctx.prompt else {
         return;
     };
     let line = prompt.input.value().to_owned();
@@ -136,19 +153,18 @@ fn changed(app: &mut App) {
     prompt.typed = None;
     prompt.choices = match prompt.kind {
         PromptKind::Command if !line.is_empty() => {
-            command::completions(&line, &nodes, &app.clusters)
+            command::completions(&line, &nodes, &app.ctx.clusters)
         }
         _ => Vec::new(),
     };
     match prompt.kind {
         PromptKind::Command | PromptKind::Value => {}
-        PromptKind::Filter => app.set_filter(&line),
+        PromptKind::Filter => set_filter(app, &line),
         PromptKind::Locate => {
-            let failed = app.locate(&line).err();
-            if let Some(why) = failed {
-                app.ring.located = None;
+            if let Err(why) = app.screens.ring.locate(&app.ctx, &line) {
+                app.screens.ring.located = None;
                 if !line.is_empty()
-                    && let Some(prompt) = &mut app.prompt
+                    && let Some(prompt) = &mut app.ctx.prompt
                 {
                     prompt.error = Some(why);
                 }
@@ -157,37 +173,33 @@ fn changed(app: &mut App) {
     }
 }
 
-pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) -> Vec<Effect> {
+pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
     let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
     if key.code == KeyCode::Esc || ctrl_c {
-        app.confirm = None;
-        return Vec::new();
+        app.ctx.confirm = None;
+        return;
     }
-    let Some(confirm) = &mut app.confirm else {
-        return Vec::new();
+    let Some(confirm) = &mut app.ctx.confirm else {
+        return;
     };
     if key.code != KeyCode::Enter {
         edit(&mut confirm.input, key);
         confirm.error = None;
-        return Vec::new();
+        return;
     }
     let typed = confirm.input.value().trim();
     if !confirm.expected.is_empty() && typed != confirm.expected {
         confirm.error = Some(format!("type exactly: {}", confirm.expected));
-        return Vec::new();
+        return;
     }
     let action = confirm.action.clone();
-    match write::confirmed(app, &action) {
-        Ok(effects) => {
-            app.confirm = None;
-            effects
-        }
+    match act::confirmed(app, action) {
+        Ok(()) => app.ctx.confirm = None,
         Err(why) => {
-            if let Some(confirm) = &mut app.confirm {
+            if let Some(confirm) = &mut app.ctx.confirm {
                 confirm.error = Some(why.clone());
             }
-            app.notify(Tone::Warning, why);
-            Vec::new()
+            app.ctx.notify(Tone::Warning, why);
         }
     }
 }
@@ -195,21 +207,21 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) -> Vec<Effect> {
 /// Inserts pasted text into the prompt. Confirmations must be typed, and pasted text never triggers
 /// key bindings.
 pub(super) fn paste(app: &mut App, text: &str) {
-    if app.confirm.is_some() {
-        app.notify(Tone::Info, "confirmations must be typed, not pasted");
-        return;
+    if app.ctx.confirm.is_some() {
+        return app
+            .ctx
+            .notify(Tone::Info, "confirmations must be typed, not pasted");
     }
-    let Some(prompt) = &mut app.prompt else {
+    let Some(prompt) = &mut app.ctx.prompt else {
         return;
     };
     let text = text.trim_end();
     if prompt.input.value().len() + text.len() > LINE_MAX {
         let size = ringmaster_ops::format::bytes(LINE_MAX as u64);
-        app.notify(
+        return app.ctx.notify(
             Tone::Warning,
             format!("too long to paste: a line has at most {size}"),
         );
-        return;
     }
     // as JSON, a value keeps the characters that a line cannot show
     let text = if prompt.kind == PromptKind::Value {
@@ -219,11 +231,10 @@ pub(super) fn paste(app: &mut App, text: &str) {
     };
     if let Some(c) = text.chars().find(|c| is_unsafe_for_terminal(*c)) {
         let code = u32::from(c);
-        app.notify(
+        return app.ctx.notify(
             Tone::Warning,
             format!("not pasted: the text has the invisible character U+{code:04X}"),
         );
-        return;
     }
     for c in text.chars() {
         prompt.input.handle(InputRequest::InsertChar(c));

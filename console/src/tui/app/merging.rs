@@ -5,32 +5,34 @@ use ringmaster_ops::{
     merge::{ON_BOTH_SIDES, Plan, Sides},
 };
 use ringmaster_shared::id::NodeId;
-use tui_input::Input;
 
-use super::{App, Confirm, ConfirmAction, Tone, write};
-use crate::tui::message::Effect;
+use crate::tui::{
+    context::{Confirm, ConfirmAction, Context, Tone},
+    message::Effect,
+};
 
 /// Asks the nodes of both clusters for the plan.
-pub(super) fn ask(app: &mut App, sides: Sides) -> Result<Vec<Effect>, String> {
-    write::may_start(app)?;
-    app.notify(Tone::Info, "asking the nodes of both clusters");
-    Ok(vec![Effect::PlanMerge(sides)])
+pub(super) fn ask(ctx: &mut Context, sides: Sides) -> Result<(), String> {
+    ctx.may_start()?;
+    ctx.notify(Tone::Info, "asking the nodes of both clusters");
+    ctx.effects.push(Effect::PlanMerge(sides));
+    Ok(())
 }
 
 /// Opens the confirmation, unless the operator has begun something else.
-pub(super) fn planned(app: &mut App, sides: Sides, plan: Result<Plan, String>) {
+pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String>) {
     let plan = match plan {
         Ok(plan) => plan,
-        Err(why) => return app.notify(Tone::Error, format!("no plan to merge: {why}")),
+        Err(why) => return ctx.notify(Tone::Error, format!("no plan to merge: {why}")),
     };
-    if app.confirm.is_some() || app.prompt.is_some() {
+    if ctx.confirm.is_some() || ctx.prompt.is_some() {
         return;
     }
     let pending = plan.steps.iter().filter(|step| step.is_pending());
     let nodes: Vec<&NodeId> = pending.map(|step| &step.node_id).collect();
     if nodes.is_empty() {
         let text = "nothing to merge: these nodes are in one cluster";
-        return app.notify(Tone::Info, text);
+        return ctx.notify(Tone::Info, text);
     }
     let mut effects = vec![format!(
         "one after the other, these nodes push their data into it and join it: {}",
@@ -41,18 +43,14 @@ pub(super) fn planned(app: &mut App, sides: Sides, plan: Result<Plan, String>) {
     effects.extend(
         left_out.map(|node| format!("{node} does not answer: data that only it has stays there")),
     );
-    app.confirm = Some(Confirm {
-        title: format!(
-            "Merge into the cluster of {}",
-            sides.into.first().map_or("", String::as_str)
-        ),
-        effects,
-        expected: format!("merge {}", format::plural(nodes.len(), "node")),
-        input: Input::default(),
-        error: None,
-        action: ConfirmAction::Merge {
-            plan,
-            into: sides.into,
-        },
-    });
+    let title = format!(
+        "Merge into the cluster of {}",
+        sides.into.first().map_or("", String::as_str)
+    );
+    let expected = format!("merge {}", format::plural(nodes.len(), "node"));
+    let action = ConfirmAction::Merge {
+        plan,
+        into: sides.into,
+    };
+    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
 }

@@ -7,56 +7,54 @@ use ringmaster_ops::{
     snapshot::can_spare,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
-use tui_input::Input;
 
-use super::{App, Confirm, ConfirmAction, Tone};
+use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
 
 /// Asks whether to give `order` to `nodes`; without any, to all nodes in standby.
-pub(super) fn ask(app: &mut App, order: NodeOrder, mut nodes: Vec<NodeId>) -> Result<(), String> {
-    app.may_write()?;
+pub(super) fn ask(
+    ctx: &mut Context,
+    order: NodeOrder,
+    mut nodes: Vec<NodeId>,
+) -> Result<(), String> {
+    ctx.may_write()?;
     if nodes.is_empty() {
-        nodes = held(app);
+        nodes = held(ctx);
         if nodes.is_empty() {
             return Err("no node is in standby".to_owned());
         }
     }
     // the only member of a cluster may be drained anyway
-    let members = app.cluster.topology.as_ref().map_or(0, |t| t.members.len());
-    let is_spare = |id: &NodeId| can_spare(app.cluster.serving_with(id, app.now_ms), &nodes);
+    let members = ctx.cluster.topology.as_ref().map_or(0, |t| t.members.len());
+    let is_spare = |id: &NodeId| can_spare(ctx.cluster.serving_with(id, ctx.now_ms), &nodes);
     let may_drain = members <= 1 || nodes.iter().all(is_spare);
     if matches!(order, NodeOrder::Drain { .. }) && !may_drain {
         let names = format::names(&nodes);
         return Err(format!("without {names}, no node would answer clients"));
     }
-    let targets: Result<Vec<Target>, String> = nodes.iter().map(|id| target(app, id)).collect();
+    let targets: Result<Vec<Target>, String> = nodes.iter().map(|id| target(ctx, id)).collect();
     let names = format::names(&nodes);
-    let effects = effects(app, &order, &nodes);
+    let effects = effects(ctx, &order, &nodes);
     // what interrupts a replica has to be typed
     let expected = if order.interrupts() {
         format!("{} {}", order.verb(), words(&nodes))
     } else {
         String::new()
     };
-    app.confirm = Some(Confirm {
-        title: format!("{} {names}", capital(order.verb())),
-        effects,
-        expected,
-        input: Input::default(),
-        error: None,
-        action: ConfirmAction::Order {
-            order,
-            targets: targets?,
-        },
-    });
+    let title = format!("{} {names}", capital(order.verb()));
+    let action = ConfirmAction::Order {
+        order,
+        targets: targets?,
+    };
+    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
     Ok(())
 }
 
 /// What the dialog says, and again when it is confirmed.
-pub(super) fn effects(app: &App, order: &NodeOrder, nodes: &[NodeId]) -> Vec<String> {
+pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec<String> {
     let mut effects = vec![format!("{}: {}", format::names(nodes), order.effect())];
     if order.interrupts() {
-        effects.push(match &app.cluster.topology {
-            Some(ring) => effect_on_clients(app.cluster.serving().lost_without(ring, nodes)),
+        effects.push(match &ctx.cluster.topology {
+            Some(ring) => effect_on_clients(ctx.cluster.serving().lost_without(ring, nodes)),
             None => "the ring is not known, so neither is the effect on the quorum".to_owned(),
         });
     }
@@ -74,17 +72,17 @@ fn capital(word: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-fn held(app: &App) -> Vec<NodeId> {
-    let answers = app.cluster.nodes.iter();
+fn held(ctx: &Context) -> Vec<NodeId> {
+    let answers = ctx.cluster.nodes.iter();
     let held = answers.filter(|(_, node)| {
-        let own = node.answer(app.now_ms);
+        let own = node.answer(ctx.now_ms);
         own.is_some_and(|own| own.node.lifecycle == Lifecycle::Standby)
     });
     held.map(|(id, _)| id.clone()).collect()
 }
 
-fn target(app: &App, id: &NodeId) -> Result<Target, String> {
-    let node = app.cluster.nodes.get(id);
+fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
+    let node = ctx.cluster.nodes.get(id);
     let node = node.ok_or_else(|| format!("unknown node {id}"))?;
     if let Some(error) = &node.error {
         return Err(format!("{id} does not answer: {}", error.message));
@@ -95,12 +93,12 @@ fn target(app: &App, id: &NodeId) -> Result<Target, String> {
     })
 }
 
-pub(super) fn answered(app: &mut App, answers: Vec<(NodeId, Result<String, String>)>) {
+pub(super) fn answered(ctx: &mut Context, answers: Vec<(NodeId, Result<String, String>)>) {
     let all_well = answers.iter().all(|(_, answer)| answer.is_ok());
     let each = answers.into_iter().map(|(id, answer)| {
         let text = answer.unwrap_or_else(|why| why);
         format!("{id} {text}")
     });
     let text = each.collect::<Vec<_>>().join("; ");
-    app.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
+    ctx.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
 }

@@ -1,202 +1,180 @@
-//! The keys on the left; on the right the value, the siblings and the replicas of the selected one.
+//! The key browser: reads, edits and deletes keys.
 
 mod answer;
+mod draw;
+pub mod edit;
+pub mod key_list;
+pub mod operation;
 
-use ratatui::{
-    buffer::Buffer,
-    layout::{Constraint, Layout, Rect},
-    text::{Line, Span},
+use std::collections::VecDeque;
+
+use jiff::Timestamp;
+use ratatui::{buffer::Buffer, layout::Rect};
+use ringmaster_client::{Outcome, admin::Condition};
+
+use super::interface::{
+    Action, Char, Code, Command, Context, Footer, KeyCode, Keys, SELECT, Screen, ScreenId, View, on,
 };
-use std::time::Duration;
-
-use ringmaster_ops::format;
-
-use super::view::View;
 use crate::tui::{
-    app::{self, key_list::KEYS_MAX, screens::DataLine},
-    theme::Tone,
-    widget::{self, Freshness, Rows},
+    context::{PromptKind, Tone},
+    message::{DataAnswer, DataOp, DataRequest},
+    scroll::Scroll,
 };
+use key_list::KeyList;
 
-/// Operations below the value.
-const HISTORY_MAX: u16 = 4;
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], bindings: &[
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "read the selected key")),
+    on(&[Char('/')], Action::Search, ("/", "only keys with a prefix")),
+    on(&[Char('e')], Action::EditKey, ("e", "edit the value")),
+    on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
+    on(&[Char('x')], Action::DeleteKey, ("x", "delete the key; asks first")),
+    on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
+    on(&[Char('o')], Action::GetKey, ("o", "read another key")),
+    on(&[Char('p')], Action::PutKey, ("p", "write another key")),
+]};
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let log = view.app.data.log.len() as u16;
-    let history = match log.min(HISTORY_MAX) {
-        // with its heading, and an empty line above
-        n if n > 0 && area.height >= 18 => n + 2,
-        _ => 0,
-    };
-    let (rest, wide) = (Constraint::Fill(1), (area.width * 2 / 5).min(56));
-    let [above, below] = Layout::vertical([rest, Constraint::Length(history)]).areas(area);
-    let columns = Layout::horizontal([Constraint::Length(wide), rest]).spacing(1);
-    let [keys, details] = columns.areas(above);
-    draw_keys(view, buf, keys);
-    draw_details(view, buf, details);
-    draw_log(view, buf, below);
+#[derive(Debug, Clone, Default)]
+pub struct DataState {
+    pub list: KeyList,
+    /// The selected key, which need not be in the list. Empty without one.
+    pub key: String,
+    pub in_flight: Option<InFlight>,
+    pub answer: Option<Answered>,
+    /// The displayed one of several siblings.
+    pub sibling: usize,
+    /// The last write of some keys, where it failed. `e` opens its value again.
+    pub failed: VecDeque<FailedWrite>,
+    pub edit: Option<Edit>,
+    /// A text that the editor left and that is not valid yet.
+    pub draft: Option<Edit>,
+    /// Earlier operations, newest last.
+    pub log: VecDeque<DataLine>,
+    pub scroll: Scroll,
 }
 
-fn draw_keys(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let data = &view.app.data;
-    let list = &data.list;
-    let mut rows = Rows::new(area);
-    let age = |read: u64| Duration::from_millis(view.app.now_ms.saturating_sub(read));
-    let fresh = Freshness {
-        age: list.read_ms.map(age),
-        stale: false,
-    };
-    let more = if list.is_complete || list.keys.is_empty() {
-        ""
-    } else {
-        "+"
-    };
-    let prefix = match list.prefix.as_str() {
-        "" => String::new(),
-        prefix => format!(" of {}", format::printable(prefix)),
-    };
-    let title = match list.keys.len() {
-        0 => format!("Keys{prefix}"),
-        1 if more.is_empty() => format!("1 key{prefix}"),
-        n => format!("{}{more} keys{prefix}", format::count(n as u64)),
-    };
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    let note = if let Some(failure) = &list.failure {
-        Some((Tone::Warn, format!("{} {}", theme.glyphs.warn, failure.why)))
-    } else if list.keys.len() >= KEYS_MAX {
-        let text = format!("{} / shows more with a prefix", theme.glyphs.sort_down);
-        Some((Tone::Quiet, text))
-    } else if list.keys.is_empty() && list.is_complete {
-        Some((Tone::Quiet, "none".to_owned()))
-    } else {
+impl Screen for DataState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        let key = self.key.clone();
+        match action {
+            // single lines and half pages select a key, whole pages scroll its value
+            Action::Step(by) if by.abs() >= ctx.page() => self.scroll.by(by),
+            Action::Step(by) | Action::Edge(by) => self.move_selection(by),
+            Action::Search => ctx.ask(PromptKind::Filter, &self.list.prefix),
+            Action::Enter if key.is_empty() => ctx.ask(PromptKind::Command, "get "),
+            Action::DeleteKey if key.is_empty() => ctx.ask(PromptKind::Command, "del "),
+            Action::GetKey => ctx.ask(PromptKind::Command, "get "),
+            Action::PutKey => ctx.ask(PromptKind::Command, "put "),
+            Action::Enter => return Some(Command::Data(DataOp::Get { key })),
+            Action::DeleteKey => return Some(Command::Data(DataOp::Delete { key, expects: None })),
+            Action::EditKey | Action::EditFile => {
+                let place = if action == Action::EditKey {
+                    EditIn::Prompt
+                } else {
+                    EditIn::Editor
+                };
+                let result = edit::edit(self, ctx, place);
+                ctx.warn_on(result);
+            }
+            Action::NextSibling => operation::next_sibling(self, ctx),
+            _ => {}
+        }
         None
-    };
-    let room = usize::from(rows.left()).saturating_sub(usize::from(note.is_some()));
-    let selected = list.row(&data.key);
-    let around = selected.unwrap_or_else(|row| row);
-    let lowest = list.keys.len().saturating_sub(room);
-    let from = around.saturating_sub(room / 2).min(lowest);
-    let width = usize::from(area.width).saturating_sub(3);
-    for (row, key) in list.keys.iter().enumerate().skip(from).take(room) {
-        let (cursor, style) = if selected == Ok(row) {
-            (theme.glyphs.select, theme.bold())
-        } else {
-            (" ", theme.plain())
-        };
-        let key = format::truncate(&format::printable(key), width, theme.glyphs.ellipsis);
-        let line = vec![Span::raw(format!("{cursor} ")), Span::styled(key, style)];
-        rows.line(buf, &Line::from(line));
     }
-    if let Some((tone, text)) = note {
-        let text = format::truncate(&format::printable(&text), width, theme.glyphs.ellipsis);
-        rows.line(buf, &Line::styled(format!("  {text}"), theme.style(tone)));
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[
+            SELECT,
+            (Action::Enter, "Enter", "read"),
+            (Action::Search, "/", "prefix"),
+            (Action::EditKey, "e", "edit"),
+            (Action::DeleteKey, "x", "delete"),
+            (Action::PutKey, "p", "new"),
+        ]
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        draw::draw(view, self, buf, area);
+    }
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        let has_prefix = !self.list.prefix.is_empty();
+        self.set_prefix("");
+        has_prefix
+    }
+
+    fn selection(&self, _: &Context) -> Option<String> {
+        self.copied()
+    }
+
+    fn set_filter(&mut self, _: &mut Context, text: &str) {
+        self.set_prefix(text);
+    }
+
+    fn poll(&mut self, ctx: &mut Context, _: bool) {
+        let request = key_list::next_page(self, ctx);
+        ctx.effects.extend(request);
+    }
+
+    fn reload(&mut self) {
+        self.list.reload();
     }
 }
 
-fn draw_details(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let data = &view.app.data;
-    let mut rows = Rows::new(area);
-    let shown = data.displayed();
-    if data.key.is_empty() || (data.answer.is_none() && data.in_flight.is_none()) {
-        draw_intro(view, buf, &mut rows);
-        return;
-    }
-    let age = |received: u64| Duration::from_millis(view.app.now_ms.saturating_sub(received));
-    let room = usize::from(area.width).saturating_sub(12);
-    let key = format::truncate(&format::printable(&data.key), room, theme.glyphs.ellipsis);
-    match shown {
-        Some(answered) => {
-            let fresh = Freshness {
-                age: Some(age(answered.received_ms)),
-                stale: false,
-            };
-            widget::heading(buf, rows.take(1), key, fresh, theme);
-        }
-        None => rows.line(buf, &Line::styled(format!(" {key}"), theme.bold())),
-    }
-    if let Some(flight) = &data.in_flight {
-        let text = format!(
-            " {} {} {} … {}",
-            theme.glyphs.busy,
-            flight.request.op.verb(),
-            format::printable(flight.request.op.key()),
-            format::age(age(flight.since_ms))
-        );
-        rows.line(buf, &Line::styled(text, theme.style(Tone::Busy)));
-    }
-    match shown {
-        Some(answered) => answer::draw(view, &answered.answer, buf, rows.rest()),
-        None if data.in_flight.is_none() => {
-            rows.line(buf, &Line::styled(" Enter reads it", theme.quiet()));
-        }
-        None => {}
-    }
+#[derive(Debug, Clone, PartialEq)]
+pub struct FailedWrite {
+    pub op: DataOp,
+    /// The node refused it because the key had changed since the operator read it.
+    pub is_conflict: bool,
+    pub left: Outcome,
 }
 
-fn draw_intro(view: &View, buf: &mut Buffer, rows: &mut Rows) {
-    let theme = &view.theme;
-    let line = |command: &str, what: &str| {
-        Line::from(vec![
-            Span::styled(format!(" {}", format::left(command, 23)), theme.bold()),
-            Span::styled(what.to_owned(), theme.quiet()),
-        ])
-    };
-    rows.skip(1);
-    rows.lines(
-        buf,
-        [
-            line("Enter", "read the key"),
-            line("/", "keys with a prefix"),
-            line(":get user:42", "any key"),
-            line(":put user:42 {\"n\": 1}", "JSON or text"),
-            line(":del user:42", "asks first"),
-        ],
-    );
-    if view.app.read_only {
-        rows.skip(1);
-        let text = if view.app.link.is_file {
-            " this is a file: it has no keys"
-        } else {
-            " read-only: put and del are refused"
-        };
-        rows.line(buf, &Line::styled(text, theme.quiet()));
-    }
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum EditIn {
+    /// The line at the bottom.
+    Prompt,
+    /// The operator's own editor.
+    Editor,
 }
 
-fn draw_log(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    if area.height < 3 {
-        return;
-    }
-    let mut rows = Rows::new(area);
-    rows.skip(1);
-    rows.line(buf, &Line::styled(" History", theme.bold()));
-    let room = usize::from(rows.left());
-    let width = usize::from(area.width);
-    let line = |l: &DataLine| {
-        let (time, took) = (
-            format::event_time(l.at, view.app.utc),
-            format!("  {} ms", l.took_ms),
-        );
-        // width of the other columns, and one free cell on the right
-        let rest = time.len() + took.len() + 36;
-        let summary = width.saturating_sub(rest);
-        let summary = format::truncate(&l.summary, summary, theme.glyphs.ellipsis);
-        let (glyph, tone) = match l.tone {
-            app::Tone::Info => (theme.glyphs.good, Tone::Good),
-            app::Tone::Warning => (theme.glyphs.warn, Tone::Warn),
-            app::Tone::Error => (theme.glyphs.bad, Tone::Bad),
-        };
-        Line::from(vec![
-            Span::styled(format!(" {time}  "), theme.quiet()),
-            Span::styled(format!("{glyph} "), theme.style(tone)),
-            Span::raw(format::left(l.verb, 4)),
-            Span::raw(format::left(&format::printable(&l.key), 24)),
-            Span::raw(format!("  {summary}")),
-            Span::styled(took, theme.quiet()),
-        ])
-    };
-    rows.lines(buf, view.app.data.log.iter().rev().take(room).map(line));
+/// A value that the operator edits; fixed when it opens.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Edit {
+    pub key: String,
+    /// The text at the start.
+    pub text: String,
+    /// The stored value, if it is displayed.
+    pub stored: Option<String>,
+    pub expects: Option<Condition>,
+}
+
+/// An operation that has not been answered yet.
+#[derive(Debug, Clone, PartialEq)]
+pub struct InFlight {
+    pub request: DataRequest,
+    /// Open the value when it arrives.
+    pub edits: Option<EditIn>,
+    /// Console clock.
+    pub since_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub struct Answered {
+    pub answer: DataAnswer,
+    pub at: Timestamp,
+    /// Console clock.
+    pub received_ms: u64,
+}
+
+/// An entry in the history of data operations.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DataLine {
+    pub at: Timestamp,
+    pub verb: &'static str,
+    pub key: String,
+    /// A warning if the operation failed but may have taken effect.
+    pub tone: Tone,
+    /// One short sentence.
+    pub summary: String,
+    pub took_ms: u64,
 }

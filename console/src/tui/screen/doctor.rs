@@ -1,6 +1,8 @@
 //! The doctor's findings: a line for each, and the selected one with its cause, the evidence, what to do,
 //! and the keys that do it.
 
+mod state;
+
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
@@ -9,49 +11,83 @@ use ratatui::{
 };
 use ringmaster_ops::{doctor::Finding, format};
 
-use super::view::View;
-use crate::tui::remedy::Remedies;
+use super::interface::{
+    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, SELECT, Screen, ScreenId,
+    View, on,
+};
 use crate::tui::{
-    remedy,
+    remedy::{self, Remedies},
     theme::Tone,
     widget::{self, Rows},
 };
+pub use state::DoctorState;
 
 /// Lines of evidence, and lines of one of them.
 const EVIDENCE_MAX: usize = 8;
 /// Cells of a command that `y` copies.
 const COMMAND_SHOWN: usize = 28;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let fresh = view.fresh(view.cluster.status.as_ref());
-    let title = match view.findings.len() {
-        0 if view.is_empty() => "Doctor".to_owned(),
-        0 => "Doctor: no problems found".to_owned(),
-        n => format!("Doctor: {}", format::plural(n, "finding")),
-    };
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    rows.skip(1);
-    let selected = view.app.doctor.position(&view.findings);
-    let Some(finding) = view.findings.get(selected) else {
-        rows.lines(buf, passed_checks(view));
-        return;
-    };
-    // one finding needs no list
-    if view.findings.len() > 1 {
-        let room = usize::from(rows.left() / 3).max(2);
-        draw_list(view, buf, &mut rows, (selected, room));
-        rows.skip(1);
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Doctor", screens: &[ScreenId::Doctor], bindings: &[
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "do what the finding proposes")),
+    on(&[Char('t')], Action::Alternative, ("t", "take the other way")),
+]};
+
+impl Screen for DoctorState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by @ (-1 | 1)) | Action::Edge(by) => state::select(self, ctx, by),
+            Action::Step(by) => self.details.by(by),
+            Action::Enter => return state::proposal(self, ctx, 0),
+            Action::Alternative => return state::proposal(self, ctx, 1),
+            _ => {}
+        }
+        None
     }
-    let keys = key_line(finding, view);
-    let lines = finding_lines(view, finding, usize::from(area.width));
-    // the keys follow the text; notifications cover the last row of the screen
-    let room = rows.left().saturating_sub(2);
-    let details = rows.take(room.min(lines.len() as u16));
-    draw_details(view, buf, details, lines);
-    rows.skip(1);
-    rows.line(buf, &keys);
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[SELECT, (Action::Yank, "y", "copy the command"), BACK]
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        let theme = &view.theme;
+        let mut rows = Rows::new(area);
+        let fresh = view.fresh(view.cluster.status.as_ref());
+        let title = match view.findings.len() {
+            0 if view.is_empty() => "Doctor".to_owned(),
+            0 => "Doctor: no problems found".to_owned(),
+            n => format!("Doctor: {}", format::plural(n, "finding")),
+        };
+        widget::heading(buf, rows.take(1), title, fresh, theme);
+        rows.skip(1);
+        let selected = self.position(&view.findings);
+        let Some(finding) = view.findings.get(selected) else {
+            rows.lines(buf, passed_checks(view));
+            return;
+        };
+        // one finding needs no list
+        if view.findings.len() > 1 {
+            let room = usize::from(rows.left() / 3).max(2);
+            draw_list(view, buf, &mut rows, (selected, room));
+            rows.skip(1);
+        }
+        let keys = key_line(finding, view);
+        let lines = finding_lines(view, finding, usize::from(area.width));
+        // the keys follow the text; notifications cover the last row of the screen
+        let room = rows.left().saturating_sub(2);
+        let details = rows.take(room.min(lines.len() as u16));
+        draw_details(view, self, buf, details, lines);
+        rows.skip(1);
+        rows.line(buf, &keys);
+    }
+
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        state::commands(self, ctx)
+    }
+
+    fn needs_cluster(&self) -> bool {
+        false
+    }
 }
 
 /// The titles around the selected one; the last line counts those that are hidden below.
@@ -64,7 +100,7 @@ fn draw_list(view: &View, buf: &mut Buffer, rows: &mut Rows, (selected, room): (
     for (i, finding) in all.iter().enumerate().skip(from).take(room) {
         let mark = theme.severity(finding.severity);
         let since = finding.since.map_or(String::new(), |t| {
-            format!("{}  ", format::age(format::between(t, view.app.utc)))
+            format!("{}  ", format::age(format::between(t, view.ctx.utc)))
         });
         let (cursor, style) = if i == selected {
             (theme.glyphs.select, theme.bold())
@@ -90,7 +126,13 @@ fn draw_list(view: &View, buf: &mut Buffer, rows: &mut Rows, (selected, room): (
     }
 }
 
-fn draw_details(view: &View, buf: &mut Buffer, area: Rect, lines: Vec<Line<'static>>) {
+fn draw_details(
+    view: &View,
+    state: &DoctorState,
+    buf: &mut Buffer,
+    area: Rect,
+    lines: Vec<Line<'static>>,
+) {
     let theme = &view.theme;
     let mut room = usize::from(area.height);
     if lines.len() > room {
@@ -98,7 +140,7 @@ fn draw_details(view: &View, buf: &mut Buffer, area: Rect, lines: Vec<Line<'stat
         room = room.saturating_sub(1);
     }
     let last = lines.len().saturating_sub(room);
-    let top = view.app.doctor.details.clamped(last);
+    let top = state.details.clamped(last);
     let more = lines.len().saturating_sub(top + room);
     Rows::new(area).lines(buf, lines.into_iter().skip(top).take(room));
     if more > 0 {
@@ -143,10 +185,10 @@ fn finding_lines(view: &View, finding: &Finding, width: usize) -> Vec<Line<'stat
     let theme = &view.theme;
     let mark = theme.severity(finding.severity);
     let since = finding.since.map(|t| {
-        let ago = format::age(format::between(t, view.app.utc));
+        let ago = format::age(format::between(t, view.ctx.utc));
         format!(
             "   since {} UTC, {ago}",
-            format::event_time(t, view.app.utc)
+            format::event_time(t, view.ctx.utc)
         )
     });
     let room = width.saturating_sub(4);

@@ -19,47 +19,105 @@ use ringmaster_shared::{
     id::NodeId,
 };
 
-use super::view::View;
+use super::interface::{
+    Action, Char, Command, Context, Footer, Keys, MOVE, Screen, ScreenId, View, on,
+};
 use crate::tui::{
-    app::{LinkChange, filter::Filter, moment::time_of},
+    context::{LinkChange, PromptKind, moment::time_of},
+    filter::Filter,
     widget::{self, Rows},
 };
 
 /// A first connection within this time counts as immediate.
 const FIRST_MS: u64 = 2_000;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let state = &view.app.events;
-    let mut rows = Rows::new(area);
-    let shown = filtered(view);
-    let room = usize::from(area.height.saturating_sub(1));
-    // stops at the oldest page
-    let back = state.back.min(shown.len().saturating_sub(room));
-    let title = title(view, shown.len(), back);
-    let fresh = view.fresh(view.cluster.members.as_ref());
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    let body = rows.rest();
-    if shown.is_empty() {
-        let text = if entries(view).is_empty() {
-            " No events yet."
-        } else {
-            " No event matches."
-        };
-        rows.line(buf, &Line::styled(text, theme.quiet()));
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Events", screens: &[ScreenId::Events], bindings: &[
+    on(&[Char('/')], Action::Search, ("/", "filter")),
+    on(&[Char('s')], Action::Sort, ("s", "minimum severity")),
+]};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct EventsState {
+    filter: String,
+    /// Only events at least this severe.
+    least: Option<Severity>,
+    /// Lines between the newest event and the lowest one shown; 0 follows.
+    back: usize,
+}
+
+impl Screen for EventsState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by) | Action::Edge(by) => {
+                let most = ctx.shown().events.len().saturating_sub(1);
+                self.back = self.back.saturating_add_signed(-by).min(most);
+            }
+            Action::Search => ctx.ask(PromptKind::Filter, &self.filter),
+            Action::Sort => {
+                self.least = match self.least {
+                    None | Some(Severity::Info) => Some(Severity::Warning),
+                    Some(Severity::Warning) => Some(Severity::Error),
+                    Some(Severity::Error) => None,
+                };
+                self.back = 0;
+            }
+            _ => {}
+        }
+        None
     }
-    let page = shown.iter().rev().skip(back).take(room);
-    rows.fill_upwards(
-        buf,
-        page.map(|entry| entry.lines(view, usize::from(area.width), 3)),
-    );
-    if fresh.stale {
-        widget::dim(buf, body);
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[
+            MOVE,
+            (Action::Search, "/", "filter"),
+            (Action::Sort, "s", "severity"),
+        ]
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        let theme = &view.theme;
+        let mut rows = Rows::new(area);
+        let shown = filtered(view, self);
+        let room = usize::from(area.height.saturating_sub(1));
+        // stops at the oldest page
+        let back = self.back.min(shown.len().saturating_sub(room));
+        let title = title(view, self, shown.len(), back);
+        let fresh = view.fresh(view.cluster.members.as_ref());
+        widget::heading(buf, rows.take(1), title, fresh, theme);
+        let body = rows.rest();
+        if shown.is_empty() {
+            let text = if entries(view).is_empty() {
+                " No events yet."
+            } else {
+                " No event matches."
+            };
+            rows.line(buf, &Line::styled(text, theme.quiet()));
+        }
+        let page = shown.iter().rev().skip(back).take(room);
+        rows.fill_upwards(
+            buf,
+            page.map(|entry| entry.lines(view, usize::from(area.width), 3)),
+        );
+        if fresh.stale {
+            widget::dim(buf, body);
+        }
+    }
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        !std::mem::take(&mut self.filter).is_empty()
+    }
+
+    fn set_filter(&mut self, _: &mut Context, text: &str) {
+        text.clone_into(&mut self.filter);
+    }
+
+    fn shows_moment(&self) -> bool {
+        true
     }
 }
 
-fn title(view: &View, shown: usize, back: usize) -> String {
-    let state = &view.app.events;
+fn title(view: &View, state: &EventsState, shown: usize, back: usize) -> String {
     let all = entries(view).len();
     let mut parts = vec![if shown < all {
         let all = format::count(all as u64);
@@ -75,7 +133,7 @@ fn title(view: &View, shown: usize, back: usize) -> String {
     if !state.filter.is_empty() {
         parts.push(format!("filter /{}", state.filter));
     }
-    parts.push(if let Some(moment) = view.app.moment {
+    parts.push(if let Some(moment) = view.ctx.moment {
         format!("until {}", format::clock(time_of(moment)))
     } else if back == 0 {
         "following".to_owned()
@@ -154,7 +212,7 @@ impl Entry {
     /// `12:04:17   ✖ node-3: …`
     pub(super) fn brief(&self, view: &View) -> Line<'static> {
         let mark = view.theme.severity(self.severity);
-        let time = format::event_time(self.time, view.app.utc);
+        let time = format::event_time(self.time, view.ctx.utc);
         Line::from(vec![
             Span::styled(format!(" {}", format::left(&time, 11)), view.theme.quiet()),
             Span::styled(format!(" {} ", mark.glyph), view.theme.style(mark.tone)),
@@ -166,7 +224,7 @@ impl Entry {
     pub(super) fn lines(&self, view: &View, width: usize, lines_max: usize) -> Vec<Line<'static>> {
         let theme = &view.theme;
         let mark = theme.severity(self.severity);
-        let time = format::event_time(self.time, view.app.utc);
+        let time = format::event_time(self.time, view.ctx.utc);
         let code_width = if width < 100 { 17 } else { 20 };
         let mut head = vec![
             Span::styled(format!(" {time}  "), theme.quiet()),
@@ -190,7 +248,7 @@ impl Entry {
 
 /// All events up to the moment that is shown, oldest first.
 pub(super) fn entries(view: &View) -> Vec<Entry> {
-    let off = view.cluster.clocks_off(view.app.now_ms, view.app.utc);
+    let off = view.cluster.clocks_off(view.ctx.now_ms, view.ctx.utc);
     let mut events: Vec<Event> = view.cluster.events.iter().cloned().collect();
     // otherwise those of a node whose clock is ahead would hide newer ones
     for event in &mut events {
@@ -202,11 +260,11 @@ pub(super) fn entries(view: &View) -> Vec<Entry> {
     }
     events.sort_by_key(|event| event.time);
     let events = folded(events.iter()).into_iter();
-    let links = view.app.link_log.iter().map(Entry::of_link);
+    let links = view.ctx.link_log.iter().map(Entry::of_link);
     let mut all: Vec<Entry> = events.chain(links).collect();
     // stable: events of equal time keep their order of arrival
     all.sort_by_key(|e| e.time);
-    if let Some(moment) = view.app.moment {
+    if let Some(moment) = view.ctx.moment {
         all.retain(|e| e.time < time_of(moment + 1));
     }
     all
@@ -221,8 +279,7 @@ fn folded<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Entry> {
     merged(events).into_iter().map(entry).collect()
 }
 
-fn filtered(view: &View) -> Vec<Entry> {
-    let state = &view.app.events;
+fn filtered(view: &View, state: &EventsState) -> Vec<Entry> {
     let filter = Filter::parse(&state.filter);
     let mut entries = entries(view);
     entries.retain(|e| {

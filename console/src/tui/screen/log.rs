@@ -9,11 +9,17 @@ use ringmaster_ops::{cluster::log::NodeLog, format};
 use ringmaster_shared::{
     api::log::{LogLevel, LogLine},
     event::Severity,
+    id::NodeId,
 };
 
-use super::view::View;
+use super::interface::{
+    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, Screen, ScreenId,
+    View, on,
+};
 use crate::tui::{
-    app::{filter::Filter, moment::time_of},
+    context::{PromptKind, moment::time_of, rows::all_members},
+    filter::Filter,
+    message::Effect,
     theme::Tone,
     widget::{self, Rows},
 };
@@ -21,40 +27,139 @@ use crate::tui::{
 /// Lines of the screen for one of the log.
 const WRAPPED_MAX: usize = 4;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let Some(node) = view.app.logged_node() else {
-        return;
-    };
-    let unread = NodeLog::default();
-    let log = view.cluster.logs.get(&node).unwrap_or(&unread);
-    let mut rows = Rows::new(area);
-    let shown = filtered(view, log);
-    let heading = rows.take(1);
-    if let Some(problem) = &log.problem {
-        let problem = format::printable(problem);
-        let text = if log.lines.is_empty() {
-            format!(" The log cannot be read: {problem}")
-        } else {
-            format!(" No new lines: {problem}")
-        };
-        rows.line(buf, &Line::styled(text, view.theme.style(Tone::Warn)));
-    }
-    // stops at the oldest page
-    let room = usize::from(rows.left());
-    let back = view.app.log.back.min(shown.len().saturating_sub(room));
-    let title = format!("Log of {node}: {}", title(view, log, shown.len(), back));
-    let fresh = view.fresh(log.process.as_ref());
-    widget::heading(buf, heading, title, fresh, &view.theme);
-    if shown.is_empty() && !log.lines.is_empty() {
-        rows.line(buf, &Line::styled(" No line matches.", view.theme.quiet()));
-    }
-    let page = shown.into_iter().rev().skip(back).take(room);
-    let width = usize::from(area.width);
-    rows.fill_upwards(buf, page.map(|line| lines(view, line, width)));
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Log", screens: &[ScreenId::Log], bindings: &[
+    on(&[Char('/')], Action::Search, ("/", "filter")),
+    on(&[Char('s')], Action::Sort, ("s", "all lines, warnings, or errors")),
+    on(&[Code(KeyCode::Tab), Char('n')], Action::NextNode, ("Tab n", "next node")),
+]};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogState {
+    filter: String,
+    /// Only lines at least this grave.
+    least: Option<LogLevel>,
+    /// Lines between the newest one and the lowest one shown; 0 follows.
+    back: usize,
+    /// The node whose log was open after the last message.
+    followed: Option<NodeId>,
 }
 
-fn title(view: &View, log: &NodeLog, shown: usize, back: usize) -> String {
-    let state = &view.app.log;
+impl Screen for LogState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        let node = logged_node(ctx);
+        match action {
+            Action::Step(by) | Action::Edge(by) => {
+                let log = node.and_then(|id| ctx.shown().logs.get(&id));
+                let most = log.map_or(0, |log| log.lines.len().saturating_sub(1));
+                self.back = self.back.saturating_add_signed(-by).min(most);
+            }
+            Action::Search => ctx.ask(PromptKind::Filter, &self.filter),
+            Action::Sort => {
+                self.least = match self.least {
+                    None => Some(LogLevel::Warn),
+                    Some(LogLevel::Warn) => Some(LogLevel::Error),
+                    Some(_) => None,
+                };
+                self.back = 0;
+            }
+            Action::NextNode => {
+                let rows = all_members(ctx.shown());
+                let here = rows.iter().position(|row| Some(&row.id) == node.as_ref());
+                let next = rows.get(here.map_or(0, |at| at + 1)).or(rows.first());
+                ctx.table.selected = next.map(|row| row.id.clone());
+                self.back = 0;
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[
+            MOVE,
+            (Action::NextNode, "Tab", "next node"),
+            (Action::Search, "/", "filter"),
+            (Action::Sort, "s", "level"),
+            BACK,
+        ]
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        let Some(node) = logged_node(view.ctx) else {
+            return;
+        };
+        let unread = NodeLog::default();
+        let log = view.cluster.logs.get(&node).unwrap_or(&unread);
+        let mut rows = Rows::new(area);
+        let shown = filtered(view, self, log);
+        let heading = rows.take(1);
+        if let Some(problem) = &log.problem {
+            let problem = format::printable(problem);
+            let text = if log.lines.is_empty() {
+                format!(" The log cannot be read: {problem}")
+            } else {
+                format!(" No new lines: {problem}")
+            };
+            rows.line(buf, &Line::styled(text, view.theme.style(Tone::Warn)));
+        }
+        // stops at the oldest page
+        let room = usize::from(rows.left());
+        let back = self.back.min(shown.len().saturating_sub(room));
+        let title = format!(
+            "Log of {node}: {}",
+            title(view, self, log, shown.len(), back)
+        );
+        let fresh = view.fresh(log.process.as_ref());
+        widget::heading(buf, heading, title, fresh, &view.theme);
+        if shown.is_empty() && !log.lines.is_empty() {
+            rows.line(buf, &Line::styled(" No line matches.", view.theme.quiet()));
+        }
+        let page = shown.into_iter().rev().skip(back).take(room);
+        let width = usize::from(area.width);
+        rows.fill_upwards(buf, page.map(|line| lines(view, line, width)));
+    }
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        !std::mem::take(&mut self.filter).is_empty()
+    }
+
+    fn set_filter(&mut self, _: &mut Context, text: &str) {
+        text.clone_into(&mut self.filter);
+    }
+
+    fn poll(&mut self, ctx: &mut Context, is_second: bool) {
+        let node = logged_node(ctx).filter(|_| ctx.screen == ScreenId::Log);
+        if is_second || node != self.followed {
+            let request = node.clone().and_then(|node| read(ctx, node));
+            ctx.effects.extend(request);
+        }
+        self.followed = node;
+    }
+
+    fn shows_moment(&self) -> bool {
+        true
+    }
+}
+
+/// The selected node, or else the connected one.
+fn logged_node(ctx: &Context) -> Option<NodeId> {
+    let members = ctx.shown().members.as_ref();
+    let connected = members.map(|known| &known.value.current_node);
+    ctx.table.selected.as_ref().or(connected).cloned()
+}
+
+/// The request for the new lines of a node.
+fn read(ctx: &Context, node: NodeId) -> Option<Effect> {
+    let rows = all_members(&ctx.cluster);
+    Some(Effect::Log {
+        endpoint: rows.into_iter().find(|row| row.id == node)?.address,
+        after: ctx.cluster.logs.get(&node).and_then(|log| log.last),
+        node,
+    })
+}
+
+fn title(view: &View, state: &LogState, log: &NodeLog, shown: usize, back: usize) -> String {
     let all = log.lines.len();
     let mut parts = vec![if shown < all {
         format!("{} of {}", shown, format::plural(all, "line"))
@@ -69,7 +174,7 @@ fn title(view: &View, log: &NodeLog, shown: usize, back: usize) -> String {
     if !state.filter.is_empty() {
         parts.push(format!("filter /{}", state.filter));
     }
-    parts.push(if let Some(moment) = view.app.moment {
+    parts.push(if let Some(moment) = view.ctx.moment {
         format!("until {}", format::clock(time_of(moment)))
     } else if back == 0 {
         "following".to_owned()
@@ -80,10 +185,9 @@ fn title(view: &View, log: &NodeLog, shown: usize, back: usize) -> String {
 }
 
 /// Up to the moment that is shown, oldest first.
-fn filtered<'a>(view: &View, log: &'a NodeLog) -> Vec<&'a LogLine> {
-    let state = &view.app.log;
+fn filtered<'a>(view: &View, state: &LogState, log: &'a NodeLog) -> Vec<&'a LogLine> {
     let filter = Filter::parse(&state.filter);
-    let until = view.app.moment.map(|moment| time_of(moment + 1));
+    let until = view.ctx.moment.map(|moment| time_of(moment + 1));
     let lines = log.lines.iter().filter(|line| {
         until.is_none_or(|until| line.timestamp < until)
             && state.least.is_none_or(|least| line.level <= least)
@@ -119,7 +223,7 @@ fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
     } else {
         theme.plain()
     };
-    let time = format::event_time(line.timestamp, view.app.utc);
+    let time = format::event_time(line.timestamp, view.ctx.utc);
     let head = vec![
         Span::styled(format!(" {time} "), theme.quiet()),
         Span::styled(format!("{glyph} "), style),

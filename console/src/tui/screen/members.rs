@@ -1,5 +1,8 @@
 //! The members, the details of one member, and the membership views.
 
+mod matrix;
+mod views;
+
 use ratatui::{
     buffer::Buffer,
     layout::{Constraint, Layout, Rect},
@@ -8,20 +11,32 @@ use ratatui::{
 use ringmaster_ops::{
     cluster::{HISTORY_SAMPLES, NodeRecord},
     format,
+    order::NodeOrder,
 };
 use ringmaster_shared::{
-    api::health::GossipHealth,
-    member::{Load, MemberStatus},
+    api::{health::GossipHealth, ring::Change},
+    id::NodeId,
+    member::{Lifecycle, Load, MemberStatus},
 };
 
 use super::{
-    events, graphs, matrix,
-    member_table::{MemberTable, mark},
-    overview::filter_line,
-    view::View,
+    events,
+    interface::{
+        Action, BACK, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, SELECT,
+        Screen, ScreenId, View, on,
+    },
 };
 use crate::tui::{
-    app::rows::MemberRow,
+    action::NodeAction,
+    context::{
+        PromptKind,
+        rows::{self, MemberRow},
+    },
+    panel::{
+        graphs,
+        member_table::{MemberTable, filter_line, mark},
+    },
+    scroll::Scroll,
     theme::{Theme, Tone},
     widget::{self, Rows, spark},
 };
@@ -29,56 +44,212 @@ use crate::tui::{
 /// Rows that the details of a node with problems take.
 const DETAILS_HEIGHT: u16 = 16;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    if view.app.members.matrix {
-        return matrix::draw(view, buf, area, true);
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Members", screens: &[ScreenId::Overview, ScreenId::Members], bindings: &[
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "open the node")),
+    on(&[Char('/')], Action::Search, ("/", "filter")),
+    on(&[Code(KeyCode::Left)], Action::Sideways(-1), ("←", "sort column to the left")),
+    on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "sort column to the right")),
+    on(&[Char('s')], Action::Sort, ("s", "sort; again: reverse")),
+    on(&[Char('S')], Action::Reverse, ("S", "reverse the order")),
+    on(&[Char('w')], Action::Matrix, ("w", "membership views, full screen")),
+    on(&[Char('R')], Action::OnNode(NodeAction::Restart), ("R", "restart the node; asks first")),
+    on(&[Char('D')], Action::OnNode(NodeAction::Drain), ("D", "drain or resume the node; asks first")),
+    on(&[Char('X')], Action::OnNode(NodeAction::TakeOut), ("X", "plan to take the node out of the ring")),
+]};
+
+pub const TABLE: Footer = &[
+    SELECT,
+    (Action::Enter, "Enter", "node"),
+    (Action::Open(ScreenId::Log), "l", "log"),
+    (Action::Search, "/", "filter"),
+    (Action::Sort, "s", "sort"),
+    (Action::Matrix, "w", "views"),
+    COMMAND,
+];
+pub const NODE: Footer = &[
+    SELECT,
+    (Action::Open(ScreenId::Log), "l", "log"),
+    (Action::OnNode(NodeAction::Restart), "R", "restart"),
+    (Action::OnNode(NodeAction::Drain), "D", "drain"),
+    (Action::OnNode(NodeAction::TakeOut), "X", "take out"),
+    BACK,
+];
+pub const DRAINED_NODE: Footer = &[
+    SELECT,
+    (Action::Open(ScreenId::Log), "l", "log"),
+    (Action::OnNode(NodeAction::Drain), "D", "resume"),
+    (Action::OnNode(NodeAction::Restart), "R", "restart"),
+    (Action::OnNode(NodeAction::TakeOut), "X", "take out"),
+    BACK,
+];
+pub const DOWN_NODE: Footer = &[
+    SELECT,
+    (Action::Open(ScreenId::Log), "l", "log"),
+    (Action::OnNode(NodeAction::TakeOut), "X", "take out"),
+    BACK,
+];
+pub const MATRIX: Footer = &[MOVE, (Action::Matrix, "w", "table"), BACK];
+
+#[derive(Debug, Clone, Default)]
+pub struct MembersState {
+    /// The node whose details are open.
+    pub open: Option<NodeId>,
+    /// Whether the matrix of membership views is full screen.
+    pub matrix: bool,
+    /// Scroll positions of the matrix.
+    rows: Scroll,
+    columns: Scroll,
+}
+
+impl Screen for MembersState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by) if self.matrix => self.rows.by(by),
+            Action::Edge(by) if self.matrix => self.rows.edge(by),
+            Action::Sideways(by) if self.matrix => self.columns.by(by),
+            // Open details follow the selection.
+            Action::Step(by) if self.open.is_some() => {
+                select(ctx, by);
+                self.open.clone_from(&ctx.table.selected);
+            }
+            Action::Enter => {
+                if ctx.table.selected.is_none() {
+                    select(ctx, 0);
+                }
+                self.open.clone_from(&ctx.table.selected);
+                self.matrix = false;
+                ctx.open(ScreenId::Members);
+            }
+            // From Overview the key always opens the matrix.
+            Action::Matrix => self.matrix = ctx.open(ScreenId::Members) || !self.matrix,
+            _ => return act_on_table(ctx, action),
+        }
+        None
     }
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let fresh = view.fresh(view.cluster.members.as_ref());
-    let members = view.cluster.members.as_ref().map(|m| &m.value);
-    let title = members.map_or("Members".to_owned(), |m| {
-        format!(
-            "{}, {} alive (view of {})",
-            format::plural(m.total_members, "member"),
-            m.alive_members,
-            m.current_node
-        )
-    });
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    let table = MemberTable::new(view);
-    let room = (rows.left() / 2).max(3);
-    let place = rows.take(table.height().min(room));
-    table.render(view, buf, place);
-    if fresh.stale {
-        widget::dim(buf, place);
+
+    fn hints(&self, ctx: &Context) -> Footer {
+        let selected = ctx.table.selected.as_ref();
+        match selected.and_then(|id| ctx.shown().member(id)) {
+            _ if self.matrix => MATRIX,
+            _ if self.open.is_none() => TABLE,
+            Some(member) if !member.status.is_reachable() => DOWN_NODE,
+            Some(member) if member.lifecycle == Lifecycle::Draining => DRAINED_NODE,
+            _ => NODE,
+        }
     }
-    if let Some(line) = filter_line(view, &table) {
-        rows.line(buf, &line);
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        if self.matrix {
+            return matrix::draw(view, self, buf, area, true);
+        }
+        let theme = &view.theme;
+        let mut rows = Rows::new(area);
+        let fresh = view.fresh(view.cluster.members.as_ref());
+        let members = view.cluster.members.as_ref().map(|m| &m.value);
+        let title = members.map_or("Members".to_owned(), |m| {
+            format!(
+                "{}, {} alive (view of {})",
+                format::plural(m.total_members, "member"),
+                m.alive_members,
+                m.current_node
+            )
+        });
+        widget::heading(buf, rows.take(1), title, fresh, theme);
+        let table = MemberTable::new(view);
+        let room = (rows.left() / 2).max(3);
+        let place = rows.take(table.height().min(room));
+        table.render(view, buf, place);
+        if fresh.stale {
+            widget::dim(buf, place);
+        }
+        if let Some(line) = filter_line(view, &table) {
+            rows.line(buf, &line);
+        }
+        match table.selected().and_then(|row| why(view, row)) {
+            Some(line) => rows.line(buf, &line),
+            None => rows.skip(1),
+        }
+        let is_roomy = View::is_roomy(area);
+        let graphs = graphs::height(area);
+        let has_graphs = is_roomy && rows.left() >= graphs + DETAILS_HEIGHT;
+        if let (Some(row), true) = (table.selected(), has_graphs) {
+            graphs::draw(view, buf, rows.take(graphs), Some(&row.id));
+        }
+        let rest = rows.rest();
+        if self.open.is_some() && !is_roomy {
+            draw_detail(view, buf, rest, table.selected(), has_graphs);
+        } else if rest.width >= 100 {
+            // leaves the rest of the width to the matrix
+            let left = (rest.width / 2).min(100);
+            let columns = [Constraint::Length(left), Constraint::Fill(1)];
+            let [detail, right] = Layout::horizontal(columns).areas(rest);
+            draw_detail(view, buf, detail, table.selected(), has_graphs);
+            matrix::draw(view, self, buf, right, false);
+        } else {
+            matrix::draw(view, self, buf, rest, false);
+        }
     }
-    match table.selected().and_then(|row| why(view, row)) {
-        Some(line) => rows.line(buf, &line),
-        None => rows.skip(1),
+
+    fn back(&mut self, ctx: &mut Context) -> bool {
+        std::mem::take(&mut self.matrix)
+            || self.open.take().is_some()
+            || !std::mem::take(&mut ctx.table.filter).is_empty()
     }
-    let is_roomy = View::is_roomy(area);
-    let graphs = graphs::height(area);
-    let has_graphs = is_roomy && rows.left() >= graphs + DETAILS_HEIGHT;
-    if let (Some(row), true) = (table.selected(), has_graphs) {
-        graphs::draw(view, buf, rows.take(graphs), Some(&row.id));
+
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        ctx.table.selected.as_ref().map(ToString::to_string)
     }
-    let rest = rows.rest();
-    if view.app.members.open.is_some() && !is_roomy {
-        draw_detail(view, buf, rest, table.selected(), has_graphs);
-    } else if rest.width >= 100 {
-        // leaves the rest of the width to the matrix
-        let left = (rest.width / 2).min(100);
-        let columns = [Constraint::Length(left), Constraint::Fill(1)];
-        let [detail, right] = Layout::horizontal(columns).areas(rest);
-        draw_detail(view, buf, detail, table.selected(), has_graphs);
-        matrix::draw(view, buf, right, false);
-    } else {
-        matrix::draw(view, buf, rest, false);
+
+    fn shows_moment(&self) -> bool {
+        true
     }
+}
+
+/// Handles the keys of the member table, which Overview has too.
+pub(super) fn act_on_table(ctx: &mut Context, action: Action) -> Option<Command> {
+    let table = &mut ctx.table;
+    match action {
+        Action::Step(by) | Action::Edge(by) => select(ctx, by),
+        Action::Sideways(by) => table.sort = table.sort.moved(by),
+        Action::Sort | Action::Reverse => table.descending = !table.descending,
+        Action::Search => ctx.ask(PromptKind::Filter, &ctx.table.filter.clone()),
+        Action::OnNode(wanted) => return order_selected(ctx, wanted),
+        _ => {}
+    }
+    None
+}
+
+/// Moves the selection by rows.
+fn select(ctx: &mut Context, by: isize) {
+    let rows = rows::members(ctx.shown(), &ctx.table);
+    let Some(last) = rows.len().checked_sub(1) else {
+        return;
+    };
+    let here = ctx.table.selected.as_ref();
+    let here = here.and_then(|id| rows.iter().position(|r| &r.id == id));
+    // without a selection the first row is marked
+    let there = here.unwrap_or(0).saturating_add_signed(by).min(last);
+    ctx.table.selected = Some(rows[there].id.clone());
+}
+
+/// The order or the ring change for the selected node.
+fn order_selected(ctx: &mut Context, wanted: NodeAction) -> Option<Command> {
+    select(ctx, 0);
+    let node = ctx.table.selected.clone()?;
+    let rows = rows::all_members(ctx.shown());
+    let row = rows.into_iter().find(|r| r.id == node);
+    let is_drained = row.as_ref().and_then(|r| r.lifecycle) == Some(Lifecycle::Draining);
+    let status = row.and_then(|r| r.status);
+    let is_down = matches!(status, Some(MemberStatus::Dead | MemberStatus::Stopped));
+    let order = match wanted {
+        NodeAction::Restart => NodeOrder::Restart,
+        NodeAction::Drain if is_drained => NodeOrder::Resume { reason: None },
+        NodeAction::Drain => NodeOrder::Drain { reason: None },
+        NodeAction::TakeOut if is_down => return Some(Command::TakeOutDead(node)),
+        NodeAction::TakeOut => return Some(Command::Change(Change::Leave { node })),
+    };
+    Some(Command::Order(order, vec![node]))
 }
 
 /// Why the selected member is not healthy.
@@ -135,7 +306,7 @@ fn draw_detail(
     let mut pairs: Vec<(&str, String)> = Vec::new();
     let state = mark(view, row);
     let since = row.state_since().map(|t| {
-        let ago = format::age(format::between(t, view.app.utc));
+        let ago = format::age(format::between(t, view.ctx.utc));
         format!(", for {ago}")
     });
     pairs.push((
@@ -151,7 +322,7 @@ fn draw_detail(
         pairs.push(("why", format::printable(reason)));
     }
     if let Some(since) = row.own_udp_blocked_since {
-        let ago = format::age(format::between(since, view.app.utc));
+        let ago = format::age(format::between(since, view.ctx.utc));
         let text = format!("{} blocked on this node for {ago}", theme.glyphs.warn);
         pairs.push(("UDP", text));
     } else if let Some(m) = view.cluster.members.as_ref()
@@ -175,7 +346,7 @@ fn draw_detail(
     if let Some(info) = info {
         // the feed reports changes, not heartbeats, so the time is outdated for an alive member
         if info.status != MemberStatus::Alive {
-            let heard = format::age(format::between(info.last_seen, view.app.utc));
+            let heard = format::age(format::between(info.last_seen, view.ctx.utc));
             pairs.push(("last heard", format!("{heard} ago")));
         }
         pairs.push((
@@ -188,7 +359,7 @@ fn draw_detail(
         ));
     }
     if let Some(error) = node.and_then(|n| n.error.as_ref()) {
-        let ago = view.app.now_ms.saturating_sub(error.since_ms);
+        let ago = view.ctx.now_ms.saturating_sub(error.since_ms);
         let ago = format::age(std::time::Duration::from_millis(ago));
         let message = format::printable(&error.message);
         pairs.push(("REST", format!("{} {message}, for {ago}", theme.glyphs.bad)));

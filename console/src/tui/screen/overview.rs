@@ -1,5 +1,7 @@
 //! The overview: health, members, ring, load and the latest events.
 
+mod work;
+
 use ratatui::{
     buffer::Buffer,
     layout::{Constraint, Layout, Rect},
@@ -14,71 +16,97 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::member::{Lifecycle, MemberStatus};
 
-use super::{events, graphs, member_table::MemberTable, ring, view::View, work};
+use super::{
+    events,
+    interface::{Action, Command, Context, Footer, Screen, ScreenId, View},
+    members, ring,
+};
 use crate::tui::{
-    app::moment::time_of,
+    context::moment::time_of,
+    panel::{
+        graphs,
+        member_table::{MemberTable, filter_line},
+    },
     theme::Tone,
     widget::{self, Rows},
 };
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let fresh = view.fresh(view.cluster.members.as_ref());
-    let airy = area.height >= 22;
-    let head = health_line(view, fresh.stale, area.width);
-    widget::heading(buf, rows.take(1), head, fresh, theme);
-    // in a row of its own, so that nothing below moves when it begins or ends
-    if airy {
-        let row = rows.take(1);
-        if let Some(line) = work::line(view) {
-            widget::draw_line(buf, row, &line);
+#[derive(Debug, Clone, Default)]
+pub struct Overview;
+
+impl Screen for Overview {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::NextNode => ring::highlight_next(ctx),
+            Action::Enter | Action::Matrix => return Some(Command::Act(ScreenId::Members, action)),
+            _ => return members::act_on_table(ctx, action),
+        }
+        None
+    }
+
+    fn hints(&self, _: &Context) -> Footer {
+        members::TABLE
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        let theme = &view.theme;
+        let mut rows = Rows::new(area);
+        let fresh = view.fresh(view.cluster.members.as_ref());
+        let airy = area.height >= 22;
+        let head = health_line(view, fresh.stale, area.width);
+        widget::heading(buf, rows.take(1), head, fresh, theme);
+        // in a row of its own, so that nothing below moves when it begins or ends
+        if airy {
+            let row = rows.take(1);
+            if let Some(line) = work::line(view) {
+                widget::draw_line(buf, row, &line);
+            }
+        }
+        let table = MemberTable::new(view);
+        let graphs = if View::is_roomy(area) {
+            graphs::height(area)
+        } else {
+            0
+        };
+        // the panels below need nine lines more; a long table scrolls
+        let room = rows.left().saturating_sub(9 + graphs).max(4);
+        let below = filter_line(view, &table);
+        table.render(view, buf, rows.take(table.height().min(room)));
+        if let Some(line) = below {
+            rows.line(buf, &line);
+        }
+        rows.skip(1);
+        draw_ring(view, buf, &mut rows);
+        if graphs > 0 {
+            rows.skip(1);
+            graphs::draw(view, buf, rows.take(graphs), None);
+        } else {
+            graphs::draw_line(view, buf, rows.take(1));
+        }
+        rows.skip(1);
+        let beside_ring = with_ring(view, buf, rows.rest());
+        draw_events(view, buf, beside_ring);
+        if fresh.stale {
+            let body = Rect {
+                y: area.y + 1,
+                height: area.height.saturating_sub(1),
+                ..area
+            };
+            widget::dim(buf, body);
         }
     }
-    let table = MemberTable::new(view);
-    let graphs = if View::is_roomy(area) {
-        graphs::height(area)
-    } else {
-        0
-    };
-    // the panels below need nine lines more; a long table scrolls
-    let room = rows.left().saturating_sub(9 + graphs).max(4);
-    let below = filter_line(view, &table);
-    table.render(view, buf, rows.take(table.height().min(room)));
-    if let Some(line) = below {
-        rows.line(buf, &line);
-    }
-    rows.skip(1);
-    draw_ring(view, buf, &mut rows);
-    if graphs > 0 {
-        rows.skip(1);
-        graphs::draw(view, buf, rows.take(graphs), None);
-    } else {
-        graphs::draw_line(view, buf, rows.take(1));
-    }
-    rows.skip(1);
-    let beside_ring = with_ring(view, buf, rows.rest());
-    draw_events(view, buf, beside_ring);
-    if fresh.stale {
-        let body = Rect {
-            y: area.y + 1,
-            height: area.height.saturating_sub(1),
-            ..area
-        };
-        widget::dim(buf, body);
-    }
-}
 
-/// Shows the filter while it hides rows.
-pub(super) fn filter_line(view: &View, table: &MemberTable) -> Option<Line<'static>> {
-    let filter = &view.app.members.filter;
-    (!filter.is_empty()).then(|| {
-        let shown = format!(
-            " filter /{filter}   {} shown   Esc clears",
-            format::plural(table.len(), "node")
-        );
-        Line::styled(shown, view.theme.quiet())
-    })
+    fn back(&mut self, ctx: &mut Context) -> bool {
+        !std::mem::take(&mut ctx.table.filter).is_empty()
+    }
+
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        ctx.table.selected.as_ref().map(ToString::to_string)
+    }
+
+    fn shows_moment(&self) -> bool {
+        true
+    }
 }
 
 /// Minimum size of the circle and of the events beside it.
@@ -100,10 +128,10 @@ fn health_line(view: &View, stale: bool, width: u16) -> Line<'static> {
 fn health_words(view: &View, stale: bool, narrow: bool) -> Line<'static> {
     let theme = &view.theme;
     // a node that sees only itself does not know the health of the others
-    let blind = view.cluster.isolated_viewer(view.app.now_ms).is_some();
+    let blind = view.cluster.isolated_viewer(view.ctx.now_ms).is_some();
     let counts = view.cluster.partition_counts().filter(|_| !blind);
     let few_copies = view.cluster.few_copies().map(|copies| copies.to_string());
-    let verdict = Verdict::of(view.cluster, &view.findings, view.app.now_ms);
+    let verdict = Verdict::of(view.cluster, &view.findings, view.ctx.now_ms);
     let (glyph, word, tone) = match (verdict, &few_copies) {
         (None, _) if blind => (
             theme.glyphs.pending,
@@ -161,7 +189,7 @@ fn health_words(view: &View, stale: bool, narrow: bool) -> Line<'static> {
             .map_or(0, |t| t.members.len());
         add(format!("{gap}{n} of {} serving", all.len().max(ring)));
         let answers = view.cluster.nodes.values();
-        let answers = answers.filter_map(|n| n.answer(view.app.now_ms));
+        let answers = answers.filter_map(|n| n.answer(view.ctx.now_ms));
         let full = answers.filter(|s| s.storage.read_only).count();
         if full > 0 {
             add(format!(", {full} read-only"));
@@ -237,7 +265,7 @@ fn draw_ring(view: &View, buf: &mut Buffer, rows: &mut Rows) {
         return;
     }
     let width = usize::from(rows.rest().width).saturating_sub(13);
-    let selected = view.app.ring.highlight.as_ref();
+    let selected = view.ctx.highlight.as_ref();
     let selected = selected.and_then(|id| view.ring.index_of(id));
     let strip = view
         .ring
@@ -259,8 +287,8 @@ fn with_ring(view: &View, buf: &mut Buffer, area: Rect) -> Rect {
 
 fn draw_events(view: &View, buf: &mut Buffer, area: Rect) {
     let rows = &mut Rows::new(area);
-    if let Some(moment) = view.app.moment.map(time_of) {
-        let ago = format::age(format::between(moment, view.app.utc));
+    if let Some(moment) = view.ctx.moment.map(time_of) {
+        let ago = format::age(format::between(moment, view.ctx.utc));
         let text = format!(" until {}, {ago} ago", format::clock(moment));
         rows.line(buf, &Line::styled(text, view.theme.bold()));
     }
@@ -291,7 +319,7 @@ pub fn draw_never_connected(view: &View, buf: &mut Buffer, area: Rect) {
         &Line::styled(" Retrying these endpoints:", theme.quiet()),
     );
     let room = usize::from(rows.left().saturating_sub(9));
-    let endpoints = &view.app.link.endpoints;
+    let endpoints = &view.ctx.link.endpoints;
     let wide = endpoints.iter().map(|e| e.address.len()).max().unwrap_or(0);
     for endpoint in endpoints.iter().take(room) {
         rows.line(buf, &endpoint_line(view, endpoint, wide));
@@ -324,7 +352,7 @@ pub fn draw_never_connected(view: &View, buf: &mut Buffer, area: Rect) {
         ),
     ];
     // named endpoints belong to a cluster that exists
-    let is_new = view.app.link.has_default_endpoints();
+    let is_new = view.ctx.link.has_default_endpoints();
     let advice = found.into_iter().filter(|_| is_new).chain(connect);
     for (is_command, text) in advice {
         if is_command {

@@ -1,369 +1,215 @@
-//! Procedures: menu, preview and progress. Restarts are drawn here, ring changes in `change.rs`.
+//! Restarts and ring changes: a menu, previews and plans, and their progress.
 
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    text::{Line, Span},
-};
-use std::time::Duration;
+mod draw;
+pub mod restart;
+pub mod ring_change;
+pub mod takeover;
 
+use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{
-    change::{ChangeVerb, choices, nothing_for, option},
-    format,
-    progress::{Preview, ProcedureKind, Progress, StepState},
+    change::ChangeVerb,
+    progress::{Job, Preview, ProcedureCommand, ProcedureKind, Progress},
 };
 
-use super::{change, remote_restart, step::draw_step, view::View};
-use crate::tui::{
-    app::{ScreenId, screens::MenuEntry},
-    theme::Tone,
-    widget::{self, Rows},
+use super::interface::{
+    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, SELECT, Screen,
+    ScreenId, View, on,
 };
+use crate::tui::{context::Tone, message::Effect, scroll::Scroll};
+use ring_change::ChangeState;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let state = &view.app.procedures;
-    if let Some(planned) = &state.change.plan {
-        change::draw_plan(view, planned, buf, area);
-        return;
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Procedures", screens: &[ScreenId::Procedures], bindings: &[
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "choose, preview, confirm")),
+    on(&[Char('c')], Action::Cancel, ("c", "cancel the current procedure")),
+    on(&[Char('f')], Action::Finish, ("f", "finish another console's restart")),
+    on(&[Char('l')], Action::ToggleLog, ("l", "toggle steps and log")),
+]};
+
+pub const RUNNING: Footer = &[
+    (Action::Cancel, "c", "cancel"),
+    (Action::ToggleLog, "l", "log"),
+    (Action::Back, "Esc", "leave it running"),
+];
+pub const ENDED: Footer = &[
+    SELECT,
+    (Action::Enter, "Enter", "preview"),
+    (Action::ToggleLog, "l", "log"),
+    BACK,
+];
+pub const LOG: Footer = &[MOVE, (Action::ToggleLog, "l", "steps"), BACK];
+pub const BLOCKED: Footer = &[(Action::Enter, "Enter", "check again"), MOVE, BACK];
+pub const PREVIEW: Footer = &[(Action::Enter, "Enter", "confirm"), MOVE, BACK];
+pub const CHOOSING: Footer = &[SELECT, (Action::Enter, "Enter", "plan"), BACK];
+pub const PLAN: Footer = &[(Action::Enter, "Enter", "apply"), MOVE, BACK];
+pub const PLAN_AGAIN: Footer = &[(Action::Enter, "Enter", "plan again"), MOVE, BACK];
+pub const ELSEWHERE: Footer = &[
+    (Action::Finish, "f", "finish it"),
+    (Action::Cancel, "c", "abort it"),
+    BACK,
+];
+pub const CHANGING: Footer = &[(Action::Cancel, "c", "cancel"), BACK];
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ProceduresState {
+    /// Row of the menu.
+    pub selected: usize,
+    /// The open preview of a restart.
+    pub preview: Option<Preview>,
+    pub change: ChangeState,
+    pub show_log: bool,
+    pub scroll: Scroll,
+}
+
+/// An entry of the menu.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MenuEntry {
+    Restart(ProcedureKind),
+    Change(ChangeVerb),
+}
+
+impl MenuEntry {
+    /// In display order.
+    pub fn all() -> impl Iterator<Item = Self> {
+        let restarts = ProcedureKind::ALL.into_iter().map(Self::Restart);
+        restarts.chain(ChangeVerb::ALL.into_iter().map(Self::Change))
     }
-    if let Some(choosing) = &state.change.choosing {
-        let mut rows = Rows::new(area);
-        if let Some(asked) = &state.change.asked {
-            rows.line(buf, &change::asked_line(view, asked));
+
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Restart(kind) => kind.title(),
+            Self::Change(verb) => verb.title(),
         }
-        change::draw_choosing(view, choosing, buf, rows.rest());
-        return;
-    }
-    match (&state.preview, &state.progress) {
-        (Some(preview), _) => draw_preview(view, preview, buf, area),
-        (None, Some(progress)) if progress.is_running() || state.is_log_open() => {
-            draw_progress(view, progress, buf, area);
-        }
-        (None, _) => match view.app.remote_restart() {
-            Some(running) => remote_restart::draw(view, &running, buf, area),
-            None => draw_menu(view, buf, area),
-        },
     }
 }
 
-/// Minimum height for a menu with gaps and all explanations.
-const TALL: u16 = 20;
-
-fn draw_menu(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let state = &view.app.procedures;
-    let mut rows = Rows::new(area);
-    if let Some(asked) = &state.change.asked {
-        rows.line(buf, &change::asked_line(view, asked));
-    }
-    if let Some(run) = state.change.run.as_ref().filter(|r| r.is_running()) {
-        change::draw_run(view, run, buf, rows.rest());
-        return;
-    }
-    let wide = MenuEntry::all().map(|e| format::width(e.title())).max();
-    let wide = wide.unwrap_or(0) + 3;
-    for entry in MenuEntry::all() {
-        let heading = match entry {
-            MenuEntry::Restart(kind) if kind == ProcedureKind::ALL[0] => Some(" Restarts"),
-            MenuEntry::Change(verb) if verb == ChangeVerb::ALL[0] => Some(" Ring changes"),
-            _ => None,
-        };
-        if let Some(heading) = heading {
-            if matches!(entry, MenuEntry::Change(_)) && area.height >= TALL {
-                rows.skip(1);
+impl Screen for ProceduresState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        match action {
+            Action::Step(by) | Action::Edge(by) => self.step(ctx, by),
+            Action::Enter => self.enter(ctx),
+            Action::Cancel if ctx.running().is_some() => {
+                ctx.notify(Tone::Warning, "cancelling at the next safe point");
+                ctx.effects
+                    .push(Effect::Procedure(ProcedureCommand::Cancel));
             }
-            rows.line(buf, &Line::styled(heading, theme.bold()));
+            Action::Cancel if ctx.remote_restart().is_some() => takeover::ask(ctx, Job::Abort),
+            Action::Cancel => ring_change::choose(self, ctx, ChangeVerb::Cancel),
+            Action::Finish => takeover::ask(ctx, Job::Finish),
+            Action::ToggleLog => {
+                self.show_log = !self.show_log;
+                self.scroll = Scroll::default();
+            }
+            _ => {}
         }
-        draw_entry(view, entry, wide, buf, rows.take(1));
+        None
     }
-    let room = usize::from(area.width).saturating_sub(4);
-    let about = match state.entry() {
-        MenuEntry::Restart(kind) => about(kind),
-        MenuEntry::Change(verb) => verb.about(),
-    };
-    let last = state.latest();
-    // on low terminals the failure has priority over the description
-    let failed = last.is_some_and(|l| matches!(l.outcome, Some(Err(_))));
-    if !failed || area.height >= TALL {
-        rows.skip(1);
-        for line in format::wrap(about, room, 0, 4) {
-            rows.line(buf, &Line::styled(format!("   {line}"), theme.quiet()));
+
+    fn hints(&self, ctx: &Context) -> Footer {
+        match &self.preview {
+            _ if ring_change::can_apply_plan(self, ctx) => PLAN,
+            _ if self.change.plan.is_some() => PLAN_AGAIN,
+            _ if self.change.choosing.is_some() => CHOOSING,
+            Some(preview) if preview.blocked.is_empty() => PREVIEW,
+            Some(_) => BLOCKED,
+            None if ctx.running().is_some() => RUNNING,
+            None if ctx.remote_restart().is_some() => ELSEWHERE,
+            None if self.change.is_running() => CHANGING,
+            None if self.is_log_open(ctx) => LOG,
+            None if self.latest(ctx).is_some() => ENDED,
+            None => &[SELECT, (Action::Enter, "Enter", "preview"), BACK],
         }
     }
-    if view.app.read_only {
-        let text = "   This console is read-only: it can preview procedures, but not start them.";
-        rows.line(buf, &Line::styled(text, theme.quiet()));
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        draw::draw(view, self, buf, area);
     }
-    rows.skip(1);
-    // `last` is absent if the ring change is more recent
-    match (last, &state.change.run) {
-        (Some(last), _) => draw_progress(view, last, buf, rows.rest()),
-        (None, Some(run)) => change::draw_run(view, run, buf, rows.rest()),
-        (None, None) => {}
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        let closed = self.preview.take().is_some()
+            || self.change.plan.take().is_some()
+            || self.change.choosing.take().is_some()
+            || std::mem::take(&mut self.show_log);
+        if closed {
+            self.scroll = Scroll::default();
+        }
+        closed
+    }
+
+    fn poll(&mut self, ctx: &mut Context, is_second: bool) {
+        if let Some(run) = self.change.run.as_mut().filter(|_| is_second) {
+            run.tick(ctx.now_ms);
+        }
+    }
+
+    fn needs_cluster(&self) -> bool {
+        false
+    }
+
+    fn is_busy(&self, ctx: &Context) -> bool {
+        self.change.plan.is_some()
+            || self.change.choosing.is_some()
+            || self.preview.is_some()
+            || self.change.is_running()
+            || ctx.remote_restart().is_some()
+            || ctx.running().is_some()
     }
 }
 
-fn draw_entry(view: &View, entry: MenuEntry, wide: usize, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let chosen = entry == view.app.procedures.entry();
-    let mark = if chosen { theme.glyphs.select } else { " " };
-    let now = match entry {
-        MenuEntry::Restart(ProcedureKind::CleanRestart) => {
-            "all to standby, clear gossip state, start again".to_owned()
-        }
-        MenuEntry::Restart(ProcedureKind::RollingRestart) => {
-            "one node at a time, quorum kept throughout".to_owned()
-        }
-        MenuEntry::Change(verb) => possible(view, verb),
-    };
-    let room = usize::from(area.width).saturating_sub(wide + 3);
-    let now = format::truncate(&now, room, theme.glyphs.ellipsis);
-    let line = Line::from(vec![
-        Span::raw(format!("{mark} {}", format::left(entry.title(), wide))),
-        Span::styled(now, theme.quiet()),
-    ]);
-    widget::draw_line(buf, area, &line);
-    if chosen {
-        buf.set_style(area.intersection(buf.area), theme.selected());
+impl ProceduresState {
+    /// Closes the preview, the plan and the choice that cover the progress.
+    pub fn close_plans(&mut self) {
+        self.preview = None;
+        self.change.plan = None;
+        self.change.choosing = None;
+        self.scroll = Scroll::default();
     }
-}
 
-/// The nodes that the change can apply to, or why there are none.
-fn possible(view: &View, verb: ChangeVerb) -> String {
-    let choices = choices(verb, view.cluster);
-    match (verb, choices.as_slice()) {
-        (_, []) => nothing_for(verb, view.cluster),
-        (ChangeVerb::Rebalance, _) => "spread partitions evenly over the members".to_owned(),
-        (ChangeVerb::Cancel, _) => "a change is in progress".to_owned(),
-        (_, [one]) => option(one),
-        (ChangeVerb::Leave, all) => format!("one of {}", format::plural(all.len(), "member")),
-        (_, all) => {
-            let others = format::plural(all.len() - 1, "other");
-            format!("{}, or {others}", option(&all[0]))
-        }
+    /// The restart or merge to show: the current one, or the last one unless a ring change is more recent.
+    pub fn latest<'a>(&self, ctx: &'a Context) -> Option<&'a Progress> {
+        let last = ctx.progress.as_ref()?;
+        let change = self.change.run.as_ref();
+        // a merge ends with ring changes, which began after it
+        let since = last.ended_utc.unwrap_or(last.started_utc);
+        let later = change.is_some_and(|run| run.is_running() || run.started >= since);
+        (last.is_running() || !later).then_some(last)
     }
-}
 
-fn about(kind: ProcedureKind) -> &'static str {
-    match kind {
-        ProcedureKind::CleanRestart => {
-            "Brings all nodes to standby, clears their gossip state, and starts them again from one \
-             node. Use it if no node serves, or if membership views do not converge though all paths are open. Data is kept; \
-             reads and writes are refused for a few seconds."
-        }
-        ProcedureKind::RollingRestart => {
-            "Restarts one node at a time, each only if every partition keeps quorum without it. Use \
-             it for a new binary or a changed config file. Clients that retry once see no errors."
-        }
+    /// Whether the log replaces the menu.
+    pub fn is_log_open(&self, ctx: &Context) -> bool {
+        self.show_log && self.latest(ctx).is_some()
     }
-}
 
-fn draw_preview(view: &View, preview: &Preview, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let title = preview.job.kind().title();
-    let (title, about) = if preview.blocked.is_empty() {
-        let nodes = format::plural(preview.nodes.len(), "node");
-        let about = "   not started; this is the plan";
-        (format!(" {title} of {nodes}"), about)
-    } else {
-        (format!(" {title}"), "   cannot be started now")
-    };
-    rows.line(
-        buf,
-        &Line::from(vec![
-            Span::styled(title, theme.bold()),
-            Span::styled(about, theme.quiet()),
-        ]),
-    );
-    rows.skip(1);
-    let room = usize::from(area.width).saturating_sub(8);
-    let mut lines: Vec<Line> = Vec::new();
-    for (i, step) in preview.steps.iter().enumerate() {
-        for (j, text) in format::wrap(step, room, 0, 3).into_iter().enumerate() {
-            let number = if j == 0 {
-                (i + 1).to_string()
-            } else {
-                String::new()
-            };
-            lines.push(Line::from(vec![
-                Span::styled(format!(" {}  ", format::right(&number, 2)), theme.quiet()),
-                Span::raw(text),
-            ]));
+    /// The selected entry of the menu.
+    pub fn entry(&self) -> MenuEntry {
+        let last = MenuEntry::all().last();
+        let chosen = MenuEntry::all().nth(self.selected).or(last);
+        chosen.unwrap_or(MenuEntry::Restart(ProcedureKind::RollingRestart))
+    }
+
+    fn step(&mut self, ctx: &Context, by: isize) {
+        if self.preview.is_some() || self.change.plan.is_some() {
+            self.scroll.by(by);
+        } else if let Some(choosing) = &mut self.change.choosing {
+            let last = choosing.choices.len().saturating_sub(1);
+            choosing.selected = choosing.selected.saturating_add_signed(by).min(last);
+        } else if self.is_log_open(ctx) {
+            // The log starts at its end.
+            self.scroll.by(-by);
+        } else {
+            let last = MenuEntry::all().count() - 1;
+            self.selected = self.selected.saturating_add_signed(by).min(last);
         }
     }
-    if !lines.is_empty() {
-        lines.push(Line::default());
-    }
-    for effect in &preview.effects {
-        for text in format::wrap(&format!("{} {effect}", theme.glyphs.dot), room, 2, 3) {
-            lines.push(Line::raw(format!(" {text}")));
+
+    /// Acts on the innermost layer: confirms a plan or preview, or plans the selected change.
+    fn enter(&mut self, ctx: &mut Context) {
+        match self.entry() {
+            _ if self.change.plan.is_some() => ring_change::confirm(self, ctx),
+            _ if self.change.choosing.is_some() => ring_change::chosen(self, ctx),
+            _ if self.preview.is_some() => restart::confirm(self, ctx),
+            MenuEntry::Restart(kind) => restart::preview(self, ctx, &Job::Begin(kind)),
+            MenuEntry::Change(verb) => ring_change::choose(self, ctx, verb),
         }
     }
-    if !lines.is_empty() {
-        lines.push(Line::default());
-    }
-    for why in &preview.blocked {
-        let text = format!("{} {why}", theme.glyphs.bad);
-        for text in format::wrap(&text, room, 2, 8) {
-            lines.push(Line::styled(format!(" {text}"), theme.style(Tone::Bad)));
-        }
-    }
-    if preview.blocked.is_empty() {
-        let text = format!(" {} Ready to start.", theme.glyphs.good);
-        lines.push(Line::styled(text, theme.style(Tone::Good)));
-    } else {
-        let doctor = ScreenId::Doctor.key();
-        let text = format!(
-            "   Nothing was started. Enter checks again; {doctor} shows the doctor's findings."
-        );
-        lines.push(Line::default());
-        lines.push(Line::styled(text, theme.quiet()));
-    }
-    let room = usize::from(rows.left());
-    let last = lines.len().saturating_sub(room);
-    let top = view.app.procedures.scroll.clamped(last);
-    rows.lines(buf, lines.into_iter().skip(top));
-}
-
-fn draw_progress(view: &View, progress: &Progress, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    // a procedure that was refused at the start has no nodes
-    let of = match progress.nodes.len() {
-        0 => String::new(),
-        n => format!(" of {}", format::plural(n, "node")),
-    };
-    let title = Line::from(vec![
-        Span::styled(format!(" {}", progress.title), theme.bold()),
-        Span::raw(format!(
-            "{of}   started {} UTC, {} ago",
-            format::clock(progress.started_utc),
-            format::age(format::between(progress.started_utc, view.app.utc))
-        )),
-    ]);
-    rows.line(buf, &title);
-    rows.skip(1);
-    if view.app.procedures.show_log {
-        draw_log(view, progress, buf, &mut rows);
-        return;
-    }
-    let left = usize::from(rows.left());
-    // the steps have priority while it runs, the outcome at the end
-    let steps = if progress.is_running() {
-        progress.steps.len()
-    } else {
-        0
-    };
-    let free = left.saturating_sub(steps + 1).max(2.min(left));
-    let below = below(view, progress, area.width, free);
-    let room = left.saturating_sub(below.len() + 1);
-    // if the steps do not fit, shows those around the current one
-    let at = progress
-        .steps
-        .iter()
-        .position(|s| s.state != StepState::Done);
-    let at = at.unwrap_or(progress.steps.len().saturating_sub(1));
-    let from = (at + 2).min(progress.steps.len());
-    let from = from.saturating_sub(room).min(at);
-    let wide = progress.steps.iter().map(|s| format::width(&s.title)).max();
-    let wide = wide.unwrap_or(0).clamp(12, 28);
-    for step in progress.steps.iter().skip(from).take(room) {
-        draw_step(view, step, wide, buf, rows.take(1));
-    }
-    rows.skip(u16::from(room > 0 && !progress.steps.is_empty()));
-    rows.lines(buf, below);
-}
-
-/// The unmet condition or the outcome, in at most `room` rows. The log has the full text.
-fn below(view: &View, progress: &Progress, width: u16, room: usize) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let mut lines = Vec::new();
-    if let Some(gate) = &progress.waiting_for {
-        let text = format!("{} waiting for: {gate}", theme.glyphs.busy);
-        let text = wrapped(view, &text, width, room.saturating_sub(1).max(1));
-        lines.extend(text.map(|l| Line::styled(l, theme.style(Tone::Busy))));
-    }
-    if progress.outcome.is_some() {
-        lines.extend(outcome_lines(view, progress, width, room));
-    } else if progress.writes_refused_ms > 0 {
-        let refused = format::age(Duration::from_millis(progress.writes_refused_ms));
-        lines.push(Line::from(vec![
-            Span::raw(" writes refused for "),
-            Span::styled(refused, theme.bold()),
-            Span::raw(" so far"),
-        ]));
-    }
-    lines
-}
-
-fn outcome_lines(
-    view: &View,
-    progress: &Progress,
-    width: u16,
-    room: usize,
-) -> impl Iterator<Item = Line<'static>> {
-    let theme = &view.theme;
-    let refused = format::age(Duration::from_millis(progress.writes_refused_ms));
-    let (glyph, tone, text, refused) = match &progress.outcome {
-        None => (theme.glyphs.busy, Tone::Busy, "", String::new()),
-        Some(Ok(text)) => {
-            let refused = format!(" Writes were refused for {refused}.");
-            (theme.glyphs.good, Tone::Good, text.as_str(), refused)
-        }
-        // after a failure the console does not check when writes succeed again
-        Some(Err(text)) => {
-            let refused = format!(" Writes may have been refused for {refused} or longer.");
-            (theme.glyphs.bad, Tone::Bad, text.as_str(), refused)
-        }
-    };
-    let none = progress.writes_refused_ms == 0;
-    let refused = if none { "" } else { &refused };
-    let text = format!("{glyph} {}.{refused}", text.trim_end_matches('.'));
-    let style = theme.style(tone);
-    wrapped(view, &text, width, room).map(move |l| Line::styled(l, style))
-}
-
-/// Wraps to at most `room` rows; ellipses mark cut text.
-fn wrapped(
-    view: &View,
-    text: &str,
-    width: u16,
-    room: usize,
-) -> impl Iterator<Item = String> + use<> {
-    let width = usize::from(width).saturating_sub(2);
-    let mut lines = format::wrap(&format::printable(text), width, 2, room + 1);
-    if lines.len() > room {
-        lines.truncate(room);
-        if let Some(last) = lines.last_mut() {
-            let mark = view.theme.glyphs.ellipsis;
-            *last = format::truncate(&format!("{last} {mark}{mark}"), width, mark);
-        }
-    }
-    lines.into_iter().map(|line| format!(" {line}"))
-}
-
-/// Maximum rows of one log line.
-const LOG_ROWS_MAX: usize = 20;
-
-fn draw_log(view: &View, progress: &Progress, buf: &mut Buffer, rows: &mut Rows) {
-    let theme = &view.theme;
-    let width = rows.rest().width;
-    let mut lines = Vec::new();
-    if progress.log_dropped > 0 {
-        let dropped = format::plural(progress.log_dropped, "earlier line");
-        lines.push(Line::styled(format!(" {dropped} dropped"), theme.quiet()));
-    }
-    for line in &progress.log {
-        lines.extend(wrapped(view, line, width, LOG_ROWS_MAX).map(Line::raw));
-    }
-    if progress.outcome.is_some() {
-        lines.extend(outcome_lines(view, progress, width, LOG_ROWS_MAX));
-    } else if lines.is_empty() {
-        lines.push(Line::styled(" No log entries yet.", theme.quiet()));
-    }
-    let room = usize::from(rows.left());
-    let last = lines.len().saturating_sub(room);
-    let top = last - view.app.procedures.scroll.clamped(last);
-    rows.lines(buf, lines.into_iter().skip(top).take(room));
 }

@@ -10,16 +10,14 @@ use ratatui::{
 use ringmaster_ops::format;
 use ringmaster_shared::quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts};
 
-use super::{
-    ring_view::{Part, heat},
-    view::View,
+use super::interface::{
+    Action, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, View,
+    on,
 };
 use crate::tui::{
-    app::{
-        rows::{MemberRow, ring_members},
-        screens::partitions_per_row,
-    },
+    context::rows::{MemberRow, ring_members},
     theme::{Tone, node_letter},
+    view::ring_view::{Part, heat},
     widget::{
         self, Rows,
         table::{Cell, Column, Table},
@@ -35,7 +33,50 @@ const COLUMNS: [Column; 6] = [
     Column::left("", 0, 9),
 ];
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum, ScreenId::Ring], bindings: &[
+    on(&[Char('h'), Code(KeyCode::Left)], Action::Sideways(-1), ("h ←", "previous partition")),
+    on(&[Char('l'), Code(KeyCode::Right)], Action::Sideways(1), ("l →", "next partition")),
+]};
+
+#[derive(Debug, Clone, Default)]
+pub struct QuorumState {
+    /// The partition under the cursor.
+    cursor: u16,
+}
+
+impl Screen for QuorumState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        let row = isize::from(partitions_per_row(ctx.size.0).cast_signed());
+        let by = match action {
+            Action::Step(lines) => lines.clamp(-4, 4) * row,
+            Action::Sideways(by) | Action::Edge(by) => by,
+            _ => return None,
+        };
+        let last = usize::from(ctx.partitions().saturating_sub(1));
+        self.cursor = usize::from(self.cursor).saturating_add_signed(by).min(last) as u16;
+        None
+    }
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[(Action::Sideways(1), "←↓↑→", "partition"), COMMAND]
+    }
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        draw(view, self, buf, area);
+    }
+
+    fn selection(&self, _: &Context) -> Option<String> {
+        Some(self.cursor.to_string())
+    }
+}
+
+/// Partitions in a row of the grid on a terminal of `columns`.
+fn partitions_per_row(columns: u16) -> u16 {
+    if columns >= 72 { 64 } else { 32 }
+}
+
+fn draw(view: &View, state: &QuorumState, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let fresh = view.fresh(view.cluster.ring.as_ref());
@@ -57,8 +98,8 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let body = rows.rest();
     draw_counts(view, counts, buf, &mut rows);
     rows.skip(1);
-    draw_grid(view, buf, &mut rows);
-    rows.line(buf, &cursor_line(view));
+    draw_grid(view, state, buf, &mut rows);
+    rows.line(buf, &cursor_line(view, state));
     rows.skip(1);
     let gaps = gaps(view);
     let nodes = view.ring.nodes.len() as u16 + 1;
@@ -116,11 +157,11 @@ fn draw_counts(view: &View, counts: PartitionCounts, buf: &mut Buffer, rows: &mu
 }
 
 /// One cell per partition with its number of live replicas.
-fn draw_grid(view: &View, buf: &mut Buffer, rows: &mut Rows) {
+fn draw_grid(view: &View, state: &QuorumState, buf: &mut Buffer, rows: &mut Rows) {
     let theme = &view.theme;
     let parts = &view.ring.parts;
     let per_row = usize::from(partitions_per_row(rows.rest().width));
-    let cursor = usize::from(view.app.quorum.cursor);
+    let cursor = usize::from(state.cursor);
     let lines_max = usize::from(rows.left().saturating_sub(6));
     let lines = parts.len().div_ceil(per_row);
     // if the rows do not fit, shows those around the cursor
@@ -138,9 +179,9 @@ fn draw_grid(view: &View, buf: &mut Buffer, rows: &mut Rows) {
     }
 }
 
-fn cursor_line(view: &View) -> Line<'static> {
+fn cursor_line(view: &View, state: &QuorumState) -> Line<'static> {
     let theme = &view.theme;
-    let cursor = usize::from(view.app.quorum.cursor);
+    let cursor = usize::from(state.cursor);
     let Some(part) = view.ring.parts.get(cursor) else {
         return Line::default();
     };

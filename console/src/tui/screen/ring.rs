@@ -6,11 +6,26 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{change, format};
-use ringmaster_shared::{api::ring::RingNode, key::first_hash_of, topology::Step};
+use ringmaster_shared::{
+    api::ring::RingNode,
+    id::PartitionId,
+    key::{Key, first_hash_of},
+    topology::Step,
+};
 
-use super::{member_table::mark, quorum::replicas, view::View};
+use super::{
+    interface::{
+        Action, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId,
+        View, on,
+    },
+    quorum::replicas,
+};
 use crate::tui::{
-    app::rows::{MemberRow, ring_members},
+    context::{
+        PromptKind,
+        rows::{MemberRow, ring_members},
+    },
+    panel::member_table::mark,
     theme::node_letter,
     widget::{
         self, Rows,
@@ -36,49 +51,146 @@ const BAR: usize = 12;
 const CIRCLE_WIDTH: u16 = 110;
 const CIRCLE_HEIGHT: u16 = 32 - 5;
 
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let known = view.cluster.ring.as_ref();
-    let fresh = view.fresh(known);
-    if view.ring.is_empty() {
-        widget::heading(buf, rows.take(1), "Ring", fresh, theme);
-        let line = Line::styled(" No ring data received yet.", theme.quiet());
-        rows.line(buf, &line);
-        return;
+#[rustfmt::skip]
+pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Ring], bindings: &[
+    on(&[Char('/')], Action::Search, ("/", "find a key")),
+]};
+#[rustfmt::skip]
+pub const HIGHLIGHT_KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Overview, ScreenId::Ring], bindings: &[
+    on(&[Code(KeyCode::Tab), Char('n')], Action::NextNode, ("Tab n", "highlight the next node")),
+]};
+
+#[derive(Debug, Clone, Default)]
+pub struct RingState {
+    /// The partition under the cursor.
+    pub cursor: PartitionId,
+    pub located: Option<Located>,
+}
+
+/// The location of a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Located {
+    pub key: String,
+    pub hash: u64,
+    pub partition: PartitionId,
+}
+
+impl Screen for RingState {
+    fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        let count = ctx.partitions();
+        match action {
+            Action::Step(lines) => self.turn(lines.clamp(-16, 16) * 8, count),
+            Action::Sideways(by) => self.turn(by, count),
+            Action::Edge(by) => {
+                self.located = None;
+                self.cursor = if by < 0 { 0 } else { count.saturating_sub(1) };
+            }
+            Action::Search => ctx.ask(PromptKind::Locate, ""),
+            Action::NextNode => highlight_next(ctx),
+            _ => {}
+        }
+        None
     }
-    widget::heading(buf, rows.take(1), title(view), fresh, theme);
-    let body = rows.rest();
-    let with_circle = area.width >= CIRCLE_WIDTH && area.height >= CIRCLE_HEIGHT;
-    if with_circle {
-        // the strip and its caret come below
-        let moving = u16::from(change::transition(view.cluster).is_some());
-        let below = view.ring.ranks() as u16 + 2 + 1 + 1 + moving;
-        let height = rows.left().saturating_sub(below);
-        let top = rows.take(height);
-        let wide = (top.height * 2).min(top.width / 2);
-        let place = Rect {
-            x: top.x + 1,
-            width: wide,
-            ..top
-        };
-        draw_circle(view, buf, place, Some(marked(view)));
-        let beside = Rect {
-            x: top.x + wide + 3,
-            width: top.width - wide - 3,
-            ..top
-        };
-        draw_beside(view, buf, beside);
+
+    fn hints(&self, _: &Context) -> Footer {
+        &[
+            (Action::Sideways(1), "←→", "partition"),
+            (Action::Search, "/", "find a key"),
+            (Action::NextNode, "Tab", "node"),
+            COMMAND,
+        ]
     }
-    draw_strip(view, buf, &mut rows);
-    if !with_circle {
-        rows.lines(buf, cursor_lines(view));
-        rows.skip(1);
-        draw_table(view, buf, rows.rest());
+
+    fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
+        let theme = &view.theme;
+        let mut rows = Rows::new(area);
+        let known = view.cluster.ring.as_ref();
+        let fresh = view.fresh(known);
+        if view.ring.is_empty() {
+            widget::heading(buf, rows.take(1), "Ring", fresh, theme);
+            let line = Line::styled(" No ring data received yet.", theme.quiet());
+            rows.line(buf, &line);
+            return;
+        }
+        widget::heading(buf, rows.take(1), title(view), fresh, theme);
+        let body = rows.rest();
+        let with_circle = area.width >= CIRCLE_WIDTH && area.height >= CIRCLE_HEIGHT;
+        if with_circle {
+            // the strip and its caret come below
+            let moving = u16::from(change::transition(view.cluster).is_some());
+            let below = view.ring.ranks() as u16 + 2 + 1 + 1 + moving;
+            let height = rows.left().saturating_sub(below);
+            let top = rows.take(height);
+            let wide = (top.height * 2).min(top.width / 2);
+            let place = Rect {
+                x: top.x + 1,
+                width: wide,
+                ..top
+            };
+            draw_circle(view, buf, place, Some(marked(self)));
+            let beside = Rect {
+                x: top.x + wide + 3,
+                width: top.width - wide - 3,
+                ..top
+            };
+            draw_beside(view, self, buf, beside);
+        }
+        draw_strip(view, self, buf, &mut rows);
+        if !with_circle {
+            rows.lines(buf, cursor_lines(view, self));
+            rows.skip(1);
+            draw_table(view, buf, rows.rest());
+        }
+        if fresh.stale {
+            widget::dim(buf, body);
+        }
     }
-    if fresh.stale {
-        widget::dim(buf, body);
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        self.located.take().is_some()
     }
+
+    fn selection(&self, _: &Context) -> Option<String> {
+        let key = self.located.as_ref().map(|located| located.key.clone());
+        key.or_else(|| Some(self.cursor.to_string()))
+    }
+}
+
+impl RingState {
+    pub fn locate(&mut self, ctx: &Context, text: &str) -> Result<(), String> {
+        let key = Key::new(text).map_err(|e| e.to_string())?;
+        let partitions = ctx.partitions();
+        if !partitions.is_power_of_two() {
+            return Err("no ring data received yet".to_owned());
+        }
+        self.cursor = key.partition(partitions);
+        self.located = Some(Located {
+            key: text.to_owned(),
+            hash: key.hash(),
+            partition: self.cursor,
+        });
+        Ok(())
+    }
+
+    /// Moves the cursor around a ring of `count` partitions.
+    fn turn(&mut self, by: isize, count: u16) {
+        self.located = None;
+        if count > 0 {
+            let count = usize::from(count);
+            let step = by.rem_euclid(count.cast_signed()).cast_unsigned();
+            self.cursor = ((usize::from(self.cursor) + step) % count) as u16;
+        }
+    }
+}
+
+/// Highlights the next member of the ring; after the last one, none.
+pub(super) fn highlight_next(ctx: &mut Context) {
+    let rows = ring_members(ctx.shown());
+    let here = rows
+        .iter()
+        .position(|r| Some(&r.id) == ctx.highlight.as_ref());
+    let next = rows.get(here.map_or(0, |at| at + 1));
+    ctx.highlight = next.map(|row| row.id.clone());
 }
 
 fn title(view: &View) -> String {
@@ -107,14 +219,14 @@ fn title(view: &View) -> String {
 }
 
 /// The partition of the located key, otherwise the one under the cursor.
-fn marked(view: &View) -> u16 {
-    let located = view.app.ring.located.as_ref();
-    located.map_or(view.app.ring.cursor, |l| l.partition)
+fn marked(state: &RingState) -> u16 {
+    let located = state.located.as_ref();
+    located.map_or(state.cursor, |l| l.partition)
 }
 
 /// The highlighted node.
 fn highlighted(view: &View) -> Option<usize> {
-    let chosen = view.app.ring.highlight.as_ref();
+    let chosen = view.ctx.highlight.as_ref();
     chosen.and_then(|id| view.ring.index_of(id))
 }
 
@@ -167,7 +279,7 @@ pub(super) fn draw_circle(view: &View, buf: &mut Buffer, area: Rect, marked: Opt
 }
 
 /// Right of the circle: the ownership table, the marked partition, and the legend.
-fn draw_beside(view: &View, buf: &mut Buffer, area: Rect) {
+fn draw_beside(view: &View, state: &RingState, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     rows.skip(1);
@@ -176,14 +288,14 @@ fn draw_beside(view: &View, buf: &mut Buffer, area: Rect) {
     let height = wanted.min(rows.left().saturating_sub(lines + 4));
     draw_table(view, buf, rows.take(height));
     rows.skip(1);
-    rows.lines(buf, cursor_lines(view));
+    rows.lines(buf, cursor_lines(view, state));
     rows.skip(1);
     let first = format!(
         "{} the key space starts at 12 o'clock, clockwise",
         theme.glyphs.dot
     );
     let name = highlighted(view).or_else(|| {
-        let part = view.ring.parts.get(usize::from(marked(view)))?;
+        let part = view.ring.parts.get(usize::from(marked(state)))?;
         part.replicas.first().copied()
     });
     let name = name.map_or("the node", |i| view.ring.nodes[i].as_str());
@@ -195,15 +307,15 @@ fn draw_beside(view: &View, buf: &mut Buffer, area: Rect) {
 }
 
 /// The marked key or partition, its hash, and its replicas.
-fn cursor_lines(view: &View) -> Vec<Line<'static>> {
+fn cursor_lines(view: &View, state: &RingState) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let at = marked(view);
+    let at = marked(state);
     let Some(part) = view.ring.parts.get(usize::from(at)) else {
         return Vec::new();
     };
     let count = view.ring.parts.len() as u16;
     let mut head = Line::from(" ");
-    let (label, name, rest) = match &view.app.ring.located {
+    let (label, name, rest) = match &state.located {
         Some(l) => (
             "key ",
             format::truncate(&format::printable(&l.key), 32, theme.glyphs.ellipsis),
@@ -223,7 +335,7 @@ fn cursor_lines(view: &View) -> Vec<Line<'static>> {
     vec![head, list]
 }
 
-fn draw_strip(view: &View, buf: &mut Buffer, rows: &mut Rows) {
+fn draw_strip(view: &View, state: &RingState, buf: &mut Buffer, rows: &mut Rows) {
     const LABELS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
     let width = usize::from(rows.rest().width).saturating_sub(13);
     let ranks: Vec<(usize, &str)> = LABELS
@@ -236,7 +348,7 @@ fn draw_strip(view: &View, buf: &mut Buffer, rows: &mut Rows) {
         .ring
         .strip(&ranks, width, highlighted(view), &view.theme);
     strip.rows.extend(view.ring.incoming(width, &view.theme));
-    strip.caret = Some(view.ring.cell_of(marked(view), width));
+    strip.caret = Some(view.ring.cell_of(marked(state), width));
     strip.render(buf, rows.take(strip.height()), &view.theme);
 }
 
@@ -292,7 +404,7 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect) {
         Cell::from(sum(|n| n.replicas)),
         Cell::from(sum(|n| n.primaries)),
     ];
-    let chosen = view.app.ring.highlight.as_ref();
+    let chosen = view.ctx.highlight.as_ref();
     let selected = members.iter().position(|row| Some(&row.id) == chosen);
     let table = Table {
         columns: &COLUMNS,

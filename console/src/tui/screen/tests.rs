@@ -4,12 +4,14 @@ use ratatui::{Terminal, backend::TestBackend, buffer::Buffer, layout::Rect, styl
 use ringmaster_ops::doctor::{diagnose, verdict::Verdict};
 use ringmaster_shared::{api::health::Problem, event::Severity};
 
-use super::{View, draw, draw_on, draw_view};
 use crate::{
     config::{ColorTier, Display},
     tui::{
-        app::{App, ScreenId},
+        action::ScreenId,
+        app::App,
         fixture,
+        frame::{draw, draw_on, draw_view},
+        view::View,
     },
 };
 
@@ -65,12 +67,12 @@ fn the_header_names_a_node_that_is_open_to_its_network() {
         })
     };
     assert_eq!(shows(&app), [false; 2]);
-    let status = &mut app.cluster.status.as_mut().expect("known").value;
+    let status = &mut app.ctx.cluster.status.as_mut().expect("known").value;
     status.cluster.problems.push(Problem {
         code: "OPEN_TO_NETWORK".to_owned(),
         severity: Severity::Info,
         message: "node-1 accepts every connection to its port".to_owned(),
-        since: app.utc,
+        since: app.ctx.utc,
     });
     assert_eq!(shows(&app), [true; 2]);
     // it is no reason for an alarm
@@ -148,7 +150,7 @@ fn screens_of_the_fixtures() {
     let failed = fixture::failed_restart();
     snap("failed_restart", &failed);
     let mut log = failed;
-    log.procedures.show_log = true;
+    log.screens.procedures.show_log = true;
     snap("failed_restart_log", &log);
     snap("matrix", &fixture::matrix());
     snap("matrix_large", &fixture::matrix_large());
@@ -186,7 +188,7 @@ fn sweep(app: &App, widths: &[u16], heights: impl Iterator<Item = u16>) {
     for height in heights {
         for width in widths.iter().copied() {
             let area = Rect::new(0, 0, width, height);
-            draw_view(&mut Buffer::empty(area), area, &view);
+            draw_view(&mut Buffer::empty(area), area, &view, &app.screens);
         }
     }
 }
@@ -195,7 +197,8 @@ fn sweep(app: &App, widths: &[u16], heights: impl Iterator<Item = u16>) {
 fn draw_every_second(first: usize) {
     let mut offset = 0;
     for (_, app) in fixture::all().into_iter().skip(first).step_by(2) {
-        let overlaid = app.confirm.is_some() || app.prompt.is_some() || app.data.answer.is_some();
+        let overlaid =
+            app.confirm.is_some() || app.prompt.is_some() || app.screens.data.answer.is_some();
         for screen in ScreenId::ALL {
             // overlays look the same on every screen
             if !overlaid || screen == app.screen {
@@ -254,10 +257,10 @@ fn graphs_leave_room_for_the_details_of_a_node() {
 fn the_overview_counts_read_only_nodes_that_answer() {
     let mut app = on(&fixture::changes::read_only_node(), ScreenId::Overview);
     assert!(text(&app, 120, 36).contains("1 read-only"));
-    let node = app.cluster.nodes.get_mut(&fixture::id("node-2"));
+    let node = app.ctx.cluster.nodes.get_mut(&fixture::id("node-2"));
     node.expect("a node").error = Some(ringmaster_ops::cluster::NodeError::new(
         "connection refused",
-        app.now_ms,
+        app.ctx.now_ms,
     ));
     assert!(
         !text(&app, 120, 36).contains("read-only"),

@@ -9,11 +9,15 @@ use ringmaster_ops::{
 };
 
 use super::*;
-use crate::tui::{app::ScreenId, fixture, message::Msg, screen::draw_on};
+use crate::tui::{action::ScreenId, fixture, frame::draw_on, message::Msg};
 
 /// A console with a connection to the same nodes, which received the same answers.
 fn live(cluster: &Cluster) -> App {
-    let mut app = App::new(fixture::healthy().display, true, fixture::utc());
+    let mut app = App::new(Context::new(
+        fixture::healthy().display,
+        true,
+        fixture::utc(),
+    ));
     app.link = fixture::link();
     let nodes = answers(cluster);
     for look in looks(cluster) {

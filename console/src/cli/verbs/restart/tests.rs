@@ -54,7 +54,7 @@ fn progress(log: &[&str]) -> Progress {
     Progress {
         log: log.iter().map(ToString::to_string).collect(),
         ..crate::tui::fixture::clean_restart()
-            .procedures
+            .ctx
             .progress
             .expect("one runs")
     }

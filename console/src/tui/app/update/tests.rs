@@ -22,7 +22,9 @@ use ringmaster_shared::{
 use serde_json::json;
 
 use crate::tui::{
-    app::{App, ConfirmAction, PromptKind, ScreenId, Tone, rows, update},
+    action::ScreenId,
+    app::{App, update},
+    context::{ConfirmAction, Prompt, PromptKind, Tone, rows},
     fixture,
     message::{DataAnswer, DataFailure, DataOp, DataOutcome, Effect, Msg},
 };
@@ -66,7 +68,7 @@ fn typed(app: &mut App, text: &str) -> Vec<Effect> {
 }
 
 fn later(app: &mut App, ms: u64) {
-    app.set_time(app.now_ms + ms, app.utc);
+    app.ctx.set_time(app.ctx.now_ms + ms, app.ctx.utc);
 }
 
 fn id(name: &str) -> NodeId {
@@ -100,9 +102,9 @@ fn without_first(app: &App) -> Report {
 fn the_selection_stays_on_its_node_when_rows_move() {
     let mut app = app();
     typed(&mut app, "j");
-    assert_eq!(app.members.selected, Some(id("node-2")));
+    assert_eq!(app.table.selected, Some(id("node-2")));
     let row = |app: &App| {
-        let rows = rows::members(app.shown(), &app.members);
+        let rows = rows::members(app.shown(), &app.table);
         rows.iter().position(|r| r.id == id("node-2"))
     };
     assert_eq!(row(&app), Some(1));
@@ -111,13 +113,13 @@ fn the_selection_stays_on_its_node_when_rows_move() {
     update(&mut app, Msg::Report(report));
     assert_eq!(row(&app), Some(0), "the row moved");
     assert_eq!(
-        app.members.selected,
+        app.table.selected,
         Some(id("node-2")),
         "the selection did not"
     );
-    app.members.descending = true;
+    app.table.descending = true;
     assert_eq!(row(&app), Some(1));
-    assert_eq!(app.members.selected, Some(id("node-2")));
+    assert_eq!(app.table.selected, Some(id("node-2")));
 }
 
 #[test]
@@ -125,12 +127,12 @@ fn escape_backs_out_one_layer_at_a_time_and_never_quits() {
     let mut app = app();
     let mut effects = typed(&mut app, "2/node\n j");
     effects.extend(press(&mut app, KeyCode::Enter));
-    assert!(app.members.open.is_some() && app.frozen.is_some());
+    assert!(app.screens.members.open.is_some() && app.frozen.is_some());
     typed(&mut app, ":help");
     let layers: [fn(&App) -> bool; 6] = [
-        |a| a.prompt.is_none() && a.members.open.is_some(),
-        |a| a.members.open.is_none() && !a.members.filter.is_empty(),
-        |a| a.members.filter.is_empty() && a.frozen.is_some(),
+        |a| a.prompt.is_none() && a.screens.members.open.is_some(),
+        |a| a.screens.members.open.is_none() && !a.table.filter.is_empty(),
+        |a| a.table.filter.is_empty() && a.frozen.is_some(),
         |a| a.frozen.is_none() && a.screen == ScreenId::Members,
         |a| a.screen == ScreenId::Overview,
         |a| a.screen == ScreenId::Overview,
@@ -180,28 +182,31 @@ fn the_ring_finds_a_key_while_it_is_typed() {
         .ring
         .partitions;
     let key = ringmaster_shared::key::Key::new("test:cluster").expect("valid");
-    let located = app.ring.located.clone().expect("found");
+    let located = app.screens.ring.located.clone().expect("found");
     assert_eq!(located.partition, key.partition(partitions));
     press(&mut app, KeyCode::Enter);
-    assert!(app.prompt.is_none() && app.ring.located.is_some());
+    assert!(app.prompt.is_none() && app.screens.ring.located.is_some());
     typed(&mut app, "l");
     assert!(
-        app.ring.located.is_none(),
+        app.screens.ring.located.is_none(),
         "moving the cursor clears the located key"
     );
-    assert_eq!(app.ring.cursor, (located.partition + 1) % partitions);
+    assert_eq!(
+        app.screens.ring.cursor,
+        (located.partition + 1) % partitions
+    );
 }
 
 #[test]
 fn filters_apply_while_typed_and_escape_clears_them() {
     let mut app = app();
     typed(&mut app, "/node-2");
-    assert_eq!(rows::members(app.shown(), &app.members).len(), 1);
+    assert_eq!(rows::members(app.shown(), &app.table).len(), 1);
     press(&mut app, KeyCode::Enter);
-    assert_eq!(app.members.filter, "node-2");
+    assert_eq!(app.table.filter, "node-2");
     typed(&mut app, "/");
     press(&mut app, KeyCode::Esc);
-    assert_eq!(rows::members(app.shown(), &app.members).len(), 3);
+    assert_eq!(rows::members(app.shown(), &app.table).len(), 3);
 }
 
 #[test]
@@ -214,10 +219,7 @@ fn an_invalid_command_stays_editable_and_history_is_recalled() {
     press(&mut app, KeyCode::Esc);
     typed(&mut app, ":mem");
     assert_eq!(
-        app.prompt
-            .as_ref()
-            .map(super::super::Prompt::ghost)
-            .as_deref(),
+        app.prompt.as_ref().map(Prompt::ghost).as_deref(),
         Some("bers")
     );
     press(&mut app, KeyCode::Tab);

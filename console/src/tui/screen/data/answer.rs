@@ -16,11 +16,11 @@ use ringmaster_shared::{
 };
 use serde_json::Value;
 
-use super::super::view::View;
+use super::{DataState, FailedWrite};
 use crate::tui::{
-    app::screens::FailedWrite,
     message::{DataAnswer, DataFailure, DataOp, DataOutcome},
     theme::Tone,
+    view::View,
     widget::{self, Rows},
 };
 
@@ -32,16 +32,19 @@ struct Text<'a> {
     view: &'a View<'a>,
     width: usize,
     lines: Vec<Line<'static>>,
+    /// The displayed one of several siblings.
+    sibling: usize,
 }
 
-pub fn draw(view: &View, answer: &DataAnswer, buf: &mut Buffer, area: Rect) {
+pub fn draw(view: &View, data: &DataState, answer: &DataAnswer, buf: &mut Buffer, area: Rect) {
     let mut text = Text {
         view,
         width: usize::from(area.width).saturating_sub(2),
         lines: Vec::new(),
+        sibling: data.sibling,
     };
     let is_read = !answer.op.is_write();
-    if let Some(failed) = view.app.data.failed()
+    if let Some(failed) = data.failed()
         && (failed.is_conflict || is_read)
     {
         text.own(failed, is_read);
@@ -66,7 +69,7 @@ pub fn draw(view: &View, answer: &DataAnswer, buf: &mut Buffer, area: Rect) {
     let value = rows.take(room.min(lines.len() as u16));
     let room = usize::from(value.height);
     let last = lines.len().saturating_sub(room);
-    let top = view.app.data.scroll.clamped(last);
+    let top = data.scroll.clamped(last);
     let hidden = lines.len().saturating_sub(top + room);
     Rows::new(value).lines(buf, lines.into_iter().skip(top));
     let theme = &view.theme;
@@ -167,10 +170,10 @@ impl Text<'_> {
             theme.glyphs.warn
         );
         self.add(theme.style(Tone::Warn), &text);
-        let from = self.view.app.data.sibling;
+        let from = self.sibling;
         for index in (0..count).map(|i| (from + i) % count) {
             let sibling = &siblings[index];
-            let time = format::event_time(sibling.written_at, self.view.app.utc);
+            let time = format::event_time(sibling.written_at, self.view.ctx.utc);
             let through = &sibling.node_id;
             self.quiet(&format!(
                 "{} of {count}, written {time} UTC through {through}",
@@ -314,7 +317,7 @@ fn replica_state(
         (None, None) => (theme.glyphs.pending, Tone::Warn, "not stored".to_owned()),
         (None, Some(print)) => {
             let at = replica.written_at.map_or(String::new(), |t| {
-                format!("written {} UTC", format::event_time(t, view.app.utc))
+                format!("written {} UTC", format::event_time(t, view.ctx.utc))
             });
             let deleted = if replica.present { "" } else { ", deleted" };
             if newest == Some(print) {

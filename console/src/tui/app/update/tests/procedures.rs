@@ -10,10 +10,10 @@ fn a_console_that_runs_a_restart_is_not_suspended() {
     };
     let mut app = app();
     assert_eq!(update(&mut app, ctrl_z()), [Effect::Suspend]);
-    app.procedures.progress = fixture::clean_restart().procedures.progress;
+    app.ctx.progress = fixture::clean_restart().ctx.progress;
     assert_eq!(update(&mut app, ctrl_z()), []);
     assert!(toast(&app).contains("clean restart"), "{}", toast(&app));
-    let running = app.procedures.progress.as_mut().expect("one");
+    let running = app.ctx.progress.as_mut().expect("one");
     running.outcome = Some(Ok("done".to_owned()));
     assert_eq!(update(&mut app, ctrl_z()), [Effect::Suspend]);
 }
@@ -26,9 +26,9 @@ fn the_first_key_moves_from_the_marked_row() {
         (KeyCode::End, "node-3"),
     ] {
         let mut app = app();
-        assert!(app.members.selected.is_none());
+        assert!(app.table.selected.is_none());
         press(&mut app, key);
-        let selected = app.members.selected.as_ref().map(NodeId::as_str);
+        let selected = app.table.selected.as_ref().map(NodeId::as_str);
         assert_eq!(selected, Some(want), "{key:?}");
     }
 }
@@ -39,14 +39,14 @@ fn a_blocked_preview_is_refreshed_before_the_confirmation() {
     app.screen = ScreenId::Procedures;
     let blocked = vec!["node-3 must answer first".to_owned()];
     let kind = ProcedureKind::CleanRestart;
-    app.procedures.preview = Some(ringmaster_ops::progress::Preview {
+    app.screens.procedures.preview = Some(ringmaster_ops::progress::Preview {
         job: Job::Begin(kind),
         blocked,
         ..plan(&app)
     });
     press(&mut app, KeyCode::Enter);
     assert!(app.confirm.is_none());
-    let shown = app.procedures.preview.as_ref().expect("a plan");
+    let shown = app.screens.procedures.preview.as_ref().expect("a plan");
     assert_eq!(shown.blocked, Vec::<String>::new());
     press(&mut app, KeyCode::Enter);
     let asked = app.confirm.as_ref().expect("a question");
@@ -57,7 +57,7 @@ fn a_blocked_preview_is_refreshed_before_the_confirmation() {
 fn asked() -> App {
     let mut app = app();
     app.screen = ScreenId::Procedures;
-    app.procedures.preview = Some(plan(&app));
+    app.screens.procedures.preview = Some(plan(&app));
     press(&mut app, KeyCode::Enter);
     assert!(app.confirm.is_some(), "{}", toast(&app));
     app
@@ -166,7 +166,7 @@ fn an_own_restart_that_ended_is_not_taken_for_another_consoles() {
     let progress = Progress {
         procedure: own(&app),
         outcome: Some(Ok("done".to_owned())),
-        ..app.procedures.progress.clone().expect("one runs")
+        ..app.ctx.progress.clone().expect("one runs")
     };
     assert!(progress.procedure.is_some());
     update(&mut app, Msg::Progress(Box::new(progress)));

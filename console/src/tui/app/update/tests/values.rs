@@ -22,11 +22,11 @@ fn writes_are_refused_on_stale_data_and_say_why() {
             spoil(&mut app);
             assert_eq!(typed(&mut app, line), [], "{line}");
             assert!(toast(&app).contains(why), "{line}: {}", toast(&app));
-            assert!(app.confirm.is_none() && app.data.in_flight.is_none());
+            assert!(app.confirm.is_none() && app.screens.data.in_flight.is_none());
         }
         let mut app = app();
         spoil(&mut app);
-        app.procedures.preview = Some(plan(&app));
+        app.screens.procedures.preview = Some(plan(&app));
         app.screen = ScreenId::Procedures;
         press(&mut app, KeyCode::Enter);
         assert!(app.confirm.is_none(), "{why}");
@@ -60,17 +60,20 @@ fn a_read_goes_to_the_current_endpoint_and_late_answers_are_dropped() {
         }))
     };
     update(&mut app, answer(request.id + 1));
-    assert!(app.data.answer.is_none() && app.data.in_flight.is_some());
+    assert!(app.screens.data.answer.is_none() && app.screens.data.in_flight.is_some());
     assert!(typed(&mut app, ":get other\n").is_empty(), "one at a time");
     press(&mut app, KeyCode::Esc);
     update(&mut app, answer(request.id));
-    assert!(app.data.in_flight.is_none());
-    assert_eq!(app.data.log.back().map(|l| l.tone), Some(Tone::Error));
+    assert!(app.screens.data.in_flight.is_none());
+    assert_eq!(
+        app.screens.data.log.back().map(|l| l.tone),
+        Some(Tone::Error)
+    );
 }
 
 /// Answers the operation in flight and returns the next effects.
 fn answer(app: &mut App, result: Result<DataOutcome, DataFailure>) -> Vec<Effect> {
-    let flight = app.data.in_flight.clone().expect("in flight");
+    let flight = app.screens.data.in_flight.clone().expect("in flight");
     let answer = DataAnswer {
         id: flight.request.id,
         op: flight.request.op,
@@ -136,7 +139,7 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
         "{again:?}"
     );
     answer(&mut app, Ok(read(json!({"n": 7}), "second")));
-    let failed = app.data.failed().expect("kept");
+    let failed = app.screens.data.failed().expect("kept");
     assert!(matches!(&failed.op, DataOp::Put { value, .. } if value.as_str() == "2"));
 
     // the operator's own value is edited, and replaces the version that is displayed
@@ -172,13 +175,16 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
 
     // the value of one key is never offered for another
     typed(&mut app, ":put k 3\n");
-    app.data.list.keys = vec!["k".into(), "other".into()];
+    app.screens.data.list.keys = vec!["k".into(), "other".into()];
     press(&mut app, KeyCode::Down);
-    assert_eq!(app.data.key, "other");
+    assert_eq!(app.screens.data.key, "other");
     answer(&mut app, Err(failure(ErrorCode::PreconditionFailed)));
-    assert_eq!(app.data.failed(), None);
+    assert_eq!(app.screens.data.failed(), None);
     press(&mut app, KeyCode::Up);
-    assert!(app.data.failed().is_some(), "it is still there for its key");
+    assert!(
+        app.screens.data.failed().is_some(),
+        "it is still there for its key"
+    );
 
     // an unread key is replaced whatever it holds, and an absent one only while it is absent
     let mut app = super::app();
@@ -231,7 +237,7 @@ fn only_a_saved_text_of_the_editor_is_written() {
     later(&mut app, 60_000);
     assert_eq!(edited(&mut app, Some("{\"n\": 2")), []);
     assert!(toast(&app).contains("not valid JSON"), "{}", toast(&app));
-    app.cluster = fixture::healthy().cluster;
+    app.cluster = fixture::healthy().ctx.cluster;
     app.now_ms -= 60_000;
     let opened = typed(&mut app, "E");
     assert_eq!(opened, [Effect::Editor("{\"n\": 2".into())], "the draft");
@@ -305,7 +311,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
         cursor: None,
     };
     update(&mut app, Msg::Keys(request.id, Ok(page)));
-    assert_eq!(app.data.key, "a b");
+    assert_eq!(app.screens.data.key, "a b");
     let sent = typed(&mut app, "\ne");
     assert!(matches!(&sent[..], [Effect::Data { request, .. }] if request.op.key() == "a b"));
     answer(&mut app, Ok(read(json!("x\u{202e}"), "c")));
@@ -357,7 +363,7 @@ fn a_write_reports_its_synced_replicas() {
         timestamp: 0,
     };
     answer(&mut app, Ok(DataOutcome::Written(written)));
-    let line = app.data.log.back().expect("a line");
+    let line = app.screens.data.log.back().expect("a line");
     assert_eq!(line.summary, "synced on 2 of 3 replicas");
 }
 
@@ -383,7 +389,7 @@ fn a_write_with_unknown_outcome_is_not_reported_as_failed() {
             left,
         };
         answer(&mut app, Err(failure));
-        let last = app.data.log.back().expect("a line");
+        let last = app.screens.data.log.back().expect("a line");
         assert_eq!((last.tone, last.summary.as_str()), (tone, says), "{line}");
     }
 }
@@ -401,7 +407,7 @@ fn a_delete_is_confirmed_by_typing_and_keeps_its_target() {
         "pasting does not confirm"
     );
     // The target is fixed when the dialog opens.
-    app.data.key = "another".into();
+    app.screens.data.key = "another".into();
     for _ in 0.."yes".len() {
         press(&mut app, KeyCode::Backspace);
     }

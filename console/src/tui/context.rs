@@ -1,0 +1,233 @@
+//! What all screens share: the cluster, the link, the clock, the dialogs and the requested effects.
+//!
+//! It knows no screen's state. Nothing changes the cluster unless [`Context::may_write`] allows it.
+
+mod dialog;
+pub mod moment;
+pub mod rows;
+
+use std::collections::VecDeque;
+
+use jiff::Timestamp;
+use ringmaster_ops::{
+    cluster::Cluster,
+    link::{IS_FILE, LinkState, LinkView},
+    progress::Progress,
+};
+use ringmaster_shared::{api::procedure::ProcedureStatus, id::NodeId};
+
+use crate::{
+    config::{
+        Display,
+        clusters::{Clusters, NameColor},
+    },
+    tui::{action::ScreenId, message::Effect},
+};
+pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind, Toast, Tone};
+use rows::TableState;
+
+/// Length of the back history.
+const TRAIL_MAX: usize = 16;
+/// How long notifications stay.
+const TOAST_MS: u64 = 4_000;
+const TOAST_TROUBLE_MS: u64 = 8_000;
+
+#[derive(Debug, Clone)]
+pub struct Frozen {
+    pub cluster: Cluster,
+    /// Console clock when it froze.
+    pub since_ms: u64,
+    /// Updates received since. They change the live state, which is not shown.
+    pub held: u64,
+}
+
+/// A change of the connection's state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LinkChange {
+    pub at: Timestamp,
+    /// `None` for the first connection.
+    pub from: Option<LinkState>,
+    pub to: LinkState,
+    /// Duration of the previous state, or of the first connection attempt.
+    pub lasted_ms: u64,
+    pub endpoint: Option<String>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Context {
+    pub link: LinkView,
+    /// Changes of the connection's state, newest last.
+    pub link_log: VecDeque<LinkChange>,
+    pub cluster: Cluster,
+    pub screen: ScreenId,
+    /// The member table of Overview and Members. Log follows its selection.
+    pub table: TableState,
+    /// The node that Overview and Ring highlight in the ring.
+    pub highlight: Option<NodeId>,
+    /// The restart or merge that this console runs, or the last one.
+    pub progress: Option<Progress>,
+    pub prompt: Option<Prompt>,
+    pub confirm: Option<Confirm>,
+    pub toast: Option<Toast>,
+    pub read_only: bool,
+    /// The clusters of the config file, and the name and colour of the shown one.
+    pub clusters: Clusters,
+    pub name: Option<(String, NameColor)>,
+    pub frozen: Option<Box<Frozen>>,
+    /// The step of time that graphs and events show; `None`: the latest.
+    pub moment: Option<u64>,
+    pub display: Display,
+    /// Columns and rows of the terminal.
+    pub size: (u16, u16),
+    /// This console's monotonic clock.
+    pub now_ms: u64,
+    pub utc: Timestamp,
+    /// Screens to go back to.
+    pub trail: Vec<ScreenId>,
+    /// Requested while a message is handled; the update returns them.
+    pub effects: Vec<Effect>,
+    last_request: u64,
+}
+
+impl Context {
+    pub fn new(display: Display, read_only: bool, utc: Timestamp) -> Self {
+        Self {
+            read_only,
+            display,
+            size: (80, 24),
+            utc,
+            ..Self::default()
+        }
+    }
+
+    /// The state that the screens show: frozen or live.
+    pub fn shown(&self) -> &Cluster {
+        self.frozen.as_ref().map_or(&self.cluster, |f| &f.cluster)
+    }
+
+    /// Sets the clocks; called before each message.
+    pub fn set_time(&mut self, now_ms: u64, utc: Timestamp) {
+        self.now_ms = now_ms;
+        self.utc = utc;
+    }
+
+    /// Returns false if the screen was open already.
+    pub fn open(&mut self, screen: ScreenId) -> bool {
+        if screen == self.screen {
+            return false;
+        }
+        if self.trail.len() == TRAIL_MAX {
+            self.trail.remove(0);
+        }
+        self.trail.push(self.screen);
+        self.screen = screen;
+        true
+    }
+
+    pub fn ask(&mut self, kind: PromptKind, text: &str) {
+        self.prompt = Some(Prompt::new(kind, text));
+    }
+
+    pub fn notify(&mut self, tone: Tone, text: impl Into<String>) {
+        let stay_ms = match tone {
+            Tone::Info => TOAST_MS,
+            Tone::Warning | Tone::Error => TOAST_TROUBLE_MS,
+        };
+        self.toast = Some(Toast {
+            tone,
+            text: text.into(),
+            since_ms: self.now_ms,
+            until_ms: self.now_ms + stay_ms,
+        });
+    }
+
+    /// Shows why an action was refused.
+    pub fn warn_on(&mut self, result: Result<(), String>) {
+        if let Err(why) = result {
+            self.notify(Tone::Warning, why);
+        }
+    }
+
+    /// A new ID, which identifies late answers.
+    pub fn next_request(&mut self) -> u64 {
+        self.last_request += 1;
+        self.last_request
+    }
+
+    pub fn toggle_freeze(&mut self) {
+        self.frozen = match self.frozen.take() {
+            Some(_) => None,
+            None => Some(Box::new(Frozen {
+                cluster: self.cluster.clone(),
+                since_ms: self.now_ms,
+                held: 0,
+            })),
+        };
+    }
+
+    /// Lines per page, without header, footer and headings.
+    pub fn page(&self) -> isize {
+        (isize::from(self.size.1.cast_signed()) - 8).max(1)
+    }
+
+    pub fn partitions(&self) -> u16 {
+        let ring = self.shown().ring.as_ref();
+        ring.map_or(0, |r| r.value.ring.partitions)
+    }
+
+    /// The title of the restart or merge that this console carries out.
+    pub fn running(&self) -> Option<&'static str> {
+        let progress = self.progress.as_ref().filter(|p| p.is_running());
+        progress.map(|p| p.title)
+    }
+
+    /// Refuses what must not happen while this console carries out a restart or a merge.
+    pub fn check_idle(&self) -> Result<(), String> {
+        match self.running() {
+            Some(title) => Err(format!(
+                "refused: this console is running a {}",
+                title.to_lowercase()
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// The current restart, unless this console runs it.
+    pub fn remote_restart(&self) -> Option<ProcedureStatus> {
+        if self.running().is_some() {
+            return None;
+        }
+        self.shown().procedure_under_way(self.now_ms)
+    }
+
+    /// Whether this console may start a procedure or a ring change, or why not.
+    pub fn may_start(&self) -> Result<(), String> {
+        self.check_idle()?;
+        self.may_write()
+    }
+
+    /// Whether this console may change the cluster, or why not.
+    pub fn may_write(&self) -> Result<(), String> {
+        if self.link.is_file {
+            return Err(IS_FILE.to_owned());
+        }
+        if self.read_only {
+            return Err(
+                "refused: this console is read-only, by --read-only or its config file".to_owned(),
+            );
+        }
+        if self.frozen.is_some() {
+            return Err("refused: the view is frozen; Space unfreezes it".to_owned());
+        }
+        if self.link.state == LinkState::Disconnected {
+            return Err("refused: disconnected from every endpoint".to_owned());
+        }
+        if self.cluster.is_stale(self.now_ms) {
+            return Err(match self.cluster.age_ms(self.now_ms) {
+                Some(age) => format!("refused: the displayed data is {} s old", age / 1000),
+                None => "refused: no cluster data received yet".to_owned(),
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,147 @@
+//! What lies over a screen: the prompt, a notification and a confirmation.
+
+use ringmaster_client::admin::Condition;
+use ringmaster_ops::{
+    merge::Plan,
+    order::NodeOrder,
+    progress::{Job, Target},
+};
+use ringmaster_shared::{api::ring::Change, id::Epoch};
+use tui_input::Input;
+
+/// Longest line that can be typed or pasted, characters.
+pub const LINE_MAX: usize = 8 * 1024;
+
+/// The purpose of the input line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PromptKind {
+    /// `:`
+    Command,
+    /// `/` on a table.
+    Filter,
+    /// `/` on the ring: a key to find.
+    Locate,
+    /// A new value for the selected key.
+    Value,
+}
+
+/// The input line at the bottom.
+#[derive(Debug, Clone)]
+pub struct Prompt {
+    pub kind: PromptKind,
+    pub input: Input,
+    /// The completed lines that Tab goes through.
+    pub choices: Vec<String>,
+    /// What was typed before the first Tab; `None` before it.
+    pub typed: Option<String>,
+    /// The index of the command that was recalled from the history.
+    pub recalled: Option<usize>,
+    /// Why the input is invalid.
+    pub error: Option<String>,
+}
+
+impl Prompt {
+    pub fn new(kind: PromptKind, text: &str) -> Self {
+        Self {
+            kind,
+            input: Input::new(text.to_owned()),
+            choices: Vec::new(),
+            typed: None,
+            recalled: None,
+            error: None,
+        }
+    }
+
+    /// Shown after the text: what Tab would append, and the other words that it leads to.
+    pub fn ghost(&self) -> String {
+        let line = self.input.value();
+        let word = |choice: &String| choice.rsplit(' ').next().unwrap_or_default().to_owned();
+        let rest = self
+            .choices
+            .first()
+            .and_then(|first| first.strip_prefix(line));
+        let rest = rest.filter(|_| self.typed.is_none() && !line.is_empty());
+        let others = self.choices.iter().filter(|choice| *choice != line);
+        let others: Vec<String> = others.skip(usize::from(rest.is_some())).map(word).collect();
+        let gap = if others.is_empty() { "" } else { "   " };
+        format!("{}{gap}{}", rest.unwrap_or_default(), others.join(" "))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tone {
+    Info,
+    Warning,
+    Error,
+}
+
+/// A short notification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Toast {
+    pub tone: Tone,
+    pub text: String,
+    /// Console clock.
+    pub since_ms: u64,
+    pub until_ms: u64,
+}
+
+/// The action to confirm; fixed when the dialog opens.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ConfirmAction {
+    Procedure {
+        job: Job,
+        /// The nodes of the confirmed preview.
+        targets: Vec<Target>,
+    },
+    Delete {
+        key: String,
+        expects: Option<Condition>,
+    },
+    /// Applies the displayed plan.
+    Change {
+        change: Change,
+        plan_id: String,
+        base_epoch: Epoch,
+    },
+    Order {
+        order: NodeOrder,
+        targets: Vec<Target>,
+    },
+    Merge {
+        plan: Plan,
+        /// Nodes of the cluster that remains.
+        into: Vec<String>,
+    },
+}
+
+/// A dialog that confirms an action.
+#[derive(Debug, Clone)]
+pub struct Confirm {
+    pub action: ConfirmAction,
+    pub title: String,
+    /// The effects of the action, one line each.
+    pub effects: Vec<String>,
+    /// The text to type; if empty, Enter is enough.
+    pub expected: String,
+    pub input: Input,
+    /// Why the last Enter was refused.
+    pub error: Option<String>,
+}
+
+impl Confirm {
+    pub fn new(
+        action: ConfirmAction,
+        title: String,
+        effects: Vec<String>,
+        expected: String,
+    ) -> Self {
+        Self {
+            action,
+            title,
+            effects,
+            expected,
+            input: Input::default(),
+            error: None,
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! The moment that all graphs and the events show: now, or one in the last hour.
+
+use jiff::Timestamp;
+use ringmaster_shared::load_history::{SAMPLES_MAX, STEP_S};
+
+use super::Context;
+
+/// The clock at a step.
+pub fn time_of(step: u64) -> Timestamp {
+    let seconds = i64::try_from(step * STEP_S).unwrap_or_default();
+    Timestamp::from_second(seconds).unwrap_or_default()
+}
+
+impl Context {
+    /// The latest step of time of which the load of a node is known.
+    pub fn latest_step(&self) -> u64 {
+        let nodes = self.shown().nodes.values();
+        let latest = nodes.filter_map(|node| node.load_history.latest()).max();
+        latest.unwrap_or_else(|| u64::try_from(self.utc.as_second()).unwrap_or_default() / STEP_S)
+    }
+
+    /// Moves the cursor by so many steps. After the latest one it is live again.
+    pub fn move_in_time(&mut self, steps: i64) {
+        let latest = self.latest_step();
+        let to = self.moment.unwrap_or(latest).saturating_add_signed(steps);
+        let oldest = latest.saturating_sub(SAMPLES_MAX as u64 - 1);
+        self.moment = (to < latest).then_some(to.max(oldest));
+    }
+}

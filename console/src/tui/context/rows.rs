@@ -1,0 +1,314 @@
+//! Builds, filters and sorts the rows of the member table.
+//!
+//! Rows are rebuilt for each draw and key press, so the selection is stored by node ID.
+
+use std::cmp::Ordering;
+
+use jiff::Timestamp;
+use ringmaster_ops::cluster::{Cluster, Trouble, natural};
+use ringmaster_shared::{
+    id::NodeId,
+    member::{Lifecycle, Load, MemberStatus},
+};
+
+use crate::tui::filter::Filter;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TableState {
+    /// By id, so that a refresh never moves it to another node.
+    pub selected: Option<NodeId>,
+    pub sort: MemberColumn,
+    pub descending: bool,
+    pub filter: String,
+}
+
+/// Sortable columns in display order.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub enum MemberColumn {
+    #[default]
+    Node,
+    State,
+    Zone,
+    Owns,
+    Keys,
+    Puts,
+    Gets,
+    P99,
+    Hints,
+    Sync,
+    Disk,
+    Up,
+    Health,
+    SeenBy,
+}
+
+impl MemberColumn {
+    pub const ALL: [Self; 14] = [
+        Self::Node,
+        Self::State,
+        Self::Zone,
+        Self::Owns,
+        Self::Keys,
+        Self::Puts,
+        Self::Gets,
+        Self::P99,
+        Self::Hints,
+        Self::Sync,
+        Self::Disk,
+        Self::Up,
+        Self::Health,
+        Self::SeenBy,
+    ];
+
+    /// The column `by` places to the right, stopping at either end.
+    #[must_use]
+    pub fn moved(self, by: isize) -> Self {
+        let last = Self::ALL.len() - 1;
+        let here = Self::ALL.iter().position(|c| *c == self).unwrap_or(0);
+        Self::ALL[here.saturating_add_signed(by).min(last)]
+    }
+}
+
+/// One node, as known from gossip, the ring and its own status.
+#[derive(Debug, Clone, PartialEq)]
+pub struct MemberRow {
+    pub id: NodeId,
+    pub address: String,
+    pub zone: String,
+    /// Its status as the connected node sees it; `None` if that node does not list it.
+    pub status: Option<MemberStatus>,
+    pub status_since: Option<Timestamp>,
+    pub lifecycle: Option<Lifecycle>,
+    /// Share of all replicas; `None` outside the ring.
+    pub owns_percent: Option<f64>,
+    /// From gossip; `None` while the node does not answer.
+    pub load: Option<Load>,
+    /// The last known load, also of an unreachable node.
+    pub last_load: Option<Load>,
+    pub uptime_s: Option<u64>,
+    /// The health score it reports; 0 is healthy. `None` while it does not answer.
+    pub health: Option<u32>,
+    /// The connected node reaches it over TCP only, although its own UDP works.
+    pub udp_blocked: bool,
+    /// Since when it has received no UDP replies, as it reports itself.
+    pub own_udp_blocked_since: Option<Timestamp>,
+    /// How many of the other nodes see it alive, and how many there are.
+    pub seen_alive_by: Option<(usize, usize)>,
+    /// Its membership view or ring differs from the one shown.
+    pub disagrees: bool,
+    /// It belongs to another cluster.
+    pub is_foreign: bool,
+    /// It is the connected node.
+    pub is_current: bool,
+    /// Its role in the current ring change.
+    pub moves: Option<RingRole>,
+    /// How long its disk takes to sync a write; `None` without recent ones.
+    pub sync_us: Option<u32>,
+    /// It reports that it refuses writes.
+    pub read_only: bool,
+    /// Why it did not answer this console.
+    pub error: Option<String>,
+    pub trouble: Option<Trouble>,
+}
+
+/// The role of a node in the current ring change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RingRole {
+    In,
+    Out,
+}
+
+impl MemberRow {
+    /// Its state in one word.
+    pub fn state_word(&self) -> &'static str {
+        if let Some(trouble) = self.trouble {
+            return trouble.word();
+        }
+        match (self.status, self.lifecycle) {
+            (None, _) if self.owns_percent.is_some() => "unknown",
+            (None, _) if self.is_foreign => "other cluster",
+            (None, _) => "not a member",
+            (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) if self.read_only => "read-only",
+            (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) => match self.moves {
+                Some(RingRole::Out) => "leaving",
+                Some(RingRole::In) => "joining",
+                None => Lifecycle::Serving.as_str(),
+            },
+            (Some(MemberStatus::Alive), Some(lifecycle)) => lifecycle.as_str(),
+            (Some(status), _) => status.as_str(),
+        }
+    }
+
+    /// Since when it is in this state. Gossip dates only a change of its status, not a full disk, a drain, a
+    /// ring change or late answers.
+    pub fn state_since(&self) -> Option<Timestamp> {
+        let is_alive = self.status == Some(MemberStatus::Alive);
+        let is_drained = self.lifecycle == Some(Lifecycle::Draining);
+        let is_other = is_alive && (self.read_only || self.moves.is_some() || is_drained);
+        self.status_since
+            .filter(|_| !is_other && self.trouble.is_none())
+    }
+
+    /// The sort key of the state: higher is worse.
+    fn state_rank(&self) -> u8 {
+        match (self.status, self.lifecycle) {
+            _ if self.trouble.is_some() => 4,
+            (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) => u8::from(self.read_only),
+            (Some(MemberStatus::Alive), _) => 1,
+            (Some(MemberStatus::Left) | None, _) => 2,
+            (Some(MemberStatus::Stopped), _) => 3,
+            (Some(MemberStatus::Suspected), _) => 4,
+            (Some(MemberStatus::Dead), _) => 5,
+        }
+    }
+
+    /// Whether an operator has to look at it first.
+    pub fn is_in_trouble(&self) -> bool {
+        self.read_only || self.state_rank() > 2
+    }
+}
+
+/// All known nodes, sorted by ID.
+pub fn all_members(cluster: &Cluster) -> Vec<MemberRow> {
+    let mut ids: Vec<NodeId> = Vec::new();
+    if let Some(members) = &cluster.members {
+        ids.extend(members.value.cluster_members.keys().cloned());
+    }
+    if let Some(ring) = &cluster.ring {
+        ids.extend(ring.value.nodes.iter().map(|n| n.id.clone()));
+    }
+    ids.extend(cluster.nodes.keys().cloned());
+    ids.sort();
+    ids.dedup();
+    ids.into_iter().map(|id| row(cluster, id)).collect()
+}
+
+/// The members of the ring, the worst first.
+pub fn ring_members(cluster: &Cluster) -> Vec<MemberRow> {
+    let mut rows = all_members(cluster);
+    rows.retain(|row| row.owns_percent.is_some());
+    rows.sort_by(|a, b| by_trouble(a, b).then_with(|| natural(&a.id, &b.id)));
+    rows
+}
+
+fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
+    let members = cluster.members.as_ref().map(|k| &k.value);
+    let info = members.and_then(|m| m.cluster_members.get(&id));
+    let ring = cluster.ring.as_ref().map(|k| &k.value);
+    let place = ring.and_then(|r| r.nodes.iter().find(|n| n.id == id));
+    let node = cluster.nodes.get(&id);
+    let own = node.and_then(|n| n.status.as_ref()).map(|k| &k.value);
+    let answers = node.is_some_and(|n| n.error.is_none() && n.status.is_some());
+    let reachable = info.is_some_and(|i| i.status.is_reachable());
+    let address = info
+        .map(|i| &i.address)
+        .or(place.map(|p| &p.address))
+        .or(node.map(|n| &n.address));
+    let zone = info
+        .map(|i| &i.zone)
+        .or(place.map(|p| &p.zone))
+        .or(own.map(|s| &s.node.zone));
+    let viewer = members.map(|m| &m.current_node);
+    let viewer_lacks_udp = viewer.is_some_and(|v| cluster.own_udp_blocked_since(v).is_some());
+    MemberRow {
+        address: address.cloned().unwrap_or_default(),
+        zone: zone.cloned().unwrap_or_default(),
+        status: info.map(|i| i.status),
+        status_since: info.map(|i| i.status_since),
+        lifecycle: info.map(|i| i.lifecycle).or(own.map(|s| s.node.lifecycle)),
+        owns_percent: place.map(|p| p.owns_percent),
+        load: info.filter(|_| reachable).map(|i| i.load),
+        last_load: info.map(|i| i.load),
+        uptime_s: own.filter(|_| answers).map(|s| s.node.uptime_seconds),
+        health: own
+            .filter(|_| answers)
+            .and_then(|s| s.gossip.as_ref())
+            .map(|g| g.health_score),
+        udp_blocked: info.is_some_and(|i| i.udp_blocked) && !viewer_lacks_udp,
+        own_udp_blocked_since: cluster.own_udp_blocked_since(&id),
+        seen_alive_by: info.and_then(|_| cluster.seen_alive_by(&id)),
+        disagrees: info.is_some() && answers && cluster.disagrees(&id),
+        moves: place.and_then(|p| match (p.joining, p.leaving) {
+            (true, _) => Some(RingRole::In),
+            (_, true) => Some(RingRole::Out),
+            _ => None,
+        }),
+        sync_us: own.filter(|_| answers).and_then(|s| s.storage.sync_us),
+        read_only: answers && own.is_some_and(|s| s.storage.read_only),
+        is_foreign: own.is_some_and(|own| {
+            let theirs = &own.cluster.cluster_id;
+            !theirs.is_empty() && members.is_some_and(|m| m.cluster_id != *theirs)
+        }),
+        is_current: members.is_some_and(|m| m.current_node == id),
+        error: node
+            .and_then(|n| n.error.as_ref())
+            .map(|e| e.message.clone()),
+        trouble: cluster.troubles.get(&id).copied(),
+        id,
+    }
+}
+
+/// The rows to show: filtered, and sorted with the id as tie-break.
+pub fn members(cluster: &Cluster, state: &TableState) -> Vec<MemberRow> {
+    let filter = Filter::parse(&state.filter);
+    let mut rows = all_members(cluster);
+    rows.retain(|r| {
+        filter.matches(&[
+            ("node", r.id.as_str()),
+            ("state", r.state_word()),
+            ("zone", &r.zone),
+            ("address", &r.address),
+        ])
+    });
+    rows.sort_by(|a, b| {
+        let order = compare(a, b, state.sort);
+        let order = if state.descending {
+            order.reverse()
+        } else {
+            order
+        };
+        // sorted by name, the worst come first
+        let first = match state.sort {
+            MemberColumn::Node => by_trouble(a, b),
+            _ => Ordering::Equal,
+        };
+        first.then(order).then_with(|| natural(&a.id, &b.id))
+    });
+    rows
+}
+
+/// Nodes in trouble before the others, the worst first.
+fn by_trouble(a: &MemberRow, b: &MemberRow) -> Ordering {
+    let trouble = |row: &MemberRow| row.is_in_trouble().then_some(row.state_rank());
+    trouble(b).cmp(&trouble(a))
+}
+
+fn compare(a: &MemberRow, b: &MemberRow, column: MemberColumn) -> Ordering {
+    let load = |f: fn(&Load) -> u64| {
+        let of = |r: &MemberRow| r.load.as_ref().map(f);
+        of(a).cmp(&of(b))
+    };
+    let last = |f: fn(&Load) -> u64| {
+        let of = |r: &MemberRow| r.last_load.as_ref().map(f);
+        of(a).cmp(&of(b))
+    };
+    match column {
+        MemberColumn::Node => natural(&a.id, &b.id),
+        MemberColumn::State => a.state_rank().cmp(&b.state_rank()),
+        MemberColumn::Zone => a.zone.cmp(&b.zone),
+        MemberColumn::Owns => {
+            let share = |r: &MemberRow| r.owns_percent.unwrap_or(-1.0);
+            share(a).total_cmp(&share(b))
+        }
+        MemberColumn::Keys => last(|l| l.keys),
+        MemberColumn::Puts => load(|l| l.puts_per_s.into()),
+        MemberColumn::Gets => load(|l| l.gets_per_s.into()),
+        MemberColumn::P99 => load(|l| l.p99_us.into()),
+        MemberColumn::Hints => load(|l| l.hints.into()),
+        MemberColumn::Sync => a.sync_us.cmp(&b.sync_us),
+        MemberColumn::Disk => last(|l| l.bytes_on_disk),
+        MemberColumn::Up => a.uptime_s.cmp(&b.uptime_s),
+        MemberColumn::Health => a.health.cmp(&b.health),
+        MemberColumn::SeenBy => a.seen_alive_by.cmp(&b.seen_alive_by),
+    }
+}

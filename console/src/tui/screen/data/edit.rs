@@ -1,0 +1,162 @@
+//! Edits a value, in the prompt or in the operator's own editor.
+//!
+//! The write may replace only the version that the operator has seen.
+
+use ringmaster_ops::format;
+use ringmaster_shared::json_text::{JsonText, compact, pretty};
+
+use super::{
+    DataState, Edit, EditIn, FailedWrite,
+    operation::{check_idle, send},
+};
+use crate::tui::{
+    context::{Context, LINE_MAX, PromptKind, Tone},
+    message::{DataAnswer, DataOp, DataOutcome, Effect},
+};
+
+impl DataState {
+    /// Whether the version that an edit would replace is known.
+    pub fn can_edit(&self) -> bool {
+        let displayed = self.displayed();
+        let own = self
+            .failed()
+            .is_some_and(|failed| !failed.is_conflict && matches!(failed.op, DataOp::Put { .. }));
+        own || displayed.is_some_and(|a| a.answer.condition().is_some())
+    }
+}
+
+/// Opens the displayed value. A key that is not displayed is read first; an operation on its way is
+/// awaited.
+pub fn edit(data: &mut DataState, ctx: &mut Context, place: EditIn) -> Result<(), String> {
+    if data.key.is_empty() {
+        ctx.ask(PromptKind::Command, "put ");
+        return Ok(());
+    }
+    ctx.may_write()?;
+    let key = data.key.clone();
+    if let Some(flight) = data.in_flight.as_mut()
+        && flight.request.op.key() == key
+    {
+        flight.edits = Some(place);
+        return Ok(());
+    }
+    if data.can_edit() {
+        return open_value(data, ctx, place);
+    }
+    check_idle(data)?;
+    send(data, ctx, DataOp::Get { key })?;
+    if let Some(flight) = &mut data.in_flight {
+        flight.edits = Some(place);
+    }
+    Ok(())
+}
+
+pub fn open_value(data: &mut DataState, ctx: &mut Context, place: EditIn) -> Result<(), String> {
+    let displayed = data.displayed().map(|a| &a.answer);
+    let stored = match displayed.map(|answer| &answer.result) {
+        Some(Ok(DataOutcome::Read(read))) => data.value(read),
+        Some(Ok(DataOutcome::Written(written))) => written.value.as_ref(),
+        _ => None,
+    };
+    let seen = displayed.and_then(DataAnswer::condition);
+    let (value, expects) = match data.failed() {
+        Some(FailedWrite {
+            op: DataOp::Put { value, expects, .. },
+            ..
+        }) => (Some(value), expects.clone()),
+        _ if stored.is_some_and(is_raw) => {
+            return Err("raw bytes cannot be edited here; see: ringmaster help put".to_owned());
+        }
+        _ => (stored, seen),
+    };
+    let text = |json: &JsonText| match place {
+        EditIn::Prompt => one_line(json.as_str()),
+        EditIn::Editor => pretty(json.as_str()) + "\n",
+    };
+    let edit = Edit {
+        key: data.key.clone(),
+        text: value.map(text).unwrap_or_default(),
+        stored: stored.map(text),
+        expects,
+    };
+    if place == EditIn::Prompt {
+        if edit.text.len() > LINE_MAX {
+            let size = format::bytes(edit.text.len() as u64);
+            return Err(format!(
+                "the value has {size}, too long for a line; E opens it in an editor"
+            ));
+        }
+        ctx.ask(PromptKind::Value, &edit.text);
+        data.edit = Some(edit);
+        return Ok(());
+    }
+    // the console could not renew the leases of a restart
+    ctx.check_idle()?;
+    let draft = data.draft.clone().filter(|draft| draft.key == edit.key);
+    let edit = draft.unwrap_or(edit);
+    let text = edit.text.clone();
+    data.edit = Some(edit);
+    ctx.effects.push(Effect::Editor(text));
+    Ok(())
+}
+
+/// How a node shows raw bytes. Written back, they would become a JSON document.
+fn is_raw(value: &JsonText) -> bool {
+    let start = value.as_str().trim_start().strip_prefix('{');
+    start.is_some_and(|rest| rest.trim_start().starts_with("\"base64\""))
+        && value.to_value().as_object().is_some_and(|o| o.len() == 1)
+}
+
+/// Takes the text that the editor left. The cluster data may have become stale while it was open; the
+/// condition of the write protects newer versions.
+pub fn edited(data: &mut DataState, ctx: &mut Context, result: Result<Option<String>, String>) {
+    let Some(edit) = data.edit.clone() else {
+        return;
+    };
+    let text = match result {
+        Ok(Some(text)) => text,
+        Ok(None) => {
+            let is_draft = data.draft.as_ref().is_some_and(|d| d.key == edit.key);
+            let text = if is_draft {
+                "not saved: nothing was written; Enter drops your text"
+            } else {
+                "not saved: nothing was written"
+            };
+            return ctx.notify(Tone::Info, text);
+        }
+        Err(why) => return ctx.notify(Tone::Warning, format!("nothing was written: {why}")),
+    };
+    data.draft.take_if(|draft| draft.key == edit.key);
+    if edit.stored.as_deref().map(str::trim) == Some(text.trim()) {
+        return ctx.notify(Tone::Info, "unchanged: nothing was written");
+    }
+    if let Err(why) = write_value(data, ctx, &text) {
+        data.draft = Some(Edit { text, ..edit });
+        let text = format!("nothing was written: {why}; E opens your text again");
+        ctx.notify(Tone::Warning, text);
+    }
+}
+
+/// JSON as a line of a terminal can have it. Line breaks outside of strings are white space.
+pub fn one_line(json: &str) -> String {
+    format::printable(&json.replace(['\n', '\r', '\t'], " "))
+}
+
+pub fn write_value(data: &mut DataState, ctx: &mut Context, text: &str) -> Result<(), String> {
+    let Some(Edit { key, expects, .. }) = data.edit.clone() else {
+        return Ok(());
+    };
+    // other text is probably JSON with a typing error, and must not become a string
+    let value = JsonText::parse(text.trim())?;
+    let value = value.ok_or("not valid JSON; a text needs quotes")?;
+    let value = JsonText::parse(&compact(value.as_str()))?.unwrap_or(value);
+    check_idle(data)?;
+    let op = DataOp::Put {
+        key,
+        value,
+        expects,
+    };
+    send(data, ctx, op)?;
+    data.edit = None;
+    Ok(())
+}

@@ -1,0 +1,305 @@
+//! Operations on keys, and the selected key. One operation runs at a time.
+//!
+//! A write of a key that the operator has read is conditional: the node refuses it if the key has
+//! changed since. The console then reads the key again and shows both values.
+
+use ringmaster_client::{Outcome, admin::Condition};
+use ringmaster_ops::format;
+use ringmaster_shared::{
+    api::data::{ReadResponse, ReplicasResponse},
+    error::ErrorCode,
+    id::NodeId,
+    json_text::JsonText,
+    key::Key,
+};
+
+use super::{Answered, DataLine, DataState, FailedWrite, InFlight, edit};
+use crate::tui::{
+    action::ScreenId,
+    context::{Confirm, ConfirmAction, Context, Tone},
+    message::{DataAnswer, DataOp, DataOutcome, DataRequest, Effect},
+};
+
+/// Failed writes that are kept.
+const FAILED_MAX: usize = 16;
+/// Operations kept in the history.
+const LOG_MAX: usize = 50;
+
+impl DataState {
+    /// The last answer, if it is about the selected key.
+    pub fn displayed(&self) -> Option<&Answered> {
+        let answered = self.answer.as_ref()?;
+        (answered.answer.op.key() == self.key).then_some(answered)
+    }
+
+    fn read(&self) -> Option<&ReadResponse> {
+        match &self.displayed()?.answer.result {
+            Ok(DataOutcome::Read(read)) => Some(read),
+            _ => None,
+        }
+    }
+
+    /// The displayed value: that of the key, or of the selected sibling; `None` if it is deleted.
+    pub fn value<'a>(&self, read: &'a ReadResponse) -> Option<&'a JsonText> {
+        let siblings = read.siblings.as_deref().unwrap_or_default();
+        match siblings.get(self.sibling) {
+            Some(sibling) => sibling.value.as_ref(),
+            None => Some(&read.value),
+        }
+    }
+
+    /// The failed write of the selected key.
+    pub fn failed(&self) -> Option<&FailedWrite> {
+        self.failed
+            .iter()
+            .find(|failed| failed.op.key() == self.key)
+    }
+
+    /// Drops what the operator wanted to write.
+    fn forget_failed(&mut self, key: &str) {
+        self.failed.retain(|failed| failed.op.key() != key);
+        self.draft.take_if(|draft| draft.key == key);
+    }
+
+    /// Keeps a failed write of the operator with the version that it may replace: the last one on the
+    /// screen. Drops it when it is obsolete.
+    fn settle(&mut self, answer: &DataAnswer) {
+        let key = answer.op.key();
+        if !answer.op.is_write()
+            && key == self.key
+            && let Some(seen) = answer.condition()
+        {
+            // the operator sees both versions
+            let mut all = self.failed.iter_mut();
+            if let Some(own) = all.find(|f| f.op.key() == key) {
+                own.op.set_expects(Some(seen));
+            }
+        }
+        match &answer.result {
+            Ok(DataOutcome::Read(read)) => {
+                // the outcome was unknown, but the write took effect
+                let is_stored =
+                    |op: &DataOp| matches!(op, DataOp::Put { value, .. } if *value == read.value);
+                self.failed
+                    .retain(|f| f.op.key() != key || !is_stored(&f.op));
+            }
+            Ok(DataOutcome::Written(_)) => self.forget_failed(key),
+            Err(failure) if answer.op.is_write() => {
+                self.forget_failed(key);
+                if self.failed.len() == FAILED_MAX {
+                    self.failed.pop_front();
+                }
+                self.failed.push_back(FailedWrite {
+                    op: answer.op.clone(),
+                    is_conflict: answer.is_conflict(),
+                    left: failure.left,
+                });
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// The text for the clipboard: the value, or else the key.
+    pub fn copied(&self) -> Option<String> {
+        let value = self.read().and_then(|read| self.value(read));
+        let text = value.map_or_else(|| self.key.clone(), |v| v.as_str().to_owned());
+        (!text.is_empty()).then_some(text)
+    }
+
+    /// Lists only keys with this prefix, and selects one of them.
+    pub fn set_prefix(&mut self, prefix: &str) {
+        self.list.set_prefix(prefix);
+        if !self.key.starts_with(prefix) {
+            // without any, the first one is selected when the list arrives
+            let first = self.list.keys.first().cloned();
+            self.select(&first.unwrap_or_default());
+        }
+    }
+
+    /// Selects the key `by` rows further down.
+    pub fn move_selection(&mut self, by: isize) {
+        if let Some(key) = self.list.moved(&self.key, by).cloned() {
+            self.select(&key);
+        }
+    }
+
+    fn select(&mut self, key: &str) {
+        key.clone_into(&mut self.key);
+        self.sibling = 0;
+        self.scroll.first();
+    }
+}
+
+pub fn next_sibling(data: &mut DataState, ctx: &mut Context) {
+    let siblings = data.read().and_then(|read| read.siblings.as_ref());
+    match siblings.map(Vec::len) {
+        Some(count) => {
+            data.sibling = (data.sibling + 1) % count.max(1);
+            data.scroll.first();
+        }
+        None => ctx.notify(Tone::Info, "the key has no siblings"),
+    }
+}
+
+/// Begins a typed operation. A delete asks first.
+pub fn begin(data: &mut DataState, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
+    if op.is_write() {
+        ctx.may_write()?;
+    }
+    ctx.link.target()?;
+    check_idle(data)?;
+    if ctx.open(ScreenId::Data) {
+        data.list.reload();
+    }
+    data.select(op.key());
+    let displayed = data.displayed();
+    let condition = displayed.and_then(|answered| answered.answer.condition());
+    if op.is_write() {
+        // a repeated write replaces no more than the failed one would have
+        let failed = || data.failed()?.op.expects().cloned();
+        op.set_expects(condition.or_else(failed));
+    } else if condition.is_some() {
+        // the operator has seen both versions, and keeps the present one
+        data.forget_failed(op.key());
+    }
+    if let DataOp::Delete { key, expects } = op {
+        if expects == Some(Condition::Absent) {
+            let key = format::printable(&key);
+            return Err(format!(
+                "{key} had no value when it was read; Enter reads it again"
+            ));
+        }
+        let replicas = key_replicas(ctx, &key);
+        let title = format!("Delete {}", format::printable(&key));
+        let effects = vec![
+            format!("deletes the key with all its siblings on {replicas}"),
+            "cannot be undone".to_owned(),
+        ];
+        let expected = "delete".to_owned();
+        let action = ConfirmAction::Delete { key, expects };
+        ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+        return Ok(());
+    }
+    send(data, ctx, op)
+}
+
+pub fn check_idle(data: &DataState) -> Result<(), String> {
+    match &data.in_flight {
+        Some(flight) => Err(format!("still waiting for {}", flight.request.op.verb())),
+        None => Ok(()),
+    }
+}
+
+fn key_replicas(ctx: &Context, key: &str) -> String {
+    let topology = ctx.cluster.topology.as_ref();
+    let names = topology.zip(Key::new(key).ok()).map(|(topology, key)| {
+        let replicas = topology.all_replicas(topology.partition_of(&key));
+        let names: Vec<&str> = replicas.iter().map(NodeId::as_str).collect();
+        names.join(", ")
+    });
+    names.unwrap_or_else(|| "all its replicas".to_owned())
+}
+
+pub fn send(data: &mut DataState, ctx: &mut Context, op: DataOp) -> Result<(), String> {
+    let endpoint = ctx.link.target()?;
+    let id = ctx.next_request();
+    data.select(op.key());
+    let request = DataRequest { id, op };
+    data.in_flight = Some(InFlight {
+        request: request.clone(),
+        edits: None,
+        since_ms: ctx.now_ms,
+    });
+    ctx.effects.push(Effect::Data { endpoint, request });
+    Ok(())
+}
+
+pub fn answered(data: &mut DataState, ctx: &mut Context, answer: DataAnswer) {
+    let awaited = data.in_flight.take_if(|f| f.request.id == answer.id);
+    let Some(InFlight { edits, .. }) = awaited else {
+        return;
+    };
+    let (tone, summary) = summary(&answer);
+    if data.log.len() == LOG_MAX {
+        data.log.pop_front();
+    }
+    data.log.push_back(DataLine {
+        at: ctx.utc,
+        verb: answer.op.verb(),
+        key: answer.op.key().to_owned(),
+        tone,
+        summary,
+        took_ms: answer.took_ms,
+    });
+    if let Some(condition) = answer.condition() {
+        let exists = condition != Condition::Absent;
+        data.list.learn(answer.op.key(), exists);
+    }
+    let is_selected = answer.op.key() == data.key;
+    let is_conflict = answer.is_conflict();
+    data.settle(&answer);
+    data.answer = Some(Answered {
+        answer,
+        at: ctx.utc,
+        received_ms: ctx.now_ms,
+    });
+    if !is_selected {
+        return;
+    }
+    data.scroll.first();
+    if is_conflict {
+        // both versions are shown
+        let key = data.key.clone();
+        let _ = send(data, ctx, DataOp::Get { key });
+        return;
+    }
+    let is_free = ctx.screen == ScreenId::Data && ctx.prompt.is_none() && ctx.confirm.is_none();
+    if let Some(place) = edits.filter(|_| is_free && data.can_edit()) {
+        let result = edit::open_value(data, ctx, place);
+        ctx.warn_on(result);
+    }
+}
+
+/// The line of the history.
+fn summary(answer: &DataAnswer) -> (Tone, String) {
+    match &answer.result {
+        Ok(DataOutcome::Read(read)) => {
+            let versions = read.siblings.as_ref().map_or(1, Vec::len);
+            let text = match versions {
+                1 => "read".to_owned(),
+                n => format!("{n} siblings"),
+            };
+            (Tone::Info, text)
+        }
+        Ok(DataOutcome::Written(written)) => {
+            let synced = written.replication_result.successful_nodes.len();
+            let all = written.replication_nodes.len();
+            let text = format!("synced on {synced} of {all} replicas");
+            (Tone::Info, text)
+        }
+        Err(failure) if failure.code == Some(ErrorCode::KeyNotFound) => {
+            (Tone::Info, "no such key".to_owned())
+        }
+        Err(_) if answer.is_conflict() => {
+            let text = "refused: the key had changed since it was read";
+            (Tone::Warning, text.to_owned())
+        }
+        Err(failure) => match answer.leaves() {
+            Some(Outcome::Unknown) => {
+                let text = format!("may have taken effect: {}", failure.message);
+                (Tone::Warning, text)
+            }
+            Some(Outcome::Stored) => (Tone::Warning, format!("took effect: {}", failure.message)),
+            Some(Outcome::NotStored) | None => (Tone::Error, failure.message.clone()),
+        },
+    }
+}
+
+/// Takes the result of a later comparison of the replicas.
+pub fn compared(data: &mut DataState, id: u64, replicas: ReplicasResponse) {
+    if let Some(answered) = &mut data.answer
+        && answered.answer.id == id
+    {
+        answered.answer.replicas = Some(replicas);
+    }
+}

@@ -1,0 +1,94 @@
+//! Restarts: a preview, a typed confirmation, and a last check that the preview still holds.
+
+use ringmaster_ops::{
+    procedure,
+    progress::{Job, Preview, ProcedureCommand, ProcedureKind, Target},
+};
+use ringmaster_shared::id::NodeId;
+
+use super::{ProceduresState, takeover};
+use crate::tui::{
+    context::{Confirm, ConfirmAction, Context, Tone},
+    message::Effect,
+    scroll::Scroll,
+};
+
+pub fn preview(state: &mut ProceduresState, ctx: &Context, job: &Job) {
+    let at = ProcedureKind::ALL.iter().position(|k| *k == job.kind());
+    state.selected = at.unwrap_or(0);
+    state.close_plans();
+    state.preview = Some(preview_now(ctx, job));
+}
+
+fn preview_now(ctx: &Context, job: &Job) -> Preview {
+    procedure::plan::preview(job, &ctx.cluster, &ctx.link.endpoints, ctx.now_ms)
+}
+
+pub fn confirm(state: &mut ProceduresState, ctx: &mut Context) {
+    let Some(preview) = state.preview.clone() else {
+        return;
+    };
+    if let Err(why) = ctx.may_start() {
+        return ctx.notify(Tone::Warning, why);
+    }
+    if !preview.blocked.is_empty() {
+        // the obstacle may be gone; the new preview is shown before it can be confirmed
+        let now = preview_now(ctx, &preview.job);
+        if let Some(why) = now.blocked.first() {
+            ctx.notify(Tone::Warning, format!("not now: {why}"));
+        }
+        state.preview = Some(now);
+        return;
+    }
+    let (count, kind) = (preview.nodes.len(), preview.job.kind());
+    let title = format!("{} of {count} nodes", kind.title());
+    let effects = preview.effects.clone();
+    // names the restart, because a clean restart refuses writes and a rolling one does not
+    let expected = format!("{} {count} nodes", kind.title().to_lowercase());
+    let action = ConfirmAction::Procedure {
+        job: preview.job,
+        targets: targets(ctx, &preview.nodes),
+    };
+    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+}
+
+fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
+    let members = ctx.cluster.members.as_ref();
+    let target = |id: &NodeId| {
+        Some(Target {
+            id: id.clone(),
+            address: members?.value.cluster_members.get(id)?.address.clone(),
+        })
+    };
+    nodes.iter().filter_map(target).collect()
+}
+
+/// Starts the confirmed restart if it is still valid; the dialog shows an error.
+pub fn confirmed(
+    state: &mut ProceduresState,
+    ctx: &mut Context,
+    job: Job,
+    agreed: Vec<Target>,
+) -> Result<(), String> {
+    ctx.may_start()?;
+    match &job {
+        Job::Begin(_) | Job::Upgrade => still_planned(ctx, &job, &agreed)?,
+        Job::Finish(taken) | Job::Abort(taken) => takeover::check_still_running(ctx, &taken.id)?,
+    }
+    state.preview = None;
+    state.scroll = Scroll::default();
+    let command = ProcedureCommand::Start(job, agreed);
+    ctx.effects.push(Effect::Procedure(command));
+    Ok(())
+}
+
+fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), String> {
+    let now = preview_now(ctx, job);
+    if let Some(why) = now.blocked.first() {
+        return Err(format!("no longer possible: {why}"));
+    }
+    if targets(ctx, &now.nodes) != agreed {
+        return Err("the members changed since the preview; open it again".to_owned());
+    }
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! Takes over a restart that another console started, after a typed confirmation.
+
+use ringmaster_ops::{
+    procedure::takeover,
+    progress::{Job, Procedure, Target},
+};
+
+use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
+
+/// Asks whether to finish or to abort the other console's restart.
+pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
+    if let Err(why) = ctx.may_start() {
+        return ctx.notify(Tone::Warning, why);
+    }
+    let Some(running) = ctx.remote_restart() else {
+        return ctx.notify(Tone::Info, "no other console is running a restart");
+    };
+    let nodes = &running.procedure.nodes;
+    let known = nodes.iter().filter_map(|id| {
+        let address = ctx.cluster.nodes.get(id)?.address.clone();
+        let id = id.clone();
+        Some(Target { id, address })
+    });
+    let targets = known.collect();
+    let job = job(running.procedure.clone());
+    let (verb, (steps, effects)) = match &job {
+        Job::Abort(taken) => ("Abort", takeover::aborts(taken)),
+        Job::Begin(_) | Job::Upgrade | Job::Finish(_) => {
+            ("Finish", takeover::finishes(&running.procedure))
+        }
+    };
+    let title = format!("{verb} the {}", running.procedure.kind);
+    let effects = std::iter::once(running.sentence())
+        .chain(steps)
+        .chain(effects)
+        .collect();
+    let expected = format!("{} {}", verb.to_lowercase(), running.procedure.kind);
+    let action = ConfirmAction::Procedure { job, targets };
+    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+}
+
+/// Whether the displayed restart is still running.
+pub fn check_still_running(ctx: &Context, id: &str) -> Result<(), String> {
+    let running = ctx.remote_restart();
+    match running {
+        Some(running) if running.procedure.id == id => Ok(()),
+        Some(other) => Err(format!(
+            "that restart has ended; another one is running: {}",
+            other.sentence()
+        )),
+        None => Err("the restart has ended; the nodes serve again".to_owned()),
+    }
+}
