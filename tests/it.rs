@@ -2,6 +2,7 @@
 
 mod alone;
 mod authorization;
+mod client;
 mod console;
 mod contract;
 mod discovery;

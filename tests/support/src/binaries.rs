@@ -74,7 +74,7 @@ fn build(output: &Path) {
         .current_dir(workspace())
         .args(["build", "--quiet", "--workspace"])
         .args(["--bin", "ringd", "--bin", "ringmaster"])
-        // selects the features of the dev-dependencies too; there are no examples
+        // those of the client, which also select the features of the dev-dependencies
         .arg("--examples")
         .args(["--profile", profile, "--target-dir"])
         .arg(target)
