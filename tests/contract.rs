@@ -14,4 +14,5 @@ mod released_data;
 mod representations;
 mod texts;
 mod transport;
+mod unread_responses;
 mod web_pages;

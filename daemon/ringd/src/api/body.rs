@@ -41,23 +41,31 @@ pub struct BufferedBody {
 }
 
 /// Bytes with their share of the budget, which is released with the last slice of them.
-struct Counted {
+struct Counted<Share> {
     bytes: Bytes,
-    _share: OwnedSemaphorePermit,
+    _share: Share,
 }
 
-impl AsRef<[u8]> for Counted {
+impl<Share> AsRef<[u8]> for Counted<Share> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-fn counted(parts: Parts, bytes: Bytes, share: OwnedSemaphorePermit) -> Response {
+fn counted(parts: Parts, bytes: Bytes, share: impl Send + 'static) -> Response {
     let counted = Bytes::from_owner(Counted {
         bytes,
         _share: share,
     });
     Response::from_parts(parts, Body::from(counted))
+}
+
+/// The response to a write, which repeats its values and keeps `share`, that of the request's body.
+///
+/// It needs no room of its own: a 429 would tell the client that a stored write was not stored.
+pub async fn answer_write(response: Response, share: impl Send + 'static) -> ApiResult<Response> {
+    let (parts, bytes) = whole(response).await?;
+    Ok(counted(parts, bytes, share))
 }
 
 async fn whole(response: Response) -> ApiResult<(Parts, Bytes)> {
@@ -82,8 +90,7 @@ impl BufferedBody {
 
     /// Passes the share on to a response that repeats the body.
     pub async fn answer(self, response: Response) -> ApiResult<Response> {
-        let (parts, bytes) = whole(response).await?;
-        Ok(counted(parts, bytes, self.share))
+        answer_write(response, self.share).await
     }
 }
 
@@ -154,7 +161,7 @@ impl BodyBudget {
         }
     }
 
-    /// Counts a response against the budget until the client has taken all of it, so that clients that
+    /// Counts the response to a read against the budget until the client has taken all of it, so that clients that
     /// request much and read nothing cannot fill the memory.
     pub async fn answer(&self, response: Response) -> ApiResult<Response> {
         let length = response.body().size_hint().exact();

@@ -40,7 +40,7 @@ use super::{
     data::batch,
     error::{ApiResult, not_serving},
 };
-use crate::api::state::ApiState;
+use crate::api::{body::answer_write, state::ApiState};
 
 /// Between two searches for a node that serves.
 const BACKOFF: Backoff = Backoff::from_millis(25, 400);
@@ -261,7 +261,10 @@ async fn forward(
     for target in targets {
         let request = hop::request(target, &node.facts.id, parts, body.clone());
         match hop::send(target, request, patience).await {
-            Hop::Answered(answer) => return state.shared.answers.answer(answer).await.map(Some),
+            Hop::Answered(answer) if reads => {
+                return state.shared.answers.answer(answer).await.map(Some);
+            }
+            Hop::Answered(answer) => return answer_write(answer, body.clone()).await.map(Some),
             Hop::DidNothing(why) => {
                 tracing::debug!("{} did not take a forwarded request: {why}", target.id);
             }

@@ -152,7 +152,7 @@ pub async fn put(
     let mut results: Vec<(usize, KeyResult)> = done.into_iter().flatten().collect();
     results.sort_by_key(|(n, _)| *n);
     let results = results.into_iter().map(|(_, result)| result).collect();
-    api.answers.answer(whole(results)).await
+    held.answer(whole(results)).await
 }
 
 /// Indexes of entries, those of one key together and in their order.
