@@ -551,7 +551,7 @@ async fn count_slow_reads(faults: &str) -> usize {
     slow.into_iter().filter(|slow| *slow).count()
 }
 
-/// Without hedged requests, `faults::slow` must fail. Only in debug builds.
+/// Without hedged requests, `faults::slow` must fail. Only with the feature `failpoints`.
 #[cfg(debug_assertions)]
 #[tokio::test]
 async fn missing_hedging_is_detected() {

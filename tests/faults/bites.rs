@@ -1,5 +1,5 @@
 //! Verifies the checks: in the same scenario, each must pass with correct nodes, and fail with
-//! nodes that violate its property on purpose (`RINGD_BREAK`, only in debug builds).
+//! nodes that violate its property on purpose (`RINGD_BREAK`, only with the feature `failpoints`).
 
 use std::{
     sync::Arc,

@@ -79,7 +79,7 @@ async fn linearizable_during_short_pauses() {
     }
 }
 
-/// `RINGD_BREAK` skips a round. Only in debug builds.
+/// `RINGD_BREAK` skips a round. Only with the feature `failpoints`.
 #[cfg(debug_assertions)]
 async fn assert_detected(skipped: &str) {
     let mut cluster = Cluster::start_with(1, &[("RINGD_BREAK", skipped)]).await;

@@ -255,9 +255,6 @@ fn first_line(error: &clap::Error) -> String {
 }
 
 #[cfg(test)]
-mod reference;
-
-#[cfg(test)]
 mod tests {
     use super::*;
 
