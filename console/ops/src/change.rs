@@ -1,12 +1,14 @@
 //! Ring changes for operators: the verbs, the nodes that each can apply to now, and their descriptions.
 //!
-//! Shared by the dashboard and the verbs. The daemon makes the plan, which `change/plan.rs` fetches;
-//! `change/watch.rs` follows the progress. All else is pure.
+//! Shared by the dashboard and the verbs. The daemon makes the plan, which `change/plan.rs` fetches and
+//! `change/run.rs` applies. All else is pure.
 
 mod plan;
+mod run;
 pub mod watch;
 
-pub use plan::plan_change;
+pub use plan::plan;
+pub use run::{End, apply, follow};
 
 use ringmaster_shared::{
     api::ring::{Change, TransitionInfo},

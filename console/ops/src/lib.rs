@@ -21,6 +21,7 @@ pub mod merge;
 pub mod order;
 pub mod procedure;
 pub mod progress;
+pub mod quorum;
 pub mod repair;
 pub mod reports;
 pub mod snapshot;

@@ -18,7 +18,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::procedure::Refusal;
-pub use runner::run;
+pub use runner::{run, run_as_procedure};
 
 /// The clusters to merge, each by some of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,14 +36,22 @@ pub struct Step {
     pub endpoint: String,
     /// The cluster it belongs to now.
     pub cluster_id: String,
-    /// `pending`, `already_there`, `adopted` or `failed`.
-    pub state: &'static str,
+    pub state: State,
     pub message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    Pending,
+    AlreadyThere,
+    Adopted,
+    Failed,
 }
 
 impl Step {
     pub fn is_pending(&self) -> bool {
-        self.state == "pending"
+        self.state == State::Pending
     }
 }
 
@@ -56,9 +64,9 @@ pub struct Plan {
     pub left_out: Vec<String>,
 }
 
-/// The state of both clusters.
+/// What the named nodes of both clusters answered.
 #[derive(Debug, Clone)]
-pub struct Survey {
+pub struct Participants {
     /// The remaining cluster and its members.
     into: MembersResponse,
     /// Whether the remaining cluster refuses nodes without certificates.
@@ -75,7 +83,7 @@ struct Losing {
     ring: Vec<RingNode>,
 }
 
-impl Survey {
+impl Participants {
     /// Members of the losing clusters that were not asked, with their newest addresses.
     ///
     /// Gossip alone is not enough: a lone survivor that has restarted knows the others only from the
@@ -129,14 +137,14 @@ impl From<Client> for Clients {
 }
 
 /// Asks the named nodes. Every one must answer: a merge that stops half-way is worse than none.
-pub async fn survey(clients: &Clients, sides: &Sides) -> Result<Survey, ClientError> {
+pub async fn survey(clients: &Clients, sides: &Sides) -> Result<Participants, ClientError> {
     let client = clients.into.with_endpoints(&sides.into);
     let into = client.read(Node::members).await;
     let status = client.read(Node::status).await;
     let access = status.ok().and_then(|status: StatusResponse| status.access);
     let losing = sides.losing.iter();
     let losing = join_all(losing.map(|endpoint| ask(&clients.losing, endpoint))).await;
-    Ok(Survey {
+    Ok(Participants {
         into: into?,
         requires_tls: access.is_some_and(|access| access.enforced),
         losing: losing.into_iter().collect::<Result<_, _>>()?,
@@ -144,7 +152,7 @@ pub async fn survey(clients: &Clients, sides: &Sides) -> Result<Survey, ClientEr
 }
 
 /// Like [`survey`], with all members of the losing clusters that answer.
-pub async fn survey_whole(clients: &Clients, sides: &Sides) -> Result<Survey, ClientError> {
+pub async fn survey_whole(clients: &Clients, sides: &Sides) -> Result<Participants, ClientError> {
     let client = &clients.losing;
     let mut survey = survey(clients, sides).await?;
     let mut silent: BTreeSet<NodeId> = BTreeSet::new();
@@ -173,7 +181,7 @@ pub async fn survey_whole(clients: &Clients, sides: &Sides) -> Result<Survey, Cl
 }
 
 /// The nodes to merge, in the order in which they were named.
-pub fn plan(survey: &Survey) -> Result<Plan, Refusal> {
+pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
     let into = &survey.into.cluster_id;
     if into.is_empty() {
         return Err(Refusal(format!(
@@ -227,9 +235,9 @@ pub fn plan(survey: &Survey) -> Result<Plan, Refusal> {
             endpoint: endpoint.clone(),
             cluster_id: own.clone(),
             state: if own == into {
-                "already_there"
+                State::AlreadyThere
             } else {
-                "pending"
+                State::Pending
             },
             message: String::new(),
         });
@@ -251,6 +259,12 @@ pub const ON_BOTH_SIDES: [&str; 2] = [
 ];
 
 impl Plan {
+    /// The nodes that have yet to merge, in their order.
+    pub fn pending(&self) -> impl Iterator<Item = &NodeId> {
+        let steps = self.steps.iter().filter(|step| step.is_pending());
+        steps.map(|step| &step.node_id)
+    }
+
     /// The plan in sentences, one a line.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![format!("merge into cluster {}", self.into_cluster)];

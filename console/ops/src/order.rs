@@ -1,15 +1,27 @@
 //! Orders to single nodes: drain, resume, restart, standby, start.
 
+use futures_util::future::join_all;
 use ringmaster_client::{Client, Outcome, admin::Order};
 use ringmaster_shared::{
-    api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
+    api::{
+        admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
+        health::StatusResponse,
+    },
+    id::NodeId,
     quorum::LostQuorums,
 };
+use serde::Serialize;
 
-use crate::format;
+use crate::{
+    format,
+    procedure::Refusal,
+    snapshot::{Snapshot, can_spare},
+};
 
 /// How long a node stays in standby unless told otherwise, seconds.
 pub const HOLD_SECONDS: u64 = 120;
+/// A cluster of up to this size needs all members for a quorum, so every standby costs one.
+const MEMBERS_WITHOUT_REDUNDANCY_MAX: usize = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeOrder {
@@ -66,22 +78,83 @@ impl NodeOrder {
         }
     }
 
-    /// Sends it to the node at `address`; returns what the node does now, or why it does not.
-    pub async fn send(&self, client: &Client, address: &str) -> Result<String, OrderFailure> {
-        let answer = client.node(address).order(&self.request()).await;
-        answer.map(|done| done.message).map_err(|error| {
-            let had_no_effect = error.outcome() == Outcome::NotStored;
-            let outcome = if had_no_effect {
-                "refused"
-            } else {
-                "may have taken effect"
+    /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
+    pub fn check(&self, snapshot: &Snapshot, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let members = snapshot.targets.len();
+        let effect = match self {
+            // the only member of a cluster may be drained anyway
+            Self::Drain { .. }
+                if members > 1
+                    && !nodes
+                        .iter()
+                        .all(|id| can_spare(cluster_of(snapshot, id), nodes)) =>
+            {
+                Some("no node would answer clients".to_owned())
+            }
+            Self::Standby { .. } if members > MEMBERS_WITHOUT_REDUNDANCY_MAX => {
+                let lost = snapshot.quorums_lost_without(nodes);
+                (lost.partitions() > 0).then(|| effect_on_clients(lost))
+            }
+            _ => None,
+        };
+        let refusal = |effect| {
+            Err(Refusal(format!(
+                "without {}, {effect}",
+                format::names(nodes)
+            )))
+        };
+        effect.map_or(Ok(()), refusal)
+    }
+
+    /// Sends it to all nodes at once. Each comes with its address, or with the reason why it gets no order.
+    pub async fn send_to(
+        &self,
+        client: &Client,
+        nodes: impl Iterator<Item = (NodeId, Result<String, String>)>,
+    ) -> Vec<NodeResult> {
+        let order = &self.request();
+        let send = |(node_id, address): (NodeId, Result<String, String>)| async move {
+            let (ok, had_no_effect, message) = match address {
+                Err(why) => (false, true, why),
+                Ok(address) => match client.node(&address).order(order).await {
+                    Ok(done) => (true, false, done.message),
+                    Err(e) if e.outcome() == Outcome::NotStored => {
+                        (false, true, format!("refused: {}", e.why()))
+                    }
+                    Err(e) => (false, false, format!("may have taken effect: {}", e.why())),
+                },
             };
-            OrderFailure {
-                why: format!("{outcome}: {}", error.why()),
+            NodeResult {
+                node_id,
+                ok,
+                message,
                 had_no_effect,
             }
-        })
+        };
+        join_all(nodes.map(send)).await
     }
+}
+
+/// What a node does after an order, or why it does not follow it.
+#[derive(Debug, Serialize)]
+pub struct NodeResult {
+    pub node_id: NodeId,
+    pub ok: bool,
+    pub message: String,
+    #[serde(skip)]
+    pub had_no_effect: bool,
+}
+
+/// The nodes that answered from the cluster of `id`. The endpoints of a snapshot may belong to several clusters.
+fn cluster_of<'a>(snapshot: &'a Snapshot, id: &NodeId) -> impl Iterator<Item = &'a StatusResponse> {
+    let statuses = || snapshot.views().map(|(_, view)| &view.status);
+    let own = snapshot
+        .status_of(id)
+        .or_else(|| statuses().find(|status| status.node.id == *id));
+    let own = own.or_else(|| snapshot.statuses().next());
+    statuses().filter(move |other| {
+        own.is_some_and(|own| own.cluster.cluster_id == other.cluster.cluster_id)
+    })
 }
 
 /// What clients notice while nodes are away.
@@ -97,21 +170,5 @@ pub fn effect_on_clients(lost: LostQuorums) -> String {
             "{} would lose their quorum: reads and writes of their keys are refused",
             partitions(all)
         ),
-    }
-}
-
-/// Why a node does not follow an order.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OrderFailure {
-    pub why: String,
-    pub had_no_effect: bool,
-}
-
-impl OrderFailure {
-    pub fn refused(why: String) -> Self {
-        Self {
-            why,
-            had_no_effect: true,
-        }
     }
 }

@@ -10,11 +10,11 @@ use std::{
 };
 
 use crossterm::event::{Event, EventStream};
-use futures_util::{StreamExt, future::join_all};
+use futures_util::StreamExt;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    change::plan_change,
+    change,
     cluster::Report,
     connect,
     link::driver::{self, LinkHandle},
@@ -371,7 +371,9 @@ impl Loop {
             ProcedureCommand::Merge { plan, into } => {
                 let client = self.client.clone();
                 self.begin(|progress, cancelled| {
-                    tokio::spawn(merge::run(client, plan, into, progress, cancelled))
+                    tokio::spawn(merge::run_as_procedure(
+                        client, plan, into, progress, cancelled,
+                    ))
                 });
             }
             ProcedureCommand::Cancel => {
@@ -479,12 +481,13 @@ async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
 
 /// Gives an order to all `targets` at once.
 async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mpsc::Sender<Msg>) {
-    let (client, order) = (&client, &order);
-    let answers = targets.into_iter().map(|target| async move {
-        let answer = order.send(client, &target.address).await;
-        (target.id, answer.map_err(|failure| failure.why))
-    });
-    let _ = sender.send(Msg::Ordered(join_all(answers).await)).await;
+    let results = order
+        .send_to(&client, targets.into_iter().map(|t| (t.id, Ok(t.address))))
+        .await;
+    let answers = results
+        .into_iter()
+        .map(|r| (r.node_id, if r.ok { Ok(r.message) } else { Err(r.message) }));
+    let _ = sender.send(Msg::Ordered(answers.collect())).await;
 }
 
 /// Plans or applies a ring change.
@@ -495,13 +498,14 @@ async fn change(
     order: ChangeRequest,
     sender: mpsc::Sender<Msg>,
 ) {
+    let client = client.with_endpoints(&[endpoint]);
     let result = match &order {
-        ChangeRequest::Plan(change) => {
-            let plan = plan_change(&client, &endpoint, change).await;
-            plan.map(|plan| ChangeOutcome::Planned(Box::new(plan)))
+        ChangeRequest::Plan(wanted) => {
+            let planned = change::plan(&client, wanted).await;
+            planned.map(|(plan, _)| ChangeOutcome::Planned(Box::new(plan)))
         }
         ChangeRequest::Apply { plan_id, .. } => {
-            let applied = client.node(&endpoint).apply(plan_id).await;
+            let applied = change::apply(&client, plan_id).await;
             applied.map(ChangeOutcome::Applied)
         }
     };

@@ -2,32 +2,37 @@
 
 use std::time::Duration;
 
-use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_client::{Client, Error as ClientError, admin::PATIENT_TIMEOUT};
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse},
     id::NodeId,
 };
 
-use crate::{cluster::paths::takes_part, snapshot::Snapshot};
+use crate::{
+    cluster::paths::takes_part,
+    snapshot::{Snapshot, visibility::rank_endpoints},
+};
 
 /// For a member to answer. Those that should be down are asked, too.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// Asks a node for the plan of a change, and the members whether they reach each other.
-pub async fn plan_change(
-    client: &Client,
-    endpoint: &str,
-    change: &Change,
-) -> Result<PlanResponse, ClientError> {
-    let mut plan = client.node(endpoint).plan(change).await?;
+/// The first plan that an endpoint can make, and a client that begins at that endpoint.
+///
+/// A node that sees only itself is asked last, because it would consider all others down.
+pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Client), ClientError> {
+    let ranked = rank_endpoints(client).await;
+    let one_by_one = ranked.without_hedging().with_timeout(PATIENT_TIMEOUT);
+    let answer =
+        one_by_one.read(|node| async move { Ok((node.plan(change).await?, node.address())) });
+    let (mut plan, planner) = answer.await?;
     let quick = client
         .with_timeout(ANSWER_TIME)
-        .with_endpoints(&[endpoint.to_owned()]);
+        .with_endpoints(&[planner.to_owned()]);
     // the node has just answered; if it is slow now, its plan counts as it is
     if let Ok(snapshot) = Snapshot::take_with_paths(&quick).await {
         plan.obstacles.extend(obstacle(&snapshot, change));
     }
-    Ok(plan)
+    Ok((plan, one_by_one))
 }
 
 fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {

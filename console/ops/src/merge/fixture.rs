@@ -2,13 +2,13 @@
 
 use ringmaster_shared::api::{health::StatusResponse, membership::MembersResponse, ring::RingNode};
 
-use super::{Losing, Plan, Step, Survey, plan};
+use super::{Losing, Participants, Plan, Step, plan};
 use crate::fixture::{self, id};
 
 pub const OTHER: &str = "0f3e9a11-77aa-4bd2-8f10-aa20c1de0001";
 
 /// The fixture's three-node cluster remains; `losing` are the nodes of another one.
-pub fn survey_of(losing: &[&str]) -> Survey {
+pub fn survey_of(losing: &[&str]) -> Participants {
     let cluster = fixture::cluster(3);
     let into = cluster.members.clone().expect("members").value;
     let one = |name: &&str| {
@@ -40,15 +40,18 @@ pub fn survey_of(losing: &[&str]) -> Survey {
             ring,
         }
     };
-    Survey {
+    Participants {
         losing: losing.iter().map(one).collect(),
         into,
         requires_tls: false,
     }
 }
 
-pub fn states(plan: &Plan) -> Vec<&'static str> {
-    plan.steps.iter().map(|s| s.state).collect()
+pub fn states(plan: &Plan) -> Vec<serde_json::Value> {
+    plan.steps
+        .iter()
+        .map(|s| serde_json::json!(s.state))
+        .collect()
 }
 
 /// A node of the losing cluster, with its view of the members.

@@ -24,8 +24,7 @@ const POLL: Duration = Duration::from_millis(200);
 /// The same for all nodes of a merge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MergeOrder {
-    pub into_cluster: String,
-    /// Nodes of that cluster.
+    /// Nodes of the cluster that remains.
     pub into: Vec<String>,
     pub reason: Option<String>,
     /// For each node.
@@ -34,10 +33,13 @@ pub struct MergeOrder {
 
 /// A report while a node merges.
 pub enum Note {
+    /// It is next, after so many others.
+    Begins(usize),
     /// The node's answer to the order.
     Answered(String),
     /// What it waits for; repeated at each poll.
     Waits(String),
+    Merged(String),
 }
 
 /// Why a node did not merge.
@@ -48,13 +50,14 @@ pub enum Cause {
     Request(ClientError),
     /// Another node answers at the address; it got no order.
     OtherNode,
-    /// The node has, or may have, the order.
+    /// A node has, or may have, the order.
     Incomplete,
 }
 
 /// Returns when the node serves in the other cluster.
-pub async fn merge_one(
+pub(super) async fn merge_one(
     client: &Client,
+    into_cluster: &str,
     order: &MergeOrder,
     step: &Step,
     mut note: impl FnMut(Note),
@@ -66,11 +69,10 @@ pub async fn merge_one(
     let deadline = began + order.timeout;
     loop {
         let status = client.node(&step.endpoint).status().await;
-        let why = match merge_state(&status, &order.into_cluster, step, before) {
+        let why = match merge_state(&status, into_cluster, step, before) {
             MergeState::Merged => {
                 return Ok(format!(
-                    "is a member of cluster {}, after {:.1} s",
-                    order.into_cluster,
+                    "is a member of cluster {into_cluster}, after {:.1} s",
                     began.elapsed().as_secs_f64()
                 ));
             }

@@ -1,81 +1,108 @@
-//! Merges a whole cluster for the dashboard, which shows the progress.
+//! Merges the nodes of a plan, one after the other.
 
 use std::time::{Duration, Instant};
 
 use ringmaster_client::Client;
+use ringmaster_shared::id::NodeId;
 use tokio::sync::{mpsc, watch};
 
 use super::{
-    Plan, Step,
-    order::{Failure, MergeOrder, Note, merge_one},
+    Plan, State,
+    order::{Cause, Failure, MergeOrder, Note, merge_one},
 };
 use crate::{
     format,
-    progress::WAIT_SECONDS,
-    progress::{Progress, StepState, record::Record},
+    progress::{Progress, StepState, WAIT_SECONDS, record::Record},
 };
 
-/// Merges the nodes of `plan` into the cluster of the nodes `into`. A cancel stops before the next node:
-/// a node that has the order continues by itself.
+/// Stops at the first node that does not merge, and leaves the result of each in `plan`.
+///
+/// If the future is dropped, the first of [`Plan::pending`] may have the order. It then continues by itself.
 pub async fn run(
+    client: &Client,
+    order: &MergeOrder,
+    plan: &mut Plan,
+    mut note: impl FnMut(&NodeId, Note),
+) -> Result<(), (NodeId, Failure)> {
+    let pending = plan.steps.iter_mut().filter(|step| step.is_pending());
+    for (merged, step) in pending.enumerate() {
+        let id = step.node_id.clone();
+        note(&id, Note::Begins(merged));
+        match merge_one(client, &plan.into_cluster, order, step, |what| {
+            note(&id, what);
+        })
+        .await
+        {
+            Ok(done) => {
+                (step.state, step.message) = (State::Adopted, done.clone());
+                note(&id, Note::Merged(done));
+            }
+            Err(Failure(why, cause)) => {
+                (step.state, step.message) = (State::Failed, why.clone());
+                let cause = if merged > 0 { Cause::Incomplete } else { cause };
+                return Err((id, Failure(why, cause)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// [`run`], with the progress and the cancel of a procedure.
+pub async fn run_as_procedure(
     client: Client,
-    plan: Plan,
+    mut plan: Plan,
     into: Vec<String>,
     progress: mpsc::Sender<Progress>,
     mut cancel: watch::Receiver<bool>,
 ) {
     let began = Instant::now();
     let order = MergeOrder {
-        into_cluster: plan.into_cluster,
         into,
         reason: None,
         timeout: Duration::from_secs(WAIT_SECONDS),
     };
-    let steps: Vec<_> = plan.steps.into_iter().filter(Step::is_pending).collect();
+    let nodes: Vec<NodeId> = plan.pending().cloned().collect();
+    let count = format::plural(nodes.len(), "node");
+    let titles = nodes.iter().map(|id| format!("merge {id}")).collect();
     let mut record = Record::new("Merge", progress);
-    record.lay_out(
-        steps.iter().map(|s| s.node_id.clone()).collect(),
-        steps
-            .iter()
-            .map(|s| format!("merge {}", s.node_id))
-            .collect(),
-    );
-    for (n, step) in steps.iter().enumerate() {
-        record.open(n);
-        let id = &step.node_id;
-        let mut has_order = false;
-        let merged = tokio::select! {
-            merged = merge_one(&client, &order, step, |note| match note {
-                Note::Answered(text) => {
-                    has_order = true;
-                    record.log(&text);
-                }
-                Note::Waits(why) => record.waits_for(why),
-            }) => merged.map_err(|Failure(why, _)| format!("{id}: {why}")),
-            _ = cancel.wait_for(|cancelled| *cancelled) => {
-                let order = if has_order {
-                    format!("{id} has its order and continues")
-                } else {
-                    format!("{id} may have its order, check its status")
-                };
-                Err(format!("cancelled; {order}; the nodes after it got none"))
-            }
-        };
-        match merged {
-            Ok(done) => {
-                record.met();
-                record.close(StepState::Done, done);
-            }
-            Err(why) => {
-                record.finish(Err(why)).await;
-                return;
-            }
+    record.lay_out(nodes, titles);
+    let mut has_order = false;
+    let note = |_: &NodeId, note| match note {
+        Note::Begins(n) => {
+            has_order = false;
+            record.open(n);
         }
-    }
-    let took = began.elapsed().as_secs_f64();
-    let done = format!(
-        "{} merged in {took:.1} s",
-        format::plural(steps.len(), "node")
-    );
-    record.finish(Ok(done)).await;
+        Note::Answered(text) => {
+            has_order = true;
+            record.log(&text);
+        }
+        Note::Waits(why) => record.waits_for(why),
+        Note::Merged(done) => {
+            record.met();
+            record.close(StepState::Done, done);
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        ended = run(&client, &order, &mut plan, note) => Some(ended),
+        _ = cancel.wait_for(|cancelled| *cancelled) => None,
+    };
+    let outcome = match (ended, plan.pending().next()) {
+        (Some(Err((id, Failure(why, _)))), _) => Err(format!("{id}: {why}")),
+        (None, Some(id)) => {
+            let order = if has_order {
+                "has its order and continues"
+            } else {
+                "may have its order, check its status"
+            };
+            Err(format!(
+                "cancelled; {id} {order}; the nodes after it got none"
+            ))
+        }
+        _ => Ok(format!(
+            "{count} merged in {:.1} s",
+            began.elapsed().as_secs_f64()
+        )),
+    };
+    record.finish(outcome).await;
 }

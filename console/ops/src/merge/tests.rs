@@ -147,7 +147,13 @@ async fn a_cancel_gives_no_order_to_the_next_node() {
     let (cancel, cancelled) = watch::channel(false);
     let (progress, mut reports) = mpsc::channel(100);
     let client = crate::fixture::client(&[]);
-    let merge = tokio::spawn(run(client, plan, Vec::new(), progress, cancelled));
+    let merge = tokio::spawn(run_as_procedure(
+        client,
+        plan,
+        Vec::new(),
+        progress,
+        cancelled,
+    ));
     let ended = async {
         loop {
             let report = reports.recv().await.expect("an outcome");

@@ -7,9 +7,10 @@ use ringmaster_ops::{
     connect,
     merge::{
         self, Clients, Plan, Sides,
-        order::{Cause, MergeOrder, Note, merge_one},
+        order::{Cause, Failure, MergeOrder, Note},
     },
 };
+use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
 
 use crate::{
@@ -18,7 +19,7 @@ use crate::{
         error::{CliError, Result},
     },
     exit::{self, Exit},
-    output::{Output, print_lines, report},
+    output::report,
     signals,
 };
 
@@ -69,56 +70,40 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
 
 async fn carry_out(clients: &Clients, args: &AdoptArgs, plan: &mut Plan) -> Exit {
     let order = MergeOrder {
-        into_cluster: plan.into_cluster.clone(),
         into: args.into.clone(),
         reason: args.reason.clone(),
         timeout: Duration::from_secs(args.timeout),
     };
-    let prints = args.output.output == Output::Table;
-    let mut done = false;
-    for step in plan.steps.iter_mut().filter(|step| step.is_pending()) {
-        let id = step.node_id.clone();
-        let mut printed = Instant::now();
-        let note = |note| match note {
-            Note::Answered(text) if prints => print_lines([text]),
-            Note::Waits(why) if prints && printed.elapsed() >= PRINT_INTERVAL => {
-                printed = Instant::now();
-                print_lines([format!("{id}: {why}")]);
-            }
-            Note::Answered(_) | Note::Waits(_) => {}
-        };
-        let result = tokio::select! {
-            result = merge_one(&clients.losing, &order, step, note) => result,
-            () = signals::ctrl_c() => {
-                report!("interrupted; {} still has its order to merge, the nodes after it got none",
-                    step.node_id
-                );
-                return exit::INTERRUPTED;
-            }
-        };
-        match result {
-            Ok(message) => {
-                done = true;
-                step.state = "adopted";
-                step.message = message;
-                if prints {
-                    print_lines([format!("{}: {}", step.node_id, step.message)]);
-                }
-            }
-            Err(failure) => {
-                step.state = "failed";
-                step.message.clone_from(&failure.0);
-                report!("{}: {}", step.node_id, failure.0);
-                // the exit codes of a refusal and an unreachable node mean that nothing was done
-                return match failure.1 {
-                    Cause::Request(error) if !done => exit::of(&error),
-                    Cause::OtherNode if !done => exit::REFUSED,
-                    _ => exit::FAILED,
-                };
+    let output = args.output.output;
+    let mut printed = Instant::now();
+    let note = |id: &NodeId, note| match note {
+        Note::Begins(_) => printed = Instant::now(),
+        Note::Answered(text) => output.lines([text]),
+        Note::Waits(_) if printed.elapsed() < PRINT_INTERVAL => {}
+        Note::Waits(text) | Note::Merged(text) => {
+            printed = Instant::now();
+            output.lines([format!("{id}: {text}")]);
+        }
+    };
+    let ended = tokio::select! {
+        ended = merge::run(&clients.losing, &order, plan, note) => Some(ended),
+        () = signals::ctrl_c() => None,
+    };
+    match (ended, plan.pending().next()) {
+        (Some(Err((id, Failure(why, cause)))), _) => {
+            report!("{id}: {why}");
+            match cause {
+                Cause::Request(error) => exit::of(&error),
+                Cause::OtherNode => exit::REFUSED,
+                Cause::Incomplete => exit::FAILED,
             }
         }
+        (None, Some(id)) => {
+            report!("interrupted; {id} still has its order to merge, the nodes after it got none");
+            exit::INTERRUPTED
+        }
+        _ => exit::OK,
     }
-    exit::OK
 }
 
 #[cfg(test)]

@@ -6,25 +6,18 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use ringmaster_client::{Client, Error as ClientError, admin::PATIENT_TIMEOUT};
+use ringmaster_client::Client;
 use ringmaster_ops::{
-    change::{
-        ChangeVerb, plan_change,
-        watch::{ChangeProgress, Watch},
-        words,
-    },
+    change::{self, ChangeVerb, End, watch::Watch, words},
     format,
-    snapshot::visibility::rank_endpoints,
 };
 use ringmaster_shared::{
-    api::ring::{ApplyResponse, Change, PlanResponse, RingResponse},
+    api::ring::{ApplyResponse, Change, PlanResponse},
     error::ErrorCode,
     id::{Epoch, NodeId},
     topology::Step,
 };
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use crate::{
     cli::{
@@ -33,13 +26,10 @@ use crate::{
         table::{Align, Table},
     },
     exit::{self, Exit},
-    output::{Output, print_lines, report},
+    output::{Output, report},
     signals,
 };
 
-const POLL: Duration = Duration::from_millis(200);
-/// A slower node is skipped; another one will answer.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a change is planned if the ring changes between plan and order.
 const ATTEMPTS: u32 = 3;
 
@@ -47,8 +37,7 @@ const ATTEMPTS: u32 = 3;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Outcome {
     ok: bool,
-    /// `done`, `given_up`, `timed_out` or `interrupted`.
-    state: &'static str,
+    state: End,
     /// The newest epoch that was seen.
     epoch: Epoch,
     message: String,
@@ -64,7 +53,7 @@ struct Report<'a> {
 
 /// `ring plan`: shows the plan; exit code 0 if it can be applied.
 pub async fn plan(client: &Client, change: &Change, output: Output) -> Result<Exit> {
-    let (plan, _) = planned(client, change).await?;
+    let (plan, _) = change::plan(client, change).await?;
     let mut lines = lines(&plan);
     if plan.obstacles.is_empty() {
         lines.push(format!(
@@ -89,9 +78,9 @@ fn verdict(plan: &PlanResponse) -> Exit {
 
 /// `ring apply`: applies a plan, and with `--wait` waits until it is done.
 pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<Exit> {
-    let endpoints = client.endpoints();
-    let applied = applied_at(client, endpoints, &args.plan_id).await;
-    let (applied, by) = applied.map_err(CliError::Order)?;
+    let applied = change::apply(client, &args.plan_id)
+        .await
+        .map_err(CliError::Order)?;
     output.lines([applied.message.clone()]);
     if !args.wait {
         output.json(&applied)?;
@@ -99,8 +88,7 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
     }
     let timeout = Duration::from_secs(args.timeout);
     let watch = Watch::new(applied.change.clone(), applied.epoch);
-    let asked = in_front(&by, endpoints);
-    let outcome = follow(client, &asked, watch, timeout, output).await;
+    let outcome = follow(client, watch, timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
     Ok(ended(&outcome, output))
 }
@@ -108,11 +96,11 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
 /// The short forms: plan, show, and with `--yes` apply and wait.
 pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result<Exit> {
     let (change, flags) = args.clone().into_parts();
-    let (endpoints, output) = (client.endpoints(), flags.output.output);
+    let output = flags.output.output;
     let timeout = Duration::from_secs(flags.timeout);
     let mut attempt = 1;
-    let (plan, applied, by) = loop {
-        let (plan, by) = planned(client, &change).await?;
+    let (plan, applied) = loop {
+        let (plan, planner) = change::plan(client, &change).await?;
         output.lines(lines(&plan));
         if !flags.yes || !plan.obstacles.is_empty() {
             output.json(&plan)?;
@@ -126,8 +114,8 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
             }
             return Ok(exit);
         }
-        match applied_at(client, &in_front(&by, endpoints), &plan.plan_id).await {
-            Ok((applied, by)) => break (plan, applied, by),
+        match change::apply(&planner, &plan.plan_id).await {
+            Ok(applied) => break (plan, applied),
             Err(error) if error.is(ErrorCode::Conflict) && attempt < ATTEMPTS => {
                 report!("{}; planning again", error.why());
                 attempt += 1;
@@ -137,8 +125,7 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
     };
     output.lines([applied.message.clone()]);
     let watch = Watch::new(applied.change.clone(), applied.epoch).planned(&plan);
-    let asked = in_front(&by, endpoints);
-    let outcome = follow(client, &asked, watch, timeout, output).await;
+    let outcome = follow(client, watch, timeout, output).await;
     output.json(&Report {
         plan: &plan,
         applied: &applied,
@@ -154,104 +141,30 @@ fn ended(outcome: &Outcome, output: Output) -> Exit {
         report!("{}", outcome.message);
     }
     match outcome.state {
-        "done" => exit::OK,
-        "interrupted" => exit::INTERRUPTED,
-        _ => exit::FAILED,
+        End::Done => exit::OK,
+        End::Interrupted => exit::INTERRUPTED,
+        End::Aborted | End::TimedOut => exit::FAILED,
     }
 }
 
-fn in_front(first: &str, endpoints: &[String]) -> Vec<String> {
-    let rest = endpoints.iter().filter(|e| *e != first).cloned();
-    std::iter::once(first.to_owned()).chain(rest).collect()
-}
-
-/// The first plan that an endpoint can make, and that endpoint. Planning has no effect, so all may be
-/// asked. A node that sees only itself comes last: it would consider all others down.
-async fn planned(client: &Client, change: &Change) -> Result<(PlanResponse, String), ClientError> {
-    let ranked = rank_endpoints(client).await;
-    // planning asks all members, after the node's own deadline
-    let ranked = ranked.without_hedging().with_timeout(2 * PATIENT_TIMEOUT);
-    ranked
-        .read(|node| async move {
-            let plan = plan_change(client, node.address(), change).await?;
-            Ok((plan, node.address().to_owned()))
-        })
-        .await
-}
-
-/// The next endpoint is tried only if the one before certainly did nothing: otherwise the change may
-/// be committed.
-async fn applied_at(
-    client: &Client,
-    endpoints: &[String],
-    plan_id: &str,
-) -> Result<(ApplyResponse, String), ClientError> {
-    let client = client.with_endpoints(endpoints);
-    client
-        .write(|node| async move { Ok((node.apply(plan_id).await?, node.address().to_owned())) })
-        .await
-}
-
-/// Polls the ring until the change is done or aborted, or the time is over.
-async fn follow(
-    client: &Client,
-    endpoints: &[String],
-    mut watch: Watch,
-    timeout: Duration,
-    output: Output,
-) -> Outcome {
-    let client = client.with_timeout(LOOK_TIMEOUT);
+async fn follow(client: &Client, watch: Watch, timeout: Duration, output: Output) -> Outcome {
     let what = words(watch.change());
-    let deadline = Instant::now() + timeout;
-    let mut asked: Vec<String> = endpoints.to_vec();
-    let mut reported = None;
-    let mut epoch = watch.epoch();
-    let outcome = |ok, state, epoch, message| Outcome {
-        ok,
+    let progress = |epoch, step, moving| output.lines([step_line(epoch, step, moving)]);
+    let (state, epoch) = change::follow(client, watch, timeout, signals::ctrl_c(), progress).await;
+    let message = match state {
+        End::Done => format!("done at epoch {epoch}: {what}"),
+        End::Aborted => format!("aborted at epoch {epoch}: {what}"),
+        End::Interrupted => format!("interrupted; the change continues: {what}"),
+        End::TimedOut => format!(
+            "not done after {} s, but it continues: {what}; check with: ringmaster ring",
+            timeout.as_secs()
+        ),
+    };
+    Outcome {
+        ok: state == End::Done,
         state,
         epoch,
         message,
-    };
-    let mut interrupt = std::pin::pin!(signals::ctrl_c());
-    loop {
-        let ring = tokio::select! {
-            ring = newest(&client, &mut asked) => ring,
-            () = &mut interrupt => {
-                let message = format!("interrupted; the change continues: {what}");
-                return outcome(false, "interrupted", epoch, message);
-            }
-        };
-        if let Some(ring) = ring {
-            epoch = epoch.max(ring.epoch);
-            match watch.look(&ring) {
-                ChangeProgress::Done => {
-                    return outcome(
-                        true,
-                        "done",
-                        epoch,
-                        format!("done at epoch {epoch}: {what}"),
-                    );
-                }
-                ChangeProgress::Aborted => {
-                    let message = format!("aborted at epoch {epoch}: {what}");
-                    return outcome(false, "given_up", epoch, message);
-                }
-                ChangeProgress::Moving { step, moving } => {
-                    if output == Output::Table && reported.replace(step) != Some(step) {
-                        print_lines([step_line(epoch, step, moving)]);
-                    }
-                }
-                ChangeProgress::NotSeen => {}
-            }
-        }
-        if Instant::now() >= deadline {
-            let message = format!(
-                "not done after {} s, but it continues: {what}; check with: ringmaster ring",
-                timeout.as_secs()
-            );
-            return outcome(false, "timed_out", epoch, message);
-        }
-        sleep(POLL).await;
     }
 }
 
@@ -264,20 +177,6 @@ fn step_line(epoch: Epoch, step: Step, moving: usize) -> String {
         "epoch {epoch}: {}, {what}",
         format::plural(moving, "partition")
     )
-}
-
-/// The newest ring of all nodes in `asked`, to which its members are added: a node that has left the
-/// ring gets no newer one.
-async fn newest(client: &Client, asked: &mut Vec<String>) -> Option<RingResponse> {
-    let answers = join_all(asked.iter().map(|e| client.node(e).ring())).await;
-    let rings = answers.into_iter().flatten().filter(|r| r.epoch > 0);
-    let newest = rings.max_by_key(|r| r.epoch)?;
-    for node in &newest.nodes {
-        if !asked.contains(&node.address) {
-            asked.push(node.address.clone());
-        }
-    }
-    Some(newest)
 }
 
 /// The plan as text.

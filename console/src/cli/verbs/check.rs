@@ -178,7 +178,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::tui::{app::App, context::Context, fixture};
+    use crate::tui::{context::Context, fixture};
 
     /// In every state that the tests know, the dashboard, the doctor, `check` and `status` say the same.
     #[test]

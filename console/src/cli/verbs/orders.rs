@@ -3,15 +3,13 @@
 //! Each order goes to the address at which the members know the node, and only if that node answers
 //! there.
 
-use futures_util::future::join_all;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     format,
-    order::{NodeOrder, OrderFailure, effect_on_clients},
-    snapshot::{Snapshot, can_spare},
+    order::{NodeOrder, effect_on_clients},
+    snapshot::Snapshot,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
-use serde::Serialize;
 
 use crate::{
     cli::{
@@ -22,18 +20,6 @@ use crate::{
     exit::{self, Exit},
     output::{Output, report},
 };
-
-/// Members of a cluster that needs all of them for a quorum.
-const SPARES_NONE: usize = 2;
-
-#[derive(Debug, Serialize)]
-struct NodeResult {
-    node_id: NodeId,
-    ok: bool,
-    message: String,
-    #[serde(skip)]
-    had_no_effect: bool,
-}
 
 pub async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit> {
     let reason = args.reason.clone();
@@ -101,43 +87,14 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
             return Err(CliError::failed(why));
         }
     }
-    // the only member of a cluster may be drained anyway
-    let may_drain = snapshot.targets.len() == 1 || can_spare(snapshot.statuses(), &nodes);
-    if matches!(order, NodeOrder::Drain { .. }) && !may_drain {
-        let names = format::names(&nodes);
-        return Err(CliError::refused(format!(
-            "without {names}, no node would answer clients"
-        )));
-    }
-    let lost = snapshot.quorums_lost_without(&nodes);
-    // a smaller cluster can spare no node
-    if order.interrupts() && lost.partitions() > 0 && snapshot.targets.len() > SPARES_NONE {
-        let names = format::names(&nodes);
-        let effect = effect_on_clients(lost);
-        return Err(CliError::refused(format!("without {names}, {effect}")));
-    }
-    let results = join_all(nodes.into_iter().map(|id| {
-        let member = snapshot.members().find(|(member, _)| member.id == id);
-        let place = match member {
-            None => Err("is not a member of the ring".to_owned()),
-            Some((_, Err(why))) => Err(why),
-            Some((member, Ok(_))) => Ok(member.address.clone()),
-        };
-        let order = &order;
-        async move {
-            let done = match place {
-                Err(why) => Err(OrderFailure::refused(why)),
-                Ok(address) => order.send(client, &address).await,
-            };
-            NodeResult {
-                node_id: id,
-                ok: done.is_ok(),
-                had_no_effect: done.as_ref().is_err_and(|failure| failure.had_no_effect),
-                message: done.unwrap_or_else(|failure| failure.why),
-            }
-        }
-    }))
-    .await;
+    order.check(&snapshot, &nodes)?;
+    let address = |id: &NodeId| {
+        let member = snapshot.target(id).ok_or("is not a member of the ring")?;
+        snapshot.view_of(member).map(|_| member.address.clone())
+    };
+    let results = order
+        .send_to(client, nodes.iter().map(|id| (id.clone(), address(id))))
+        .await;
     let ok = results.iter().all(|r| r.ok);
     let nothing_done = results.iter().all(|r| r.had_no_effect);
     let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);

@@ -132,6 +132,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
                 confirm.effects = effects;
                 return Err("the effect has changed since the dialog opened; see above".to_owned());
             }
+            orders::check(ctx, &order, &nodes)?;
             ctx.effects.push(Effect::Order(order, targets));
         }
         ConfirmAction::Change {

@@ -28,8 +28,7 @@ pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String
     if ctx.confirm.is_some() || ctx.prompt.is_some() {
         return;
     }
-    let pending = plan.steps.iter().filter(|step| step.is_pending());
-    let nodes: Vec<&NodeId> = pending.map(|step| &step.node_id).collect();
+    let nodes: Vec<&NodeId> = plan.pending().collect();
     if nodes.is_empty() {
         let text = "nothing to merge: these nodes are in one cluster";
         return ctx.notify(Tone::Info, text);

@@ -4,7 +4,6 @@ use ringmaster_ops::{
     format,
     order::{NodeOrder, effect_on_clients},
     progress::Target,
-    snapshot::can_spare,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
@@ -23,14 +22,7 @@ pub(super) fn ask(
             return Err("no node is in standby".to_owned());
         }
     }
-    // the only member of a cluster may be drained anyway
-    let members = ctx.cluster.topology.as_ref().map_or(0, |t| t.members.len());
-    let is_spare = |id: &NodeId| can_spare(ctx.cluster.serving_with(id, ctx.now_ms), &nodes);
-    let may_drain = members <= 1 || nodes.iter().all(is_spare);
-    if matches!(order, NodeOrder::Drain { .. }) && !may_drain {
-        let names = format::names(&nodes);
-        return Err(format!("without {names}, no node would answer clients"));
-    }
+    check(ctx, &order, &nodes)?;
     let targets: Result<Vec<Target>, String> = nodes.iter().map(|id| target(ctx, id)).collect();
     let names = format::names(&nodes);
     let effects = effects(ctx, &order, &nodes);
@@ -47,6 +39,12 @@ pub(super) fn ask(
     };
     ctx.confirm = Some(Confirm::new(action, title, effects, expected));
     Ok(())
+}
+
+/// The refusals of the verbs, before the dialog opens and again when it is confirmed.
+pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Result<(), String> {
+    let snapshot = ctx.cluster.snapshot(ctx.now_ms).unwrap_or_default();
+    order.check(&snapshot, nodes).map_err(|refusal| refusal.0)
 }
 
 /// What the dialog says, and again when it is confirmed.

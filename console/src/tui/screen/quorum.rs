@@ -7,8 +7,11 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
-use ringmaster_shared::quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts};
+use ringmaster_ops::{
+    format,
+    quorum::{self, WouldLose},
+};
+use ringmaster_shared::quorum::{PartitionCounts, PartitionHealth};
 
 use super::interface::{
     Action, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, View,
@@ -282,11 +285,9 @@ fn ranges(sorted: &[usize]) -> String {
 
 fn draw_nodes(view: &View, now: PartitionCounts, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
-    let Some(topology) = &view.cluster.topology else {
+    let Some(report) = quorum::report(view.cluster) else {
         return;
     };
-    let available = view.cluster.available();
-    let serving = view.cluster.serving();
     let members = ring_members(view.cluster);
     let row = |row: &MemberRow| {
         let (id, index) = (&row.id, view.ring.index_of(&row.id));
@@ -306,13 +307,9 @@ fn draw_nodes(view: &View, now: PartitionCounts, buf: &mut Buffer, area: Rect) {
             .iter()
             .filter(|p| p.replicas.first() == Some(&i))
             .count();
-        let (text, tone) = if view.ring.up[i] {
-            let mut without = available.clone();
-            without.remove(id);
-            let lost = serving.lost_without(topology, std::slice::from_ref(id));
-            verdict(now, partition_counts(topology, &without), lost)
-        } else {
-            ("already unavailable".to_owned(), Tone::Quiet)
+        let (text, tone) = match report.would_lose.iter().find(|w| w.node_id == *id) {
+            Some(effect) => verdict(now, effect),
+            None => ("already unavailable".to_owned(), Tone::Quiet),
         };
         let glyph = match tone {
             Tone::Good => theme.glyphs.good,
@@ -340,8 +337,7 @@ fn draw_nodes(view: &View, now: PartitionCounts, buf: &mut Buffer, area: Rect) {
 }
 
 /// The effect of losing a node.
-fn verdict(now: PartitionCounts, then: PartitionCounts, lost: LostQuorums) -> (String, Tone) {
-    let thinner = now.all_replicas.saturating_sub(then.all_replicas);
+fn verdict(now: PartitionCounts, &WouldLose { lost, thinner, .. }: &WouldLose) -> (String, Tone) {
     if lost.all > 0 {
         let text = format!("{} lose quorum: unavailable", partitions(lost.all));
         (text, Tone::Bad)

@@ -19,6 +19,7 @@ use ringmaster_ops::fixture::{
     changes::{begin, plan_of},
     id,
 };
+use ringmaster_shared::api::ring::RingResponse;
 
 const REMOVE: &str = "remove node-3 --yes --timeout 60";
 const PLAN: &str = "ring plan remove node-3";
@@ -123,14 +124,13 @@ async fn a_timeout_is_a_failure() {
     let endpoints = [node.address.clone()];
     let watch = Watch::new(remove(), 6);
     let outcome = follow(
-        &fixture::client(&[]),
-        &endpoints,
+        &ringmaster_ops::fixture::client(&endpoints),
         watch,
         Duration::ZERO,
         Output::Json,
     )
     .await;
-    assert_eq!(outcome.state, "timed_out");
+    assert_eq!(serde_json::json!(outcome.state), "timed_out");
     let exit = exit_code(&endpoints, "ring apply p --wait --timeout 0").await;
     assert_eq!(exit, exit::FAILED);
     let exit = exit_code(&endpoints, "ring apply p").await;

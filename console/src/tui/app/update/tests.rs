@@ -374,8 +374,12 @@ fn an_order_that_interrupts_a_node_is_typed_and_shows_the_quorum() {
     assert_eq!(typed(&mut app, "\n"), []);
     assert_eq!(typed(&mut app, "restart node-2\n").len(), 1);
     typed(&mut app, ":standby node-1 node-2\n");
-    let confirm = app.confirm.as_ref().expect("it asks first");
-    assert!(confirm.effects[1].starts_with("256 partitions would lose their quorum"));
+    assert!(app.confirm.is_none(), "it is refused, as by the verb");
+    let refusal = toast(&app);
+    assert!(
+        refusal.contains("256 partitions would lose their quorum"),
+        "{refusal}"
+    );
 
     let mut full = self::app();
     let node = full.cluster.nodes.get_mut(&id("node-3")).expect("node-3");

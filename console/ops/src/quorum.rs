@@ -1,0 +1,153 @@
+//! Partitions with and without a quorum, missing replicas, and the effect of one more stopped node. Pure.
+
+use std::collections::BTreeMap;
+
+use ringmaster_shared::{
+    id::NodeId,
+    quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
+};
+use serde::Serialize;
+
+use crate::cluster::Cluster;
+
+/// What `quorum --output json` prints.
+#[derive(Serialize)]
+pub struct Report {
+    pub epoch: u64,
+    pub partitions: PartitionCounts,
+    /// Partitions with a quorum of which too many replicas take no writes.
+    pub read_only: u16,
+    /// Partitions with missing replicas.
+    pub short: Vec<ShortPartition>,
+    /// By node: partitions that could no longer be read or written if it stopped now.
+    pub would_lose: Vec<WouldLose>,
+    /// The same by zone, for all of its nodes together; empty with a single zone.
+    pub zones_would_lose: Vec<ZoneWouldLose>,
+}
+
+#[derive(Serialize)]
+pub struct ShortPartition {
+    pub partition: u16,
+    pub health: PartitionHealth,
+    pub missing: Vec<NodeId>,
+}
+
+#[derive(Serialize)]
+pub struct WouldLose {
+    pub node_id: NodeId,
+    pub partitions: u16,
+    /// The same partitions, by what they would refuse.
+    #[serde(skip)]
+    pub lost: LostQuorums,
+    /// Partitions that have all replicas, and would not.
+    #[serde(skip)]
+    pub thinner: u16,
+}
+
+#[derive(Serialize)]
+pub struct ZoneWouldLose {
+    pub zone: String,
+    pub node_ids: Vec<NodeId>,
+    pub partitions: u16,
+}
+
+/// `None` without a ring.
+pub fn report(cluster: &Cluster) -> Option<Report> {
+    let topology = cluster.topology.as_ref()?;
+    let up = cluster.available();
+    let partitions = partition_counts(topology, &up);
+    let short = (0..topology.partition_count())
+        .filter_map(|p| {
+            let health = partition_health(topology, p, &up);
+            let missing = || {
+                topology
+                    .all_replicas(p)
+                    .into_iter()
+                    .filter(|id| !up.contains(id))
+                    .collect()
+            };
+            (health != PartitionHealth::AllReplicas).then(|| ShortPartition {
+                partition: p,
+                health,
+                missing: missing(),
+            })
+        })
+        .collect();
+    let serving = cluster.serving();
+    let would_lose = up.iter().map(|id| {
+        let lost = serving.lost_without(topology, std::slice::from_ref(id));
+        let mut others = up.clone();
+        others.remove(id);
+        let then = partition_counts(topology, &others);
+        WouldLose {
+            node_id: id.clone(),
+            partitions: lost.partitions(),
+            lost,
+            thinner: partitions.all_replicas.saturating_sub(then.all_replicas),
+        }
+    });
+    let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+    for member in topology.settled_members() {
+        zones
+            .entry(&member.zone)
+            .or_default()
+            .push(member.id.clone());
+    }
+    if zones.len() == 1 {
+        zones.clear();
+    }
+    let zones_would_lose = zones.into_iter().map(|(zone, node_ids)| ZoneWouldLose {
+        zone: zone.to_owned(),
+        partitions: serving.lost_without(topology, &node_ids).partitions(),
+        node_ids,
+    });
+    Some(Report {
+        epoch: topology.epoch,
+        partitions,
+        read_only: serving.read_only_partitions(topology),
+        short,
+        would_lose: would_lose.collect(),
+        zones_would_lose: zones_would_lose.collect(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, id};
+
+    #[test]
+    fn the_report_counts_partitions_that_one_more_stop_would_affect() {
+        let healthy = report(&fixture::healthy().cluster).expect("a report");
+        assert!(healthy.short.is_empty());
+        assert!(healthy.would_lose.iter().all(|w| w.partitions == 0));
+
+        let found = report(&fixture::one_dead().cluster).expect("a report");
+        let zones = found
+            .zones_would_lose
+            .iter()
+            .map(|w| (w.zone.as_str(), w.partitions));
+        assert_eq!(
+            zones.collect::<Vec<_>>(),
+            [("a", 256), ("b", 256), ("c", 0)]
+        );
+        assert_eq!(found.partitions.all_replicas, 0);
+        assert_eq!(found.short[0].missing, [id("node-3")]);
+        assert!(found.would_lose.iter().all(|w| w.partitions == 256));
+    }
+
+    /// A read-only replica answers reads only.
+    #[test]
+    fn the_report_counts_partitions_that_take_no_writes() {
+        let mut cluster = fixture::healthy().cluster;
+        let node = cluster.nodes.get_mut(&id("node-2")).expect("a node");
+        let status = &mut node.status.as_mut().expect("answered").value;
+        status.storage.read_only = true;
+        let found = report(&cluster).expect("a report");
+        let lost = found.would_lose.iter().map(|w| w.partitions);
+        assert_eq!(lost.collect::<Vec<_>>(), [256, 0, 256]);
+        assert_eq!(found.read_only, 0);
+        let found = report(&fixture::changes::read_only_node().cluster);
+        assert_eq!(found.expect("a report").read_only, 256);
+    }
+}
