@@ -69,7 +69,7 @@ impl Counter {
             .expect("it counts");
         let number = line
             .expect("readable")
-            .map(|line| line.parse().expect("a number"));
+            .map(|line| line.parse::<u64>().expect("a number"));
         self.printed.extend(number);
         number.is_some()
     }
