@@ -4,7 +4,7 @@
 
 pub mod args;
 pub mod error;
-mod long_work;
+pub mod long_work;
 mod many;
 mod one_cluster;
 mod table;

@@ -1,6 +1,8 @@
 //! Settings of the dashboard: flags take precedence over the environment, and that over defaults.
 
 pub mod clusters;
+pub mod color;
+pub mod endpoint;
 
 use std::{env, ffi::OsString};
 
@@ -10,22 +12,11 @@ use ringmaster_shared::variables;
 
 use crate::cli::args::{Cli, Common, LOCK_VARIABLE};
 use clusters::{Clusters, NameColor, NamedCluster};
+pub use color::ColorTier;
 
 /// Leads back from a named cluster to the endpoints of the command line.
 const START: &str = "start";
 const PREFIX: &str = "RINGMASTER_";
-
-/// The colours that the terminal supports.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum ColorTier {
-    /// No colours, only bold, dim and reverse.
-    #[default]
-    None,
-    /// The terminal's own sixteen.
-    Ansi16,
-    Ansi256,
-    True,
-}
 
 /// What the terminal can display; the theme is made from it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -20,6 +20,7 @@ use ringmaster_client::{
     admin::{Access, Node},
 };
 use ringmaster_ops::{
+    backup::restore,
     connect,
     format::count,
     procedure::{Gate, clean::gates::agreed},
@@ -34,7 +35,7 @@ use tokio::process::{Child, ChildStdin, Command};
 use crate::{
     cli::{
         args::{Common, DemoArgs},
-        verbs::restore,
+        long_work::OBSERVER,
     },
     config::Settings,
     exit,
@@ -96,7 +97,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
 async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
     let client = connect::client(&cluster.endpoints(), &Access::default())?;
     let keys = tokio::select! {
-        loaded = restore::fill(&client, dir) => loaded?,
+        loaded = restore::load(&client, dir, OBSERVER) => loaded?,
         () = signals::ctrl_c() => bail!("interrupted"),
     };
     to_stderr(format_args!(

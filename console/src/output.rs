@@ -112,6 +112,11 @@ macro_rules! report {
 }
 pub(crate) use report;
 
+/// Reports a notice of an operation that is still running.
+pub fn notice(text: &str) {
+    report!("{text}");
+}
+
 pub fn to_stderr(message: Arguments) {
     let line = printable(&message.to_string()) + "\n";
     // an error here cannot be reported anywhere

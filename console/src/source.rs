@@ -8,26 +8,26 @@ use ringmaster_shared::text;
 /// Longest input of `get` and `put`, bytes; the daemon has its own limits.
 pub const INPUT_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// The content of a file, or of standard input for `-`; an error if it is longer than `most` bytes.
-pub fn bytes(path: &str, most: u64) -> anyhow::Result<Vec<u8>> {
+/// The content of a file, or of standard input for `-`; an error if it is longer than `max_bytes` bytes.
+pub fn bytes(path: &str, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
     let mut found = Vec::new();
     let read = if path == "-" {
-        std::io::stdin().take(most + 1).read_to_end(&mut found)
+        std::io::stdin().take(max_bytes + 1).read_to_end(&mut found)
     } else {
-        File::open(path).and_then(|file| file.take(most + 1).read_to_end(&mut found))
+        File::open(path).and_then(|file| file.take(max_bytes + 1).read_to_end(&mut found))
     };
     let name = name(path);
     read.with_context(|| format!("cannot read {name}"))?;
     ensure!(
-        found.len() as u64 <= most,
-        "{name} is longer than the limit of {most} bytes"
+        found.len() as u64 <= max_bytes,
+        "{name} is longer than the limit of {max_bytes} bytes"
     );
     Ok(found)
 }
 
 /// The same as text, without a byte-order mark.
-pub fn text(path: &str, most: u64) -> anyhow::Result<String> {
-    let bytes = bytes(path, most)?;
+pub fn text(path: &str, max_bytes: u64) -> anyhow::Result<String> {
+    let bytes = bytes(path, max_bytes)?;
     let text = text::decode(&bytes).with_context(|| format!("cannot read {}", name(path)))?;
     Ok(text.to_owned())
 }

@@ -4,6 +4,7 @@
 //! answered; runners send requests through [`ringmaster_client`] and report their progress as values.
 
 pub mod archive;
+pub mod backup;
 pub mod bulk;
 pub mod bundle;
 pub mod certificate;
@@ -16,7 +17,9 @@ pub mod events;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixture;
 pub mod format;
+pub mod keyring;
 pub mod link;
+pub mod lock;
 pub mod merge;
 pub mod order;
 pub mod procedure;

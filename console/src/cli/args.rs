@@ -7,12 +7,12 @@ mod cluster;
 mod common;
 pub mod completion;
 mod data;
-mod endpoint;
 mod operate;
 #[cfg(test)]
 mod reference;
 mod ring;
 mod token;
+mod values;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -22,21 +22,17 @@ use clap::{
     parser::ValueSource,
 };
 use clap_complete::Shell;
-pub use ringmaster_ops::{link::ENDPOINTS_DEFAULT, progress::WAIT_SECONDS};
-use ringmaster_shared::id::NodeId;
-
-use crate::output::Output;
 
 pub use backup::{BackupArgs, ExportArgs, ImportArgs, RestoreArgs, VerifyArgs};
 pub use bundle::{BundleArgs, OpenArgs};
 pub use cert::{CertArgs, CertVerb};
-pub use cluster::{AdoptArgs, KeyArgs, KeyringVerb, RefillArgs, RestartArgs};
+pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
 pub use common::Common;
 pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs};
-pub use endpoint::{endpoint, take_https};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use token::{TokenArgs, TokenVerb};
+pub use values::OutputArgs;
 
 /// Operator's console of a ringd cluster.
 ///
@@ -288,13 +284,6 @@ pub enum BatchVerb {
     Keyring(KeyringVerb),
 }
 
-#[derive(Debug, Clone, Default, Args)]
-pub struct OutputArgs {
-    /// Output format
-    #[arg(long, short = 'o', value_enum, ignore_case = true, default_value_t)]
-    pub output: Output,
-}
-
 /// Wait until the cluster is ready for reads and writes through every member that serves.
 ///
 /// Without a condition it waits until every known member serves and every partition has a quorum. A
@@ -334,10 +323,6 @@ pub struct DemoArgs {
     /// Print the endpoints and wait for Ctrl-C instead of opening the console
     #[arg(long)]
     pub no_console: bool,
-}
-
-fn node_id(text: &str) -> Result<NodeId, String> {
-    NodeId::new(text).map_err(|e| e.to_string())
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Progress of a verb that runs for minutes: one line that changes on a terminal, else a line now and then.
 
-use ringmaster_ops::format;
 use std::{
     io::IsTerminal,
     time::{Duration, Instant},
 };
 
-use crate::output::{print_text, report, show_progress};
+use ringmaster_ops::{backup::Observer, format};
+
+use crate::output::{notice, report, show_progress};
 
 const ON_TERMINAL: Duration = Duration::from_millis(200);
 const IN_LOG: Duration = Duration::from_secs(60);
@@ -18,8 +19,27 @@ pub async fn off_thread<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await?
 }
 
-#[derive(Debug)]
-pub struct Progress {
+pub const OBSERVER: Observer = Observer {
+    begin: |what| {
+        let mut progress = Progress {
+            what,
+            began: Instant::now(),
+            shown: Instant::now(),
+            is_terminal: std::io::stderr().is_terminal(),
+        };
+        Box::new(move |keys, share| progress.at(keys, share))
+    },
+    notice,
+};
+
+/// Removes the line of progress from the terminal.
+pub fn clear() {
+    if std::io::stderr().is_terminal() {
+        show_progress("");
+    }
+}
+
+struct Progress {
     what: &'static str,
     began: Instant,
     shown: Instant,
@@ -27,19 +47,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// `what` is what happens to the keys, such as "saved".
-    pub fn new(what: &'static str) -> Self {
-        let now = Instant::now();
-        Self {
-            what,
-            began: now,
-            shown: now,
-            is_terminal: std::io::stderr().is_terminal(),
-        }
-    }
-
-    /// `share` is the part of the work that is done, if it is known.
-    pub fn at(&mut self, keys: u64, share: Option<f64>) {
+    fn at(&mut self, keys: u64, share: Option<f64>) {
         let every = if self.is_terminal {
             ON_TERMINAL
         } else {
@@ -56,25 +64,11 @@ impl Progress {
             report!("{line}");
         }
     }
-
-    pub fn of(&mut self, keys: u64, total: u64) {
-        self.at(keys, Some(keys as f64 / total.max(1) as f64));
-    }
-
-    /// Prints a result on standard output.
-    pub fn print(&self, text: &str) {
-        if self.is_terminal {
-            show_progress("");
-        }
-        print_text(text);
-    }
 }
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.is_terminal {
-            show_progress("");
-        }
+        clear();
     }
 }
 

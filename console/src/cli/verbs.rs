@@ -13,7 +13,9 @@ mod check;
 mod del;
 mod doctor;
 mod events;
+mod export;
 mod get;
+mod import;
 mod keyring;
 mod list;
 mod lock;
@@ -25,12 +27,13 @@ mod quorum;
 mod refill;
 mod repair;
 mod restart;
-pub mod restore;
+mod restore;
 mod ring;
 mod status;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod verify;
 mod wait;
 
 use std::{pin::pin, process::ExitCode};
@@ -86,10 +89,10 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).bulk(),
-        V::Verify(args) => reads(backup::verify(args)).interruptible(),
+        V::Verify(args) => reads(verify::run(args)).interruptible(),
         V::Restore(args) => changes_if(args.yes, restore::run(client, args)).bulk(),
-        V::Export(args) => reads(backup::export(client, args)).bulk(),
-        V::Import(args) => changes_if(args.yes, restore::import(client, args)).bulk(),
+        V::Export(args) => reads(export::run(client, args)).bulk(),
+        V::Import(args) => changes_if(args.yes, import::run(client, args)).bulk(),
         V::Restart(args) => changes_if(args.yes, restart::run(client, args)),
         V::Drain(args) => changes(orders::drain(client, args)),
         V::Resume(args) => changes(orders::resume(client, args)),

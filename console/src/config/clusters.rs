@@ -10,10 +10,8 @@ use anyhow::{Context, ensure};
 use ringmaster_client::admin::Access;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use crate::{
-    cli::args::{endpoint, take_https},
-    source,
-};
+use super::endpoint::{endpoint, take_https};
+use crate::source;
 
 /// Largest accepted file, bytes.
 const BYTES_MAX: u64 = 1 << 20;

@@ -5,8 +5,6 @@
 //!   attributes, as the terminal library's own `NO_COLOR` handling does.
 //! - No state is shown by colour alone: each has a glyph and a word.
 
-use std::str::FromStr;
-
 use ratatui::style::{Color, Modifier, Style};
 use ringmaster_ops::cluster::Badge;
 use ringmaster_shared::{
@@ -16,57 +14,6 @@ use ringmaster_shared::{
 
 pub use crate::config::ColorTier as Tier;
 use crate::config::clusters::NameColor;
-
-/// The value of `--color`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum ColorChoice {
-    #[default]
-    Auto,
-    Fixed(Tier),
-}
-
-impl FromStr for ColorChoice {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        Ok(match text {
-            "auto" => Self::Auto,
-            "never" | "mono" => Self::Fixed(Tier::None),
-            "16" => Self::Fixed(Tier::Ansi16),
-            "256" => Self::Fixed(Tier::Ansi256),
-            "true" | "truecolor" => Self::Fixed(Tier::True),
-            other => {
-                return Err(format!(
-                    "unknown colour mode {other:?}; use auto, never, 16, 256 or true"
-                ));
-            }
-        })
-    }
-}
-
-impl ColorChoice {
-    /// Selects the tier. An explicit choice overrides `NO_COLOR` (any non-empty value), which
-    /// overrides what the terminal reports.
-    pub fn resolve(self, env: impl Fn(&str) -> Option<String>) -> Tier {
-        if let Self::Fixed(tier) = self {
-            return tier;
-        }
-        if env("NO_COLOR").is_some_and(|v| !v.is_empty()) {
-            return Tier::None;
-        }
-        let term = env("TERM").unwrap_or_default();
-        let deep = env("COLORTERM").unwrap_or_default();
-        if term == "dumb" {
-            Tier::None
-        } else if deep == "truecolor" || deep == "24bit" {
-            Tier::True
-        } else if term.contains("256color") {
-            Tier::Ansi256
-        } else {
-            Tier::Ansi16
-        }
-    }
-}
 
 /// The meaning of a text; the theme maps it to a style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -370,6 +317,7 @@ impl Theme {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::color::ColorChoice;
 
     fn tier(choice: &str, env: &[(&str, &str)]) -> Tier {
         let choice: ColorChoice = choice.parse().expect("a mode");

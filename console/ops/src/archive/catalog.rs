@@ -13,8 +13,8 @@ use anyhow::{Context, anyhow, bail};
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 
 use super::{
-    Manifest, Writer, manifest,
-    writer::{PARTIAL, partial},
+    manifest::{self, Manifest},
+    writer::{PARTIAL, Writer, partial},
 };
 
 const NAME: &str = "%Y-%m-%dT%H%M%SZ";

@@ -14,7 +14,7 @@ use serde::{
 };
 use serde_json::Value;
 
-use super::Entry;
+use super::entry::Entry;
 
 /// Where a file comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

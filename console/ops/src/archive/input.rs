@@ -12,7 +12,8 @@ use flate2::{Compression, write::GzEncoder};
 use ringmaster_shared::key::Key;
 
 use super::{
-    Backup, Entry,
+    catalog::Backup,
+    entry::Entry,
     foreign::{self, Rules, Skipped, Source},
     reader::{self, Lines},
 };

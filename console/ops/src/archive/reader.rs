@@ -11,7 +11,7 @@ use flate2::bufread::MultiGzDecoder;
 use ring::digest::{self, SHA256};
 use ringmaster_shared::text;
 
-use super::{Backup, Entry, manifest::FileEntry};
+use super::{catalog::Backup, entry::Entry, manifest::FileEntry};
 use crate::format::hex;
 
 /// Longest accepted line; that of the largest key with all siblings is shorter.

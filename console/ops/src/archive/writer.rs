@@ -13,8 +13,8 @@ use flate2::{Compression, write::GzEncoder};
 use ring::digest::{self, SHA256};
 
 use super::{
-    Entry, Manifest, Origin,
-    manifest::{self, FileEntry},
+    entry::Entry,
+    manifest::{self, FileEntry, Manifest, Origin},
 };
 use crate::format::hex;
 

@@ -125,7 +125,7 @@ impl Cluster {
     }
 
     /// Writes the entries whose keys are absent, and those that replace a saved version.
-    pub async fn settle(
+    pub async fn restore(
         &self,
         id: &ClusterId,
         mut entries: Vec<Entry>,
@@ -362,7 +362,7 @@ mod tests {
 
     /// Writes "new" and its sibling "old" into a fake cluster. `put` answers the n-th write, and `get` reads after
     /// n writes. Returns the entries of each write.
-    async fn settle(
+    async fn restore(
         saved: &Saved,
         put: impl Fn(usize) -> Value + Send + 'static,
         get: impl Fn(usize) -> Value + Send + 'static,
@@ -388,7 +388,7 @@ mod tests {
             values: vec![value("new"), value("old")],
         };
         let id = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
-        let tally = cluster.settle(&id, vec![entry], saved).await;
+        let tally = cluster.restore(&id, vec![entry], saved).await;
         let writes = written.lock().expect("no panic").clone();
         (tally.expect("written"), writes)
     }
@@ -433,7 +433,7 @@ mod tests {
             1 => found(&["old"]),
             _ => found(&["new", "old"]),
         };
-        let (tally, writes) = settle(&Saved::default(), put, get).await;
+        let (tally, writes) = restore(&Saved::default(), put, get).await;
         assert_eq!((tally.added, tally.kept), (1, 0), "{tally:?}");
         assert_eq!(writes[1..], [both()]);
     }
@@ -451,7 +451,7 @@ mod tests {
             2 => found(&["new", "old"]),
             _ => found(&["old"]),
         };
-        let (tally, writes) = settle(&saved, put, get).await;
+        let (tally, writes) = restore(&saved, put, get).await;
         assert_eq!(tally.replaced, 1, "{tally:?}");
         assert_eq!(writes, [both(), both()]);
     }
@@ -467,7 +467,7 @@ mod tests {
             1 => found(&["new", "client", "old"]),
             _ => found(&["client"]),
         };
-        let (tally, writes) = settle(&Saved::default(), put, get).await;
+        let (tally, writes) = restore(&Saved::default(), put, get).await;
         assert_eq!((tally.added, tally.changed), (0, 1), "{tally:?}");
         let client = json!([{"key": "k", "value": "client", "context": "c"}]);
         assert_eq!(writes[1..], [client]);
@@ -476,7 +476,7 @@ mod tests {
     #[tokio::test]
     async fn a_key_that_a_client_deletes_stays_deleted() {
         let put = |_| json!([stored(), stored()]);
-        let (tally, writes) = settle(&Saved::default(), put, |_| absent()).await;
+        let (tally, writes) = restore(&Saved::default(), put, |_| absent()).await;
         assert_eq!((tally.changed, writes.len()), (1, 1), "{tally:?}");
     }
 }

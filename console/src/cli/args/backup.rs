@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use clap::Args;
 use jiff::SignedDuration;
 
-use super::{OutputArgs, operate::stretch};
+use super::values::{OutputArgs, duration};
 
 /// Save all keys and values in a new directory below DIR, while the cluster serves.
 ///
@@ -35,7 +35,7 @@ pub struct VerifyArgs {
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
     /// Exit 1 if it is older than this, such as 26h
-    #[arg(long, value_name = "TIME", value_parser = stretch)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub max_age: Option<SignedDuration>,
     #[command(flatten)]
     pub output: OutputArgs,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::OutputArgs;
+use super::values::OutputArgs;
 
 /// Save what all nodes report in one file, to show an incident to a colleague.
 ///

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand, value_parser};
 use ringmaster_ops::certificate::{DAYS_DEFAULT, Host, NodeHosts};
 use tokio_rustls::rustls::pki_types::DnsName;
 
-use super::{OutputArgs, node_id};
+use super::values::{OutputArgs, node_id};
 
 /// Files beside the directories of the nodes.
 const RESERVED: [&str; 4] = [".", "..", "ca.crt", "ca.key"];

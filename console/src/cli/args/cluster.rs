@@ -2,9 +2,11 @@
 
 use clap::{ArgGroup, Args, Subcommand};
 use ringmaster_client::admin::Access;
+use ringmaster_ops::progress::WAIT_SECONDS;
 use ringmaster_shared::id::NodeId;
 
-use super::{OutputArgs, WAIT_SECONDS, endpoint::endpoint_or_name, node_id};
+use super::values::{OutputArgs, node_id};
+use crate::config::endpoint::endpoint_or_name;
 
 /// Keys are named by their fingerprints; key material is read from a file or standard input.
 #[derive(Debug, Clone, Subcommand)]

@@ -7,11 +7,12 @@ use clap::{
     builder::{FalseyValueParser, OsStringValueParser, TypedValueParser},
 };
 use ringmaster_client::admin::Access;
+use ringmaster_ops::link::ENDPOINTS_DEFAULT;
 
-use super::{ENDPOINTS_DEFAULT, endpoint::endpoint_or_nothing, take_https};
-use crate::{
-    config::clusters::{self, Clusters},
-    tui::theme::ColorChoice,
+use crate::config::{
+    clusters::{self, Clusters},
+    color::ColorChoice,
+    endpoint::{endpoint_or_nothing, take_https},
 };
 
 /// Options of all verbs.

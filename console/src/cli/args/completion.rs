@@ -9,10 +9,14 @@ use ringmaster_client::{
     Client, Error as ClientError,
     admin::{Access, Node},
 };
+use ringmaster_ops::link::ENDPOINTS_DEFAULT;
 use ringmaster_shared::id::NodeId;
 
-use super::{Cli, ENDPOINTS_DEFAULT, take_https};
-use crate::config::clusters::{self, Clusters};
+use super::Cli;
+use crate::config::{
+    clusters::{self, Clusters},
+    endpoint::take_https,
+};
 
 const NAME: &str = "ringmaster";
 /// Without the prefix of the settings, which are checked.

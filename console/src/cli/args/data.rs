@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::{Args, ValueEnum};
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
 
-use super::OutputArgs;
+use super::values::OutputArgs;
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";

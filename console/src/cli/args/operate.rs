@@ -1,11 +1,11 @@
 //! Verbs that list keys and events, and that operate single nodes.
 
 use clap::Args;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::SignedDuration;
 use ringmaster_ops::order::HOLD_SECONDS;
 use ringmaster_shared::id::NodeId;
 
-use super::{OutputArgs, node_id};
+use super::values::{OutputArgs, duration, node_id};
 
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
@@ -34,7 +34,7 @@ pub struct EventsArgs {
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<usize>,
     /// Only events of this last stretch of time, such as 2h or "1d 6h"
-    #[arg(long, value_name = "TIME", value_parser = stretch)]
+    #[arg(long, value_name = "TIME", value_parser = duration)]
     pub since: Option<SignedDuration>,
     #[command(flatten)]
     pub output: OutputArgs,
@@ -75,15 +75,4 @@ pub struct StartArgs {
     pub nodes: Vec<NodeId>,
     #[command(flatten)]
     pub output: OutputArgs,
-}
-
-pub(super) fn stretch(text: &str) -> Result<SignedDuration, String> {
-    let parsed = text.parse::<Span>().and_then(|span| {
-        let days = SpanRelativeTo::days_are_24_hours();
-        span.to_duration(days)
-    });
-    match parsed {
-        Ok(time) if time.is_positive() => Ok(time),
-        _ => Err("expected a number with a unit, such as 90s, 15m, 2h or 3d".to_owned()),
-    }
 }

@@ -1,9 +1,10 @@
 //! Verbs that show, plan and apply ring changes.
 
 use clap::{Args, Subcommand};
+use ringmaster_ops::progress::WAIT_SECONDS;
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
-use super::{OutputArgs, WAIT_SECONDS, node_id};
+use super::values::{OutputArgs, node_id};
 
 /// Ring changes. As verbs they show the plan, and with --yes apply it and wait; `ring plan` only shows
 /// it.

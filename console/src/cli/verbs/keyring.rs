@@ -4,12 +4,8 @@
 //! the machine could see it. Only `keyring generate` prints one.
 
 use anyhow::Context;
-use base64::{Engine, engine::general_purpose::STANDARD};
-use rand::RngCore;
-use ringmaster_client::{
-    Client,
-    admin::{Node, PATIENT_TIMEOUT},
-};
+use ringmaster_client::Client;
+use ringmaster_ops::keyring;
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeysChanged, KeysOrder, KeysResponse},
     error::ErrorCode,
@@ -17,78 +13,51 @@ use ringmaster_shared::{
 
 use crate::{
     cli::{
-        args::{KeyArgs, KeyringVerb},
+        args::KeyringVerb,
         error::{CliError, Result},
         table::{Align, Table},
     },
     exit::{self, Exit},
-    output::{Output, print_lines},
+    output::print_lines,
     source,
 };
 
-const KEY_BYTES: usize = 32;
 /// Enough for a key with comments.
 const FILE_BYTES_MAX: u64 = 4096;
 
 pub async fn run(client: &Client, verb: &KeyringVerb) -> Result<Exit> {
-    // the node forwards the order to all others, and each writes to its disk
-    let client = client.with_timeout(PATIENT_TIMEOUT);
-    let (order, output) = match verb {
+    use KeyOperation::{Install, Remove, Use};
+    let (operation, key_file, fingerprint, output) = match verb {
         KeyringVerb::Generate => {
-            let mut key = [0; KEY_BYTES];
-            rand::rng().fill_bytes(&mut key);
-            print_lines([STANDARD.encode(key)]);
+            print_lines([keyring::generate()]);
             return Ok(exit::OK);
         }
-        KeyringVerb::List(args) => return list(&client, args.output).await,
-        KeyringVerb::Install { key_file, output } => {
-            let order = KeysOrder {
-                operation: KeyOperation::Install,
-                key: Some(read(key_file)?),
-                fingerprint: None,
-            };
-            (order, output.output)
+        KeyringVerb::List(args) => {
+            let keys = keyring::list(client).await?;
+            args.output.print(&keys, listed(&keys))?;
+            return Ok(exit::ok_if(keys.agreed));
         }
-        KeyringVerb::Use(args) => named(KeyOperation::Use, args)?,
-        KeyringVerb::Remove(args) => named(KeyOperation::Remove, args)?,
+        KeyringVerb::Install { key_file, output } => (Install, Some(key_file), &None, output),
+        KeyringVerb::Use(a) => (Use, a.key_file.as_ref(), &a.fingerprint, &a.output),
+        KeyringVerb::Remove(a) => (Remove, a.key_file.as_ref(), &a.fingerprint, &a.output),
     };
-    change(&client, &order, output).await
-}
-
-fn named(operation: KeyOperation, args: &KeyArgs) -> anyhow::Result<(KeysOrder, Output)> {
     let order = KeysOrder {
         operation,
-        key: args.key_file.as_deref().map(read).transpose()?,
-        fingerprint: args.fingerprint.clone(),
+        key: key_file.map(|path| read(path)).transpose()?,
+        fingerprint: fingerprint.clone(),
     };
-    Ok((order, args.output.output))
+    let changed = match keyring::change(client, &order).await {
+        Err(error) if error.is(ErrorCode::Conflict) => return Err(CliError::refused(error.why())),
+        changed => changed.map_err(CliError::Order)?,
+    };
+    output.output.print(&changed, outcomes(&changed))?;
+    Ok(exit::ok_if(changed.complete))
 }
 
-/// The key in a file; `-` is standard input. Errors must not quote the content.
+/// The key in a file; `-` is standard input.
 fn read(path: &str) -> anyhow::Result<String> {
-    key_in(&source::text(path, FILE_BYTES_MAX)?).with_context(|| source::name(path).to_owned())
-}
-
-fn key_in(text: &str) -> anyhow::Result<String> {
-    let lines = text
-        .lines()
-        .map(|line| line.split('#').next().unwrap_or_default().trim());
-    let keys: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
-    let [key] = keys.as_slice() else {
-        anyhow::bail!("expected one key, found {}", keys.len());
-    };
-    let bytes = STANDARD.decode(key).map_or(0, |bytes| bytes.len());
-    anyhow::ensure!(
-        bytes == KEY_BYTES,
-        "a key is {KEY_BYTES} bytes in base64 (44 characters); `ringmaster keyring generate` creates one"
-    );
-    Ok((*key).to_owned())
-}
-
-async fn list(client: &Client, output: Output) -> Result<Exit> {
-    let keys: KeysResponse = client.read(Node::keyring).await?;
-    output.print(&keys, listed(&keys))?;
-    Ok(exit::ok_if(keys.agreed))
+    let text = source::text(path, FILE_BYTES_MAX)?;
+    keyring::parse_key(&text).with_context(|| source::name(path).to_owned())
 }
 
 fn listed(keys: &KeysResponse) -> Vec<String> {
@@ -117,34 +86,9 @@ fn listed(keys: &KeysResponse) -> Vec<String> {
     if keys.nodes.iter().all(|n| n.keyring.is_none()) {
         lines.push("gossip is not encrypted".to_owned());
     } else if !keys.agreed {
-        lines.push(disagreement(keys));
+        lines.push(keyring::disagreement(keys));
     }
     lines
-}
-
-fn disagreement(keys: &KeysResponse) -> String {
-    let mut shown = keys.nodes.iter().filter_map(|n| n.keyring.as_ref());
-    let first = shown.next().map(|ring| (&ring.primary, &ring.keys));
-    if shown.any(|ring| Some((&ring.primary, &ring.keys)) != first) {
-        return "the nodes have different keys: repeat the last command".to_owned();
-    }
-    let others = keys.nodes.iter().filter(|n| n.keyring.is_none());
-    let others: Vec<&str> = others.map(|n| n.node_id.as_str()).collect();
-    format!(
-        "cannot confirm the same keys everywhere: {} reports no keys; remove none before it does",
-        others.join(", ")
-    )
-}
-
-/// Another endpoint is tried only if the one before was not reached: a node that stops responding may
-/// have applied the order.
-async fn change(client: &Client, order: &KeysOrder, output: Output) -> Result<Exit> {
-    let changed = match client.write(|node| node.change_keyring(order)).await {
-        Err(error) if error.is(ErrorCode::Conflict) => return Err(CliError::refused(error.why())),
-        changed => changed.map_err(CliError::Order)?,
-    };
-    output.print(&changed, outcomes(&changed))?;
-    Ok(exit::ok_if(changed.complete))
 }
 
 fn outcomes(changed: &KeysChanged) -> Vec<String> {
@@ -181,23 +125,6 @@ mod tests {
 
     fn id(name: &str) -> NodeId {
         NodeId::new(name).expect("valid")
-    }
-
-    #[test]
-    fn one_key_is_read_and_errors_do_not_quote_it() {
-        let key = STANDARD.encode([7; 32]);
-        let text = format!("# ours\n\n {key}  # new\n");
-        assert_eq!(key_in(&text).expect("one key"), key);
-        for (wrong, part) in [
-            (String::new(), "found 0"),
-            (format!("{key}\n{key}"), "found 2"),
-            ("c2hvcnQ=".to_owned(), "32 bytes"),
-            ("not base64".to_owned(), "32 bytes"),
-        ] {
-            let error = key_in(&wrong).expect_err("no key").to_string();
-            assert!(error.contains(part), "{error}");
-            assert!(wrong.is_empty() || !error.contains(&wrong));
-        }
     }
 
     #[test]

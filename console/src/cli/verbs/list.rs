@@ -1,13 +1,11 @@
 //! `ringmaster list`: the keys with a prefix, page by page; or the locks among them.
 
-use futures_util::StreamExt;
 use ringmaster_client::{
     Client,
-    admin::{KeyAnswer, PAGE_MAX, PATIENT_TIMEOUT},
+    admin::{PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_shared::api::data::ReadResponse;
+use ringmaster_ops::lock;
 
-use super::lock::State;
 use crate::{
     cli::{
         args::ListArgs,
@@ -49,30 +47,9 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     Ok(exit::OK)
 }
 
-/// Lists at most `limit` locks. A lock may be released between the list of keys and its read.
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
-    let client = client.with_timeout(PATIENT_TIMEOUT);
     let limit = usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
-    let mut pages = client.pages(&args.prefix, args.cursor.clone());
-    let mut found = Vec::new();
-    while found.len() < limit
-        && let Some(keys) = pages.next().await
-    {
-        let keys = keys?;
-        for (key, answer) in keys.iter().zip(client.read_batch(&keys).await) {
-            let read: Option<ReadResponse> = match answer {
-                KeyAnswer::Answered(read) => read
-                    .ok()
-                    .and_then(|read| serde_json::from_str(read.as_str()).ok()),
-                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => {
-                    return Err(error.into());
-                }
-            };
-            let lock = read.and_then(|read| State::of_read(read).other(&[]).cloned());
-            found.extend(lock.map(|lock| (key.clone(), lock)));
-        }
-    }
-    found.truncate(limit);
+    let found = lock::list(client, &args.prefix, args.cursor.clone(), limit).await?;
     let locks = found.iter().map(|(key, lock)| {
         serde_json::json!({
             "key": key, "holder": lock.holder, "pid": lock.pid,

@@ -1,70 +1,70 @@
-//! `ringmaster restore` and `import`: bring keys into a cluster.
-//!
-//! Whatever is replaced or deleted is saved first, in a complete backup. Only the versions in it are replaced, so a
-//! write that a client makes later is left alone.
-
-mod steps;
+//! `ringmaster restore`: counts the differences between a backup and the cluster, and with `--yes` writes the keys.
 
 use std::path::Path;
 
-use anyhow::ensure;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    archive::{Backup, Input, Origin, Rules, Skipped},
-    bulk::{Cluster, Saved, Tally},
+    archive::{Backup, Input},
+    backup::{
+        restore::{Plan, Restore},
+        verify,
+    },
+    bulk::Cluster,
     format,
 };
 use ringmaster_shared::id::ClusterId;
 use serde_json::json;
-use tokio::task::block_in_place;
 
-use super::backup::check;
 use crate::{
     cli::{
-        args::{ImportArgs, RestoreArgs},
+        args::RestoreArgs,
         error::{CliError, Result},
-        long_work::off_thread,
+        long_work::{self, OBSERVER},
     },
     exit::{self, Exit},
-    output::{Output, print_lines, report},
+    output::{Output, notice, print_text, report},
 };
 
-use steps::{Difference, Plan, Undo, compare, delete, write};
-
-/// Refused keys that are named.
-const NAMED: usize = 20;
+/// Keys that are named, of those that were refused or left out.
+pub(super) const NAMED: usize = 20;
 
 pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
-    let cluster = Cluster::new(client, |why| report!("{why}"));
+    let cluster = Cluster::new(client, notice);
     let backup = Backup::find(&args.dir)?;
     let id = cluster.id().await?;
     describe(&backup, &id)?;
-    let is_whole = backup.manifest.missing.is_empty();
-    if args.delete && !is_whole {
-        return Err(CliError::refused(
-            "--delete would delete the keys that this backup could not read",
-        ));
-    }
-    let is_other = backup.manifest.origin.cluster_id != id;
-    if is_other && (args.delete || args.overwrite) && backup.path != args.dir {
-        return Err(CliError::refused(
-            "the latest backup is of another cluster; to use it, name its own directory",
-        ));
-    }
-    check(&backup).await?;
-    let dir = backup.path.parent().unwrap_or(Path::new(".")).to_owned();
     let plan = Plan {
         prefix: args.prefix.clone(),
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,
-        list: args.list.then_some(args.output.output),
-        yes: args.yes,
     };
-    let input = Input::Backup(backup);
-    let exit = carry_out(&cluster, &input, &plan, &dir, args.output.output).await?;
-    Ok(if is_whole { exit } else { exit::FAILED })
+    if let Some(why) = plan.refusal(&backup, &args.dir, &id) {
+        return Err(CliError::refused(why));
+    }
+    verify(&backup, OBSERVER).await?;
+    let (is_whole, output) = (backup.manifest.missing.is_empty(), args.output.output);
+    let dir = backup.path.parent().unwrap_or(Path::new(".")).to_owned();
+    let restore = Restore::new(cluster, Input::Backup(backup), plan, OBSERVER).await?;
+    if args.yes {
+        apply(&restore, &dir, output).await?;
+    } else if args.list {
+        restore
+            .preview(|difference, key| print_key(difference, key, output))
+            .await?;
+    } else {
+        preview(&restore, output).await?;
+    }
+    Ok(exit::ok_if(is_whole))
+}
+
+fn print_key(difference: &str, key: &str, output: Output) {
+    long_work::clear();
+    print_text(&match output {
+        Output::Table => format!("{difference:<7}  {key}\n"),
+        Output::Json => format!("{}\n", json!({"key": key, "difference": difference})),
+    });
 }
 
 /// The latest backup may be younger than the mistake that it is to undo, so others are named.
@@ -91,143 +91,10 @@ fn describe(backup: &Backup, cluster: &ClusterId) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub async fn import(client: &Client, args: &ImportArgs) -> Result<Exit> {
-    let rules = Rules {
-        raw: args.raw,
-        with_leases: args.with_leases,
-    };
-    let file = args.file.clone();
-    let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
-    let is_whole = report_skipped(&skipped);
-    let cluster = Cluster::new(client, |why| report!("{why}"));
-    let plan = Plan {
-        overwrite: args.overwrite,
-        yes: args.yes,
-        ..Plan::default()
-    };
-    let exit = carry_out(&cluster, &input, &plan, Path::new("."), args.output.output).await?;
-    Ok(if is_whole { exit } else { exit::FAILED })
-}
-
-/// Returns whether everything that can be imported was.
-fn report_skipped(skipped: &Skipped) -> bool {
-    let count = |n: u64| format::plural(usize::try_from(n).unwrap_or(usize::MAX), "key");
-    if skipped.leases > 0 {
-        let keys = count(skipped.leases);
-        report!(
-            "left out {keys} with a lease, which would never expire; --with-leases imports them"
-        );
-    }
-    if skipped.folders > 0 {
-        report!(
-            "left out {} that only name a folder",
-            count(skipped.folders)
-        );
-    }
-    if skipped.is_part {
-        report!("the file says that there are more keys: export them without a limit");
-    }
-    for key in skipped.keys.iter().take(NAMED) {
-        report!("left out {key:?}, because it is not UTF-8");
-    }
-    if skipped.keys.len() > NAMED {
-        report!(
-            "left out {} that are not UTF-8",
-            count(skipped.keys.len() as u64)
-        );
-    }
-    skipped.keys.is_empty() && !skipped.is_part
-}
-
-/// Fills a cluster that has just been created.
-pub async fn fill(client: &Client, dir: &Path) -> anyhow::Result<u64> {
-    let cluster = Cluster::new(client, |why| report!("{why}"));
-    let backup = Backup::find(dir)?;
-    check(&backup).await?;
-    let id = cluster.id().await?;
-    let tally = write(&cluster, &id, &Input::Backup(backup), "", &Saved::default()).await?;
-    ensure!(
-        tally.refused.is_empty(),
-        "refused: {}",
-        tally.refused.join("; ")
-    );
-    Ok(tally.added)
-}
-
-async fn carry_out(
-    cluster: &Cluster,
-    input: &Input,
-    plan: &Plan,
-    undo_dir: &Path,
-    output: Output,
-) -> Result<Exit> {
-    let id = cluster.id().await?;
-    if !plan.prefix.is_empty() {
-        let (mut entries, prefix) = (input.entries()?, plan.prefix.clone());
-        let mut has = move || entries.any(|entry| entry.is_ok_and(|e| e.key.starts_with(&prefix)));
-        let has = off_thread(move || Ok(has())).await?;
-        if !has {
-            return Err(CliError::failed(format!(
-                "the backup has no key that begins with {:?}",
-                plan.prefix
-            )));
-        }
-    }
-    let replaces = plan.overwrite || plan.delete;
-    if !plan.yes {
-        let difference = compare(cluster, input, plan, None).await?;
-        if plan.list.is_some() {
-            return Ok(exit::OK);
-        }
-        return show_difference(&difference, plan, output);
-    }
-    let mut tally = Tally::default();
-    let mut saved = Saved::default();
-    let mut undo_path = None;
-    if replaces {
-        let origin = Origin {
-            cluster_id: id.clone(),
-            started: Timestamp::now(),
-        };
-        let mut undo = Undo {
-            writer: None,
-            saved,
-        };
-        compare(cluster, input, plan, Some((undo_dir, &mut undo))).await?;
-        saved = undo.saved;
-        if let Some(writer) = undo.writer {
-            let (path, manifest) = block_in_place(|| writer.finish(origin, Vec::new()))?;
-            let keys = format::plural(manifest.keys as usize, "key");
-            report!(
-                "backed up {keys} that will be replaced or deleted to {}",
-                path.display()
-            );
-            undo_path = Some(path);
-        }
-    }
-    if let Some(path) = undo_path.as_ref().filter(|_| plan.delete) {
-        tally += delete(cluster, input, plan, path, &saved).await?;
-    }
-    let mut written = write(cluster, &id, input, &plan.prefix, &saved).await?;
-    if plan.overwrite {
-        // all others were saved
-        written.changed = std::mem::take(&mut written.kept);
-    }
-    tally += written;
-    show(&tally, plan, undo_path.as_deref(), output)
-}
-
-fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> Result<Exit> {
-    let Difference {
-        equal,
-        missing,
-        differ,
-        new,
-    } = *difference;
-    if output == Output::Json {
-        output.json(&json!({"equal": equal, "missing": missing, "differ": differ, "new": new}))?;
-        return Ok(exit::OK);
-    }
+pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
+    let (plan, difference) = (&restore.plan, restore.preview(|_, _| {}).await?);
+    let (equal, missing) = (difference.equal, difference.missing);
+    let (differ, new) = (difference.differ, difference.new);
     let count = format::count;
     let mut lines = vec![
         format!("equal    {}", count(equal)),
@@ -235,7 +102,11 @@ fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> Resu
         format!("differ   {}", count(differ)),
     ];
     lines.extend(new.map(|new| format!("new      {}", count(new))));
-    print_lines(lines);
+    let document = json!({"equal": equal, "missing": missing, "differ": differ, "new": new});
+    output.print(&document, lines)?;
+    if output == Output::Json {
+        return Ok(());
+    }
     let mut will = vec![("write", missing)];
     will.extend(plan.overwrite.then_some(("replace", differ)));
     will.extend(new.filter(|_| plan.delete).map(|new| ("delete", new)));
@@ -255,29 +126,27 @@ fn show_difference(difference: &Difference, plan: &Plan, output: Output) -> Resu
             count(differ)
         );
     }
-    Ok(exit::OK)
+    Ok(())
 }
 
-fn show(tally: &Tally, plan: &Plan, undo: Option<&Path>, output: Output) -> Result<Exit> {
-    if output == Output::Json {
-        output.json(&json!({
-            "equal": tally.equal, "added": tally.added, "replaced": tally.replaced,
-            "deleted": tally.deleted, "kept": tally.kept, "changed": tally.changed, "refused": tally.refused, "undo": undo,
-        }))?;
-    } else {
-        let count = format::count;
-        let mut lines = vec![
-            format!("added     {}", count(tally.added)),
-            format!("equal     {}", count(tally.equal)),
-        ];
-        if plan.overwrite {
-            lines.push(format!("replaced  {}", count(tally.replaced)));
-        }
-        if plan.delete {
-            lines.push(format!("deleted   {}", count(tally.deleted)));
-        }
-        print_lines(lines);
+pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) -> Result<()> {
+    let (plan, (tally, undo)) = (&restore.plan, restore.apply(undo_dir).await?);
+    let document = json!({
+        "equal": tally.equal, "added": tally.added, "replaced": tally.replaced, "deleted": tally.deleted,
+        "kept": tally.kept, "changed": tally.changed, "refused": tally.refused, "undo": undo,
+    });
+    let count = format::count;
+    let mut lines = vec![
+        format!("added     {}", count(tally.added)),
+        format!("equal     {}", count(tally.equal)),
+    ];
+    if plan.overwrite {
+        lines.push(format!("replaced  {}", count(tally.replaced)));
     }
+    if plan.delete {
+        lines.push(format!("deleted   {}", count(tally.deleted)));
+    }
+    output.print(&document, lines)?;
     if tally.kept > 0 {
         let kept = format::count(tally.kept);
         report!("left {kept} keys alone that have other values; --overwrite replaces them");
@@ -294,11 +163,8 @@ fn show(tally: &Tally, plan: &Plan, undo: Option<&Path>, output: Output) -> Resu
         report!("refused {why}");
     }
     if tally.refused.is_empty() {
-        return Ok(exit::OK);
+        return Ok(());
     }
-    report!(
-        "{} keys were refused",
-        format::count(tally.refused.len() as u64)
-    );
-    Ok(exit::FAILED)
+    let refused = count(tally.refused.len() as u64);
+    Err(CliError::failed(format!("{refused} keys were refused")))
 }

@@ -53,7 +53,8 @@ fn stored_nothing(written: &Result<WriteResponse, ClientError>) -> bool {
 }
 
 impl LockKey {
-    pub async fn new(client: &Client, name: &str, lock: Lock) -> Self {
+    pub async fn new(client: &Client, name: &str, command: String) -> Self {
+        let lock = Lock::new(command);
         Self {
             client: with_members(client).await.with_timeout(PATIENT_TIMEOUT),
             name: name.to_owned(),
@@ -67,28 +68,28 @@ impl LockKey {
         }
     }
 
-    pub fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         &self.name
     }
 
-    pub fn ids(&self) -> &[String] {
+    pub(super) fn ids(&self) -> &[String] {
         &self.ids
     }
 
-    pub fn held_version(&self) -> Option<&str> {
+    pub(super) fn held_version(&self) -> Option<&str> {
         self.held.as_deref()
     }
 
-    pub fn holds(&self, state: &State) -> bool {
+    pub(super) fn holds(&self, state: &State) -> bool {
         state.is_held_by(&self.lock.id)
     }
 
     /// Whether this process may have left something in the key, or an attempt can still win.
-    pub fn is_involved(&self) -> bool {
+    pub(super) fn is_involved(&self) -> bool {
         self.may_claim || self.may_litter || self.open.is_some()
     }
 
-    pub async fn read(&mut self) -> Result<State, ClientError> {
+    pub(super) async fn read(&mut self) -> Result<State, ClientError> {
         let read = self
             .client
             .read(|node| node.get::<ReadResponse>(&self.name));
@@ -114,7 +115,7 @@ impl LockKey {
     }
 
     /// One attempt on a key that is free in `state`. `Ok`: this process holds the lock.
-    pub async fn take(&mut self, state: &State) -> Result<(), ClientError> {
+    pub(super) async fn claim(&mut self, state: &State) -> Result<(), ClientError> {
         let mut version = state.context.clone();
         if version == self.blank().await? {
             version = self.advance(&version).await?;
@@ -132,7 +133,7 @@ impl LockKey {
     }
 
     /// One step towards a key that has nothing of this process. `true`: that is reached.
-    pub async fn leave(&mut self, state: &State) -> Result<bool, ClientError> {
+    pub(super) async fn leave(&mut self, state: &State) -> Result<bool, ClientError> {
         if state.claims.iter().any(|lock| lock.id == self.lock.id) {
             // the write below may take effect late, and must not end a later claim
             self.lock.id = new_id();

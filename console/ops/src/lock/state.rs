@@ -14,13 +14,14 @@ use std::{fmt, process, time::Duration};
 
 use jiff::Timestamp;
 use rand::Rng;
-use ringmaster_ops::{format::age, procedure::lease::operator};
 use ringmaster_shared::{
     api::data::{ReadResponse, SiblingInfo},
     json_text::JsonText,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::{format::age, procedure::lease::operator};
 
 /// The value of the key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

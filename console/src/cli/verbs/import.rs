@@ -1,0 +1,74 @@
+//! `ringmaster import`: a restore from the export of a cluster, of etcd or of Consul.
+
+use std::path::Path;
+
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    archive::{Input, Rules, Skipped},
+    backup::restore::{Plan, Restore},
+    bulk::Cluster,
+    format,
+};
+
+use super::restore::{NAMED, apply, preview};
+use crate::{
+    cli::{
+        args::ImportArgs,
+        error::Result,
+        long_work::{OBSERVER, off_thread},
+    },
+    exit::{self, Exit},
+    output::{notice, report},
+};
+
+pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
+    let rules = Rules {
+        raw: args.raw,
+        with_leases: args.with_leases,
+    };
+    let file = args.file.clone();
+    let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
+    let is_whole = report_skipped(&skipped);
+    let cluster = Cluster::new(client, notice);
+    let plan = Plan {
+        overwrite: args.overwrite,
+        ..Plan::default()
+    };
+    let restore = Restore::new(cluster, input, plan, OBSERVER).await?;
+    if args.yes {
+        apply(&restore, Path::new("."), args.output.output).await?;
+    } else {
+        preview(&restore, args.output.output).await?;
+    }
+    Ok(exit::ok_if(is_whole))
+}
+
+/// Returns whether everything that can be imported was.
+fn report_skipped(skipped: &Skipped) -> bool {
+    let count = |n: u64| format::plural(usize::try_from(n).unwrap_or(usize::MAX), "key");
+    if skipped.leases > 0 {
+        let keys = count(skipped.leases);
+        report!(
+            "left out {keys} with a lease, which would never expire; --with-leases imports them"
+        );
+    }
+    if skipped.folders > 0 {
+        report!(
+            "left out {} that only name a folder",
+            count(skipped.folders)
+        );
+    }
+    if skipped.is_part {
+        report!("the file says that there are more keys: export them without a limit");
+    }
+    for key in skipped.keys.iter().take(NAMED) {
+        report!("left out {key:?}, because it is not UTF-8");
+    }
+    if skipped.keys.len() > NAMED {
+        report!(
+            "left out {} that are not UTF-8",
+            count(skipped.keys.len() as u64)
+        );
+    }
+    skipped.keys.is_empty() && !skipped.is_part
+}
