@@ -7,6 +7,8 @@ use ringmaster_shared::signals::{is_ignored, is_new_request};
 use rustix::process::Signal;
 use tokio::{signal::unix, time::Instant};
 
+use crate::exit::{self, Exit};
+
 /// Catches its signals from its creation on.
 pub struct Signals(Vec<(Signal, unix::Signal)>);
 
@@ -39,6 +41,34 @@ impl Signals {
             arrived.map_or(Poll::Pending, Poll::Ready)
         })
         .await
+    }
+}
+
+/// The signals that end the dashboard. SIGHUP counts also under `nohup`, because the terminal is gone.
+pub struct DashboardSignals {
+    interrupt: Signals,
+    others: Signals,
+}
+
+impl DashboardSignals {
+    pub fn new() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: Signals::of(&[Signal::INT])?,
+            others: Signals::of(&[Signal::TERM, Signal::HUP])?,
+        })
+    }
+
+    /// Drops a SIGINT that has already arrived.
+    pub fn ignore_interrupt(&mut self) -> io::Result<()> {
+        self.interrupt = Signals::of(&[Signal::INT])?;
+        Ok(())
+    }
+
+    pub async fn next(&mut self) -> Exit {
+        tokio::select! {
+            _ = self.interrupt.next() => exit::INTERRUPTED,
+            _ = self.others.next() => exit::OK,
+        }
     }
 }
 

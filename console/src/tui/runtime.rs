@@ -23,7 +23,6 @@ use ringmaster_ops::{
     procedure::{lease::LEASE_SECONDS, runner::Runner},
     progress::{ProcedureCommand, Progress, Target},
 };
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinHandle, JoinSet, block_in_place},
@@ -34,6 +33,7 @@ use crate::{
     config::Settings,
     exit,
     output::report,
+    signals::DashboardSignals,
     tui::{
         app::{App, update},
         context::{Context, Tone},
@@ -115,7 +115,7 @@ struct Loop {
     sender: mpsc::Sender<Msg>,
     /// `None` while another program has the terminal.
     keys: Option<EventStream>,
-    signals: Signals,
+    signals: DashboardSignals,
     /// Running requests; aborted when the console ends.
     tasks: JoinSet<()>,
     /// The procedure that was started last.
@@ -159,7 +159,7 @@ impl Loop {
             messages,
             sender,
             keys: Some(EventStream::new()),
-            signals: Signals::new()?,
+            signals: DashboardSignals::new()?,
             tasks: JoinSet::new(),
             procedure: None,
             draw_at: Some(epoch),
@@ -514,36 +514,4 @@ async fn change(
         result: result.map_err(Into::into),
     };
     let _ = sender.send(Msg::ChangeAnswered(Box::new(answer))).await;
-}
-
-/// Signals that end the console.
-pub struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-    hangup: Signal,
-}
-
-impl Signals {
-    pub fn new() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    /// Drops a SIGINT that has already arrived.
-    fn ignore_interrupt(&mut self) -> io::Result<()> {
-        self.interrupt = signal(SignalKind::interrupt())?;
-        Ok(())
-    }
-
-    pub async fn next(&mut self) -> exit::Exit {
-        tokio::select! {
-            _ = self.interrupt.recv() => exit::INTERRUPTED,
-            _ = self.terminate.recv() => exit::OK,
-            // The terminal is gone.
-            _ = self.hangup.recv() => exit::OK,
-        }
-    }
 }

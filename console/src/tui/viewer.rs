@@ -16,12 +16,13 @@ use crate::{
     config::{Display, Settings},
     exit::{self, Exit},
     output::report,
+    signals::DashboardSignals,
     tui::{
         app::{App, update},
         context::{Context, Tone},
         frame,
         message::Effect,
-        runtime::{Signals, input, yank},
+        runtime::{input, yank},
         terminal::Screen,
     },
 };
@@ -59,7 +60,7 @@ async fn show(mut app: App) -> anyhow::Result<Exit> {
     let mut screen = Screen::enter().context("the dashboard needs a terminal")?;
     app.ctx.size = screen.size()?;
     let mut keys = EventStream::new();
-    let mut signals = Signals::new()?;
+    let mut signals = DashboardSignals::new()?;
     let mut seconds = interval(Duration::from_millis(SECOND_MS));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
