@@ -3,9 +3,9 @@
 mod cli;
 mod config;
 mod demo;
-#[cfg(test)]
-mod doctor_tests;
 mod exit;
+#[cfg(test)]
+mod fix_tests;
 mod output;
 mod signals;
 mod source;

@@ -16,7 +16,7 @@ pub mod frame;
 pub mod keymap;
 pub mod message;
 pub mod panel;
-pub mod remedy;
+pub mod proposal;
 pub mod runtime;
 pub mod screen;
 pub mod scroll;

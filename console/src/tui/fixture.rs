@@ -5,7 +5,6 @@ mod matrix;
 pub mod overlays;
 mod procedures;
 
-pub use changes::candidate;
 pub use matrix::{matrix, matrix_large};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
 pub use ringmaster_ops::fixture::*;

@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::Disagreement},
     event::{Event, EventCode, Severity},
     id::NodeId,
     member::Lifecycle,
 };
 
-use super::{Case, Finding, code::Code, node_rules::recent};
+use super::{
+    case::{CONVERGENCE_MS, Case, names_of},
+    code::Code,
+    finding::{Finding, has_code},
+    fix::Operation,
+    ring_rules::fork_finding,
+};
 use crate::{cluster::restart::awaits_restart, format};
 
 /// Nodes of the remaining cluster in the command that merges another one into it.
@@ -18,403 +23,292 @@ const SEEDS_NAMED: usize = 3;
 /// Disagreements listed as evidence.
 const DISAGREEMENTS_MAX: usize = 4;
 
-pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    split_brain(case, found);
-    inconsistent_views(case, found);
-    epochs(case, found);
-    builds(case, found);
-}
+/// The answering nodes by cluster ID.
+type Clusters<'a> = BTreeMap<&'a str, Vec<&'a NodeId>>;
 
-fn statuses<'a>(case: &Case<'a>) -> Vec<(&'a NodeId, &'a StatusResponse)> {
-    case.answering()
-        .filter_map(|(id, node)| Some((id, &node.status.as_ref()?.value)))
-        .collect()
+pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    found.extend(split_brain(case).or_else(|| other_cluster(case)));
+    if !has_code(found, Code::SplitBrain) {
+        found.extend(inconsistent_views(case));
+    }
+    found.extend(epochs(case));
+    found.extend(builds(case));
 }
 
 /// Problem 1 of the guide.
-fn split_brain(case: &Case, found: &mut Vec<Finding>) {
-    let all = statuses(case);
-    let mut clusters: BTreeMap<&str, Vec<&NodeId>> = BTreeMap::new();
+fn split_brain(case: &Case) -> Option<Finding> {
+    let mut all: Vec<_> = case.answering().collect();
+    let mut clusters = Clusters::new();
     for (id, status) in &all {
-        if !status.cluster.cluster_id.is_empty() {
-            let of = clusters.entry(&status.cluster.cluster_id).or_default();
-            of.push(*id);
+        let cluster = &status.cluster.cluster_id;
+        if !cluster.is_empty() {
+            clusters.entry(cluster).or_default().push(id);
         }
     }
-    let alone: Vec<&NodeId> = all
-        .iter()
-        .filter(|(_, s)| s.replication.alive_nodes <= 1 && s.node.lifecycle == Lifecycle::Serving)
-        .map(|(id, _)| *id)
-        .collect();
-    // the smaller clusters first, because some readers show only a part
-    let mut by_cluster = all.clone();
-    by_cluster.sort_by_key(|(_, s)| clusters.get(&*s.cluster.cluster_id).map_or(0, Vec::len));
-    let evidence: Vec<String> = by_cluster
-        .iter()
-        .map(|(id, s)| {
-            format!(
-                "{id} at {}: alive_members {}, cluster {}",
-                s.node.address, s.replication.alive_nodes, s.cluster.cluster_id
-            )
-        })
-        .collect();
-    if clusters.len() > 1 {
-        found.push(foreign_clusters(case, &clusters, evidence));
-    } else if alone.len() > 1 && case.cuts.is_empty() {
-        // while some node serves, a clean restart would end that
-        let serves = all.iter().any(|(_, s)| s.replication.quorum_available);
-        found.push(Finding {
-            code: Code::SplitBrain,
-            severity: Severity::Error,
-            title: format!("Split brain: {} each see only themselves", format::names(&alone)),
-            explanation: "They belong to one cluster and answer this console, but not each other. \
-                          Without a quorum, reads and writes are refused, so no data diverges. If \
-                          their ports reach each other (UDP and TCP), a clean restart reunites them."
-                .to_owned(),
-            evidence,
-            fix: if serves {
-                vec!["Check that UDP and TCP pass between their ports, in both directions.".to_owned()]
-            } else {
-                vec!["$ ringmaster restart --clean".to_owned()]
-            },
-            since: None,
-        });
+    let finding = if clusters.len() > 1 {
+        several_clusters(case, &clusters)
     } else {
-        other_cluster(case, found);
-    }
+        isolated_nodes(case)?
+    };
+    // the smaller clusters first, because some readers show only a part
+    all.sort_by_key(|(_, s)| clusters.get(&*s.cluster.cluster_id).map_or(0, Vec::len));
+    Some(finding.evidence(all.iter().map(|(id, s)| {
+        let (address, alive) = (&s.node.address, s.replication.alive_nodes);
+        let cluster = &s.cluster.cluster_id;
+        format!("{id} at {address}: alive_members {alive}, cluster {cluster}")
+    })))
 }
 
-/// A node that refuses messages of another cluster, of which this console knows no member.
-fn other_cluster(case: &Case, found: &mut Vec<Finding>) {
-    let is_member = |source: &str| {
-        let id = source.split(' ').next().unwrap_or(source);
-        let mut nodes = case.cluster.nodes.iter();
-        nodes.any(|(node, known)| node.as_str() == id || known.address == source)
-    };
-    let has_joined_since = |source: &str, met: Timestamp| {
-        let id = source.split(' ').next();
-        let mut events = case.cluster.events.iter();
-        events.any(|event| {
-            event.code == EventCode::MemberJoined
-                && event.time > met
-                && event.subject.as_ref().map(NodeId::as_str) == id
-        })
-    };
-    // a node that has merged into this cluster since is a member, or was one until it left
-    let met = recent(case, EventCode::ForeignMessages).into_iter();
-    let met: Vec<&Event> = met
-        .filter(|event| {
-            let source = event.details["source"].as_str();
-            !source.is_some_and(|source| is_member(source) || has_joined_since(source, event.time))
-        })
+fn isolated_nodes(case: &Case) -> Option<Finding> {
+    let alone: Vec<_> = case
+        .answering()
+        .filter(|(_, s)| s.replication.alive_nodes <= 1 && s.node.lifecycle == Lifecycle::Serving)
         .collect();
-    if met.is_empty() {
-        return;
+    if alone.len() <= 1 || !case.cuts.is_empty() {
+        return None;
     }
-    let mut fix = vec![
-        "Correct the seeds. If both should be one cluster, ask a node of each, and follow the advice."
-            .to_owned(),
-    ];
-    let source = met
-        .iter()
-        .find_map(|event| event.details["source"].as_str());
-    let theirs = source.and_then(|source| source.split(' ').next_back());
-    let ours = case.cluster.nodes.get(&met[0].reporter);
-    if let (Some(theirs), Some(ours)) = (theirs.filter(|at| at.contains(':')), ours) {
-        let both = format!("{},{theirs}", ours.address);
-        fix.push(format!("$ ringmaster doctor --endpoint {both}"));
-    }
-    let reporters: Vec<&NodeId> = met.iter().map(|event| &event.reporter).collect();
-    found.push(Finding {
-        code: Code::OtherCluster,
-        severity: Severity::Warning,
-        title: format!("{} met nodes of another cluster", format::names(&reporters)),
-        explanation:
-            "Their messages are refused. Either a seed or an address is wrong, or the cluster \
-                      has split in two. Then a key may have different values in each."
-                .to_owned(),
-        evidence: met.iter().map(|event| event.message.clone()).collect(),
-        fix,
-        since: met.iter().map(|event| event.time).min(),
-    });
+    let title = format!("Split brain: {} each see only themselves", names_of(&alone));
+    let finding = Finding::error(Code::SplitBrain, title).explain(
+        "They belong to one cluster and answer this console, but not each other. Without a \
+         quorum, reads and writes are refused, so no data diverges. If their ports reach each \
+         other (UDP and TCP), a clean restart reunites them.",
+    );
+    // while some node serves, a clean restart would end that
+    let serves = case
+        .answering()
+        .any(|(_, s)| s.replication.quorum_available);
+    Some(if serves {
+        finding.advise("Check that UDP and TCP pass between their ports, in both directions.")
+    } else {
+        finding.step(case.run(Operation::CleanRestart))
+    })
 }
 
-fn foreign_clusters(
-    case: &Case,
-    clusters: &BTreeMap<&str, Vec<&NodeId>>,
-    evidence: Vec<String>,
-) -> Finding {
+fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
     // as its own nodes count: this console may know only some of them
     let size = |nodes: &[&NodeId]| {
         let statuses = nodes.iter().filter_map(|id| case.answer_of(id));
         statuses.map(|status| status.replication.total_nodes).max()
     };
-    let largest = clusters
-        .iter()
-        .max_by_key(|(id, nodes)| (size(nodes), *id))
-        .map(|(id, _)| *id);
-    let addresses = |nodes: &[&NodeId]| -> String {
+    let largest = clusters.iter().max_by_key(|(id, nodes)| (size(nodes), *id));
+    let addresses = |nodes: &[&NodeId]| -> Vec<String> {
         let known = nodes.iter().filter_map(|id| case.cluster.nodes.get(*id));
-        let known: Vec<&str> = known.map(|n| n.address.as_str()).collect();
-        known.join(",")
+        known.map(|node| node.address.clone()).collect()
     };
-    let into = largest.and_then(|id| clusters.get(id));
-    let into = into.map_or(String::new(), |nodes| {
-        addresses(&nodes[..nodes.len().min(SEEDS_NAMED)])
-    });
-    let mut fix = vec![
-        "Decide which cluster stays (here the one with more nodes). The nodes of the other push \
-         their data into it and join it. A key written in both keeps both values as siblings. Name \
-         all nodes that have to move; without --yes only the plan is shown:"
-            .to_owned(),
-    ];
-    for (cluster, nodes) in clusters {
-        if Some(*cluster) != largest {
-            fix.push(format!(
-                "$ ringmaster adopt --endpoints {} --into {into}",
-                addresses(nodes)
-            ));
-        }
+    let mut into = largest.map_or(Vec::new(), |(_, nodes)| addresses(nodes));
+    into.truncate(SEEDS_NAMED);
+    let others = clusters.iter().filter(|other| Some(*other) != largest);
+    let count = clusters.len();
+    let title = format!("Split brain: the nodes belong to {count} clusters");
+    Finding::error(Code::SplitBrain, title)
+        .explain(
+            "A node that starts without a seed and with an empty data directory founds a cluster \
+             of its own. Clusters never merge by themselves, and a key may have different values \
+             in each.",
+        )
+        .advise(
+            "Decide which cluster stays (here the one with more nodes). The nodes of the other \
+             push their data into it and join it. A key written in both keeps both values as \
+             siblings. Name all nodes that have to move; without --yes only the plan is shown:",
+        )
+        .steps(others.map(|(_, nodes)| {
+            let (losing, into) = (addresses(nodes), into.clone());
+            case.run(Operation::Merge { losing, into })
+        }))
+}
+
+/// The sender in the details of a [`EventCode::ForeignMessages`]: `ID at ADDRESS`, or one of the two.
+struct ForeignSender<'e> {
+    id: &'e str,
+    address: &'e str,
+}
+
+impl<'e> ForeignSender<'e> {
+    fn of(event: &'e Event) -> Option<Self> {
+        let source = event.details["source"].as_str()?;
+        let (id, address) = source.split_once(" at ").unwrap_or((source, source));
+        Some(Self { id, address })
     }
-    Finding {
-        code: Code::SplitBrain,
-        severity: Severity::Error,
-        title: format!(
-            "Split brain: the nodes belong to {} clusters",
-            clusters.len()
-        ),
-        explanation: "A node that starts without a seed and with an empty data directory founds a \
-                      cluster of its own. Clusters never merge by themselves, and a key may have \
-                      different values in each."
-            .to_owned(),
-        evidence,
-        fix,
-        since: None,
-    }
+}
+
+/// Whether the sender has merged into this cluster since the event: it is a member, or was one until it left.
+fn has_merged(case: &Case, event: &Event) -> bool {
+    let Some(ForeignSender { id, .. }) = ForeignSender::of(event) else {
+        return false;
+    };
+    let is_sender = |node: &NodeId| node.as_str() == id;
+    let mut nodes = case.cluster.nodes.iter();
+    let mut joins = case.events(EventCode::MemberJoined);
+    nodes.any(|(node, known)| is_sender(node) || known.address == id)
+        || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
+}
+
+/// A node that refuses messages of another cluster, of which this console knows no member.
+fn other_cluster(case: &Case) -> Option<Finding> {
+    let mut met = case.recent_events(EventCode::ForeignMessages);
+    met.retain(|event| !has_merged(case, event));
+    let ours = case.cluster.nodes.get(&met.first()?.reporter);
+    let theirs = met.iter().find_map(|event| ForeignSender::of(event));
+    let theirs = theirs.filter(|sender| sender.address.contains(':'));
+    let both = ours.zip(theirs);
+    let both = both.map(|(ours, theirs)| vec![ours.address.clone(), theirs.address.to_owned()]);
+    let reporters: Vec<&NodeId> = met.iter().map(|event| &event.reporter).collect();
+    let title = format!("{} met nodes of another cluster", format::names(&reporters));
+    let finding = Finding::warning(Code::OtherCluster, title)
+        .explain(
+            "Their messages are refused. Either a seed or an address is wrong, or the cluster has \
+             split in two. Then a key may have different values in each.",
+        )
+        .evidence(met.iter().map(|event| event.message.clone()))
+        .advise(
+            "Correct the seeds. If both should be one cluster, ask a node of each, and follow the \
+             advice.",
+        )
+        .steps(both.map(|both| case.run(Operation::Diagnose(both))));
+    Some(finding.since(met.iter().map(|event| event.time).min()))
 }
 
 /// Problem 3 of the guide.
-fn inconsistent_views(case: &Case, found: &mut Vec<Finding>) {
-    let all: Vec<_> = statuses(case)
-        .into_iter()
-        // a joining node or one in standby has no view yet; other rules report it
-        .filter(|(_, s)| {
-            !s.cluster.cluster_id.is_empty()
-                && matches!(s.node.lifecycle, Lifecycle::Serving | Lifecycle::Recovering)
-        })
-        .collect();
-    let clusters: BTreeSet<&str> = all
+fn inconsistent_views(case: &Case) -> Option<Finding> {
+    // a joining node or one in standby has no view yet; other rules report it
+    let all = case.answering().filter(|(_, s)| {
+        !s.cluster.cluster_id.is_empty()
+            && matches!(s.node.lifecycle, Lifecycle::Serving | Lifecycle::Recovering)
+    });
+    let all: Vec<_> = all.collect();
+    let views: BTreeSet<_> = all
         .iter()
-        .map(|(_, s)| s.cluster.cluster_id.as_str())
+        .map(|(_, s)| (&s.cluster.membership_digest, s.replication.alive_nodes))
         .collect();
-    let digests: BTreeSet<&str> = all
-        .iter()
-        .map(|(_, s)| s.cluster.membership_digest.as_str())
-        .collect();
-    let counts: BTreeSet<usize> = all.iter().map(|(_, s)| s.replication.alive_nodes).collect();
-    let disagreements = disagreements(case);
-    let same = digests.len() <= 1 && counts.len() <= 1;
+    let observations = case.cluster.observations.iter();
+    let fresh = observations.filter(|known| !known.is_stale(case.now_ms));
+    let disagreements: Vec<_> = fresh.flat_map(|o| &o.value.disagreements).collect();
     // right after a change, views differ until gossip has converged
-    let lasting = disagreements.iter().any(|d| lasts(case, d));
-    if clusters.len() > 1 || (same && !lasting) || !case.cuts.is_empty() {
-        return;
+    let is_old = |since: Timestamp| case.ms_since(since) > CONVERGENCE_MS;
+    let lasts = disagreements.iter().any(|d| d.since.is_some_and(is_old));
+    let has_other_cause = !case.cuts.is_empty() || all.iter().any(|(id, _)| case.is_unstable(id));
+    if (views.len() <= 1 && !lasts) || has_other_cause {
+        return None;
     }
-    let unstable = all.iter().any(|(id, _)| case.is_unstable(id));
-    if unstable || found.iter().any(|f| f.code == Code::SplitBrain) {
-        return;
-    }
-    let last_change = case.last_change();
-    let settled = lasting || last_change.is_none_or(|t| case.ms_since(t) > super::CONVERGENCE_MS);
-    let sentences = disagreements
-        .iter()
-        .take(DISAGREEMENTS_MAX)
-        .map(|d| format!("{}: {}", d.summary(), d.likely_cause()));
-    let views = all.iter().map(|(id, s)| {
-        format!(
-            "{id}: alive_members {}, digest {}",
-            s.replication.alive_nodes,
-            short(&s.cluster.membership_digest)
-        )
-    });
-    let evidence = sentences.chain(views).collect();
-    let (code, severity, title, fix) = if settled {
-        (
-            Code::InconsistentViews,
-            Severity::Warning,
-            "The nodes disagree about the members",
-            vec![
+    let last_change = case.members().map(|m| m.status_since).max();
+    let finding = if lasts || last_change.is_none_or(is_old) {
+        let title = "The nodes disagree about the members";
+        Finding::warning(Code::InconsistentViews, title)
+            .advise(
                 "Members (2), w shows how each node sees the others. Check that UDP and TCP pass \
-                 between the nodes that disagree."
-                    .to_owned(),
-                "If the views still differ after some minutes, a clean restart resolves it. It refuses \
-                 all requests for some seconds, so choose the moment: Procedures (7)."
-                    .to_owned(),
-            ],
-        )
+                 between the nodes that disagree.",
+            )
+            .advise(
+                "If the views still differ after some minutes, a clean restart resolves it. It \
+                 refuses all requests for some seconds, so choose the moment: Procedures (7).",
+            )
     } else {
-        (
-            Code::ViewsConverging,
-            Severity::Info,
-            "The nodes' views differ after a recent change",
-            vec!["Wait: gossip usually needs a few seconds, at most a minute.".to_owned()],
+        let title = "The nodes' views differ after a recent change";
+        Finding::info(Code::ViewsConverging, title)
+            .advise("Wait: gossip usually needs a few seconds, at most a minute.")
+    };
+    let named = disagreements.iter().take(DISAGREEMENTS_MAX);
+    let finding = finding
+        .explain(
+            "Each node keeps its own list of members, and gossip makes the lists converge. If they \
+             differ for more than 30 seconds, some gossip messages are lost.",
         )
-    };
-    found.push(Finding {
-        code,
-        severity,
-        title: title.to_owned(),
-        explanation:
-            "Each node keeps its own list of members, and gossip makes the lists converge. If \
-                      they differ for more than 30 seconds, some gossip messages are lost."
-                .to_owned(),
-        evidence,
-        fix,
-        since: last_change,
-    });
+        .evidence(named.map(|d| format!("{}: {}", d.summary(), d.likely_cause())))
+        .evidence(all.iter().map(|(id, s)| {
+            let (alive, digest) = (s.replication.alive_nodes, &s.cluster.membership_digest);
+            format!("{id}: alive_members {alive}, digest {}", short(digest))
+        }));
+    Some(finding.since(last_change))
 }
 
-/// Members that report different states of the same node; none if the reports are stale.
-fn disagreements<'a>(case: &Case<'a>) -> &'a [Disagreement] {
-    let observations = case.cluster.observations.as_ref();
-    match observations.filter(|o| !o.is_stale(case.now_ms)) {
-        Some(known) => &known.value.disagreements,
-        None => &[],
-    }
-}
-
-fn lasts(case: &Case, disagreement: &Disagreement) -> bool {
-    let since = disagreement.since;
-    since.is_some_and(|t| case.ms_since(t) > super::CONVERGENCE_MS)
-}
-
-fn epochs(case: &Case, found: &mut Vec<Finding>) {
-    let Some(members) = &case.cluster.members else {
-        return;
-    };
-    let stamps: Vec<_> = members
-        .value
-        .cluster_members
-        .values()
+fn epochs(case: &Case) -> Option<Finding> {
+    let stamps: Vec<_> = case
+        .members()
         .filter(|m| m.status.is_reachable() && m.lifecycle == Lifecycle::Serving)
         .map(|m| (&m.node_id, m.ring_epoch, m.ring_digest.as_str()))
         .collect();
     let epochs: BTreeSet<_> = stamps.iter().map(|s| s.1).collect();
     let versions: BTreeSet<_> = stamps.iter().map(|s| (s.1, s.2)).collect();
-    let evidence: Vec<String> = stamps
-        .iter()
-        .map(|(id, epoch, digest)| format!("{id}: epoch {epoch}, digest {}", short(digest)))
-        .collect();
-    let topology = case.cluster.topology.as_ref();
-    let changed = case.newest(EventCode::RingChanged);
-    let changing = topology.is_some_and(|t| t.transition.is_some())
-        || changed.is_some_and(|at| case.ms_since(at) < super::CONVERGENCE_MS);
-    if versions.len() > epochs.len() {
-        found.push(Finding {
-            code: Code::RingFork,
-            severity: Severity::Error,
-            title: "Two different rings have the same epoch".to_owned(),
-            explanation: super::ring_rules::FORK.to_owned(),
-            evidence,
-            fix: super::ring_rules::fork_fix(),
-            since: None,
-        });
+    let finding = if versions.len() > epochs.len() {
+        fork_finding(case, "Two different rings have the same epoch")
     } else if epochs.len() > 1 {
-        found.push(Finding {
-            code: Code::EpochsDiffer,
-            severity: if changing {
-                Severity::Info
-            } else {
-                Severity::Warning
-            },
-            title: "Not all nodes are at the newest ring epoch".to_owned(),
-            explanation:
+        let ring = case.cluster.topology.as_ref();
+        let changed = case.events(EventCode::RingChanged).next();
+        let is_changing = ring.is_some_and(|ring| ring.transition.is_some())
+            || changed.is_some_and(|event| case.ms_since(event.time) < CONVERGENCE_MS);
+        let severity = if is_changing {
+            Severity::Info
+        } else {
+            Severity::Warning
+        };
+        let title = "Not all nodes are at the newest ring epoch";
+        Finding::new(severity, Code::EpochsDiffer, title)
+            .explain(
                 "A node that is behind learns the newer epoch from gossip, or from the next \
-                          request that carries it. This usually takes seconds."
-                    .to_owned(),
-            evidence,
-            fix: vec![
-                "Wait. If it stays, gossip does not reach the nodes that are behind: see Members (2)."
-                    .to_owned(),
-            ],
-            since: None,
-        });
-    }
+                 request that carries it. This usually takes seconds.",
+            )
+            .advise(
+                "Wait. If it stays, gossip does not reach the nodes that are behind: see Members \
+                 (2).",
+            )
+    } else {
+        return None;
+    };
+    let evidence = stamps
+        .iter()
+        .map(|(id, epoch, digest)| format!("{id}: epoch {epoch}, digest {}", short(digest)));
+    Some(finding.evidence(evidence))
 }
 
 /// An upgrade that is prepared or was interrupted, and nodes with different programs.
-fn builds(case: &Case, found: &mut Vec<Finding>) {
-    let all = statuses(case);
+fn builds(case: &Case) -> Option<Finding> {
     let mut builds: BTreeMap<String, Vec<&NodeId>> = BTreeMap::new();
-    for (id, status) in &all {
-        let node = &status.node;
-        let build = format!("{} ({})", node.version, node.commit);
+    for (id, status) in case.answering() {
+        let build = format!("{} ({})", status.node.version, status.node.commit);
         builds.entry(build).or_default().push(id);
     }
     let evidence = builds.iter();
     let evidence = evidence.map(|(build, ids)| format!("{build}: {}", format::names(ids)));
-    let evidence: Vec<String> = evidence.collect();
-    let left = all.iter().filter(|(_, s)| awaits_restart(&s.node));
-    let left: Vec<&NodeId> = left.map(|(id, _)| *id).collect();
-    let outdated = all.iter().filter(|(_, s)| s.node.program_replaced);
-    let outdated: Vec<&NodeId> = outdated.map(|(id, _)| *id).collect();
-    if outdated.is_empty() && !left.is_empty() {
-        let done = all.len() - left.len();
-        found.push(Finding {
-            code: Code::RestartUnfinished,
-            severity: Severity::Warning,
-            title: format!(
-                "A rolling restart was interrupted: {done} of {} nodes restarted",
-                all.len()
-            ),
-            explanation: "Every node serves. This notice ends an hour after the interruption."
-                .to_owned(),
-            evidence: vec![format!("not restarted: {}", format::names(&left))],
-            fix: vec![
-                "Restart the others, if the restart was for them too:".to_owned(),
-                "$ ringmaster restart --rolling --outdated".to_owned(),
-            ],
-            since: None,
-        });
-    } else if !outdated.is_empty() {
-        let has_begun = outdated.len() < all.len();
-        let who = format::names(&outdated);
-        found.push(Finding {
-            code: Code::UpgradeUnfinished,
-            severity: if has_begun {
-                Severity::Warning
-            } else {
-                Severity::Info
-            },
-            title: if has_begun {
-                let run = if outdated.len() == 1 { "runs" } else { "run" };
-                format!("An upgrade is unfinished: {who} still {run} the old program")
-            } else {
-                "A new program is installed, and no node runs it yet".to_owned()
-            },
-            explanation: format!(
-                "The program file of {} was replaced after the start. A restart runs the new one. \
-                 Nodes of both builds work together, so there is no hurry.",
-                format::plural(outdated.len(), "node")
-            ),
-            evidence,
-            fix: vec!["$ ringmaster restart --rolling --outdated".to_owned()],
-            since: None,
-        });
+    let all = case.answering().count();
+    let left = case.answering().filter(|(_, s)| awaits_restart(&s.node));
+    let left: Vec<_> = left.collect();
+    let mut outdated = left.clone();
+    outdated.retain(|(_, s)| s.node.program_replaced);
+    let finding = if !outdated.is_empty() {
+        let finding = if outdated.len() < all {
+            let nodes = names_of(&outdated);
+            let run = if outdated.len() == 1 { "runs" } else { "run" };
+            let title = format!("An upgrade is unfinished: {nodes} still {run} the old program");
+            Finding::warning(Code::UpgradeUnfinished, title)
+        } else {
+            let title = "A new program is installed, and no node runs it yet";
+            Finding::info(Code::UpgradeUnfinished, title)
+        };
+        finding.evidence(evidence).explain(format!(
+            "The program file of {} was replaced after the start. A restart runs the new one. \
+             Nodes of both builds work together, so there is no hurry.",
+            format::plural(outdated.len(), "node")
+        ))
+    } else if !left.is_empty() {
+        let done = all - left.len();
+        let title = format!("A rolling restart was interrupted: {done} of {all} nodes restarted");
+        Finding::warning(Code::RestartUnfinished, title)
+            .explain("Every node serves. This notice ends an hour after the interruption.")
+            .evidence([format!("not restarted: {}", names_of(&left))])
+            .advise("Restart the others, if the restart was for them too:")
     } else if builds.len() > 1 {
-        found.push(Finding {
-            code: Code::VersionsMixed,
-            severity: Severity::Info,
-            title: format!("{} builds of ringd are running", builds.len()),
-            explanation: "They work together, as during an upgrade. Each node runs the program on its own disk."
-                .to_owned(),
-            evidence,
-            fix: vec![
-                "Install the same program on all machines; then continue the upgrade:".to_owned(),
-                "$ ringmaster restart --rolling --outdated".to_owned(),
-            ],
-            since: None,
-        });
-    }
+        let title = format!("{} builds of ringd are running", builds.len());
+        Finding::info(Code::VersionsMixed, title)
+            .explain(
+                "They work together, as during an upgrade. Each node runs the program on its own \
+                 disk.",
+            )
+            .evidence(evidence)
+            .advise("Install the same program on all machines; then continue the upgrade:")
+    } else {
+        return None;
+    };
+    Some(finding.step(case.run(Operation::RestartOutdated)))
 }
 
 /// The first eight characters of a digest or cluster id.

@@ -1,18 +1,27 @@
 //! The console's own connection: problem 4 of the operations guide.
 
-use ringmaster_shared::{
-    api::health::StatusResponse, event::Severity, id::NodeId, member::Lifecycle,
-};
+use std::time::Duration;
 
-use super::{Case, Finding, code::Code};
+use jiff::Timestamp;
+use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
+
+use super::{
+    case::{Case, waiting_line},
+    code::Code,
+    finding::Finding,
+    fix::{Fix, Operation},
+};
 use crate::{
     format,
     link::{EndpointView, LinkState, Way},
 };
 
+/// Largest clock difference without a finding.
+const SKEW_MAX_MS: i64 = 500;
+
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     match case.link.state {
-        LinkState::Connected => clock_skew(case, found),
+        LinkState::Connected => found.extend(clock_skew(case)),
         LinkState::Fallback => found.push(fallback(case)),
         LinkState::Disconnected => return found.push(disconnected(case)),
     }
@@ -27,47 +36,30 @@ fn sees_one(case: &Case, viewer: &StatusResponse) -> Finding {
         Lifecycle::Joining => "still starting",
         _ => "stopping",
     };
-    let ring = case.cluster.topology.iter().flat_map(|ring| &ring.members);
-    let others: Vec<&NodeId> = ring.map(|m| &m.id).filter(|other| *other != id).collect();
-    let waits = viewer.node.waiting_for.iter();
-    let waits = waits.map(|what| format!("{id} is waiting for: {}", what.trim_end_matches('.')));
-    let heard = others.iter().map(|other| {
-        let error = case
-            .cluster
-            .nodes
-            .get(*other)
-            .and_then(|n| n.error.as_ref());
-        match (case.answer_of(other), error) {
-            (Some(own), _) => format!("{other} is {}", own.node.lifecycle.as_str()),
-            (None, Some(error)) => {
-                format!("{other} does not answer this console: {}", error.message)
-            }
-            (None, None) => format!("{other} has not answered this console"),
-        }
-    });
-    let addresses: Vec<&str> = others.iter().map(|other| case.address_of(other)).collect();
-    Finding {
-        code: Code::ConsoleSeesOne,
-        severity: Severity::Warning,
-        title: format!("This console is connected to {id}, which is {doing}"),
-        explanation: "Such a node knows the ring, but not the state of its other members, so this \
-                      console cannot tell whether they run and whether quorum holds. It switches \
-                      once another endpoint delivers the live feed."
-            .to_owned(),
-        evidence: waits.chain(heard).collect(),
-        fix: vec![
-            "Connect to the other nodes, and start those that are down:".to_owned(),
-            format!("$ ringmaster --endpoint {}", addresses.join(",")),
-        ],
-        since: None,
-    }
+    let others = || case.ring_members().filter(|other| *other != id);
+    let heard = |other: &NodeId| match (case.answer_of(other), case.error_of(other)) {
+        (Some(own), _) => format!("{other} is {}", own.node.lifecycle.as_str()),
+        (None, Some(error)) => format!("{other} does not answer this console: {}", error.message),
+        (None, None) => format!("{other} has not answered this console"),
+    };
+    let addresses = others().map(|other| case.address_of(other).to_owned());
+    let title = format!("This console is connected to {id}, which is {doing}");
+    Finding::warning(Code::ConsoleSeesOne, title)
+        .explain(
+            "Such a node knows the ring, but not the state of its other members, so this console \
+             cannot tell whether they run and whether quorum holds. It switches once another \
+             endpoint delivers the live feed.",
+        )
+        .evidence(viewer.node.waiting_for.iter().map(|w| waiting_line(id, w)))
+        .evidence(others().map(heard))
+        .advise("Connect to the other nodes, and start those that are down:")
+        .step(case.run(Operation::OpenDashboard(addresses.collect())))
 }
 
-fn since(case: &Case) -> Option<jiff::Timestamp> {
+/// When the connection entered its state.
+fn state_since(case: &Case) -> Option<Timestamp> {
     let ago = case.now_ms.saturating_sub(case.link.since_ms);
-    case.utc
-        .checked_sub(jiff::SignedDuration::from_millis(ago.try_into().ok()?))
-        .ok()
+    case.utc.checked_sub(Duration::from_millis(ago)).ok()
 }
 
 fn endpoint_line(e: &EndpointView) -> String {
@@ -84,113 +76,73 @@ fn endpoint_line(e: &EndpointView) -> String {
 
 fn fallback(case: &Case) -> Finding {
     let link = case.link;
-    let answers: Vec<&str> = link
-        .endpoints
-        .iter()
-        .filter(|e| e.rest == Way::Up)
-        .map(|e| e.address.as_str())
-        .collect();
-    let at = link
-        .endpoint
-        .as_deref()
-        .or(answers.first().copied())
-        .unwrap_or("localhost:8081");
-    Finding {
-        code: Code::ConsoleFallback,
-        severity: Severity::Warning,
-        title: "No live feed: polling over REST".to_owned(),
-        explanation:
+    let answers = link.endpoints.iter().find(|e| e.rest == Way::Up);
+    let at = link.endpoint.as_ref().or(answers.map(|e| &e.address));
+    let at = at.map_or("localhost:8081", String::as_str);
+    Finding::warning(Code::ConsoleFallback, "No live feed: polling over REST")
+        .explain(
             "REST answers, but no endpoint accepts the WebSocket at /ws. The data shown is \
-                      correct, but a little older than usual. The console keeps retrying the feed. \
-                      The usual cause is a proxy that does not forward upgrades."
-                .to_owned(),
-        evidence: link.endpoints.iter().map(endpoint_line).collect(),
-        fix: vec![
-            format!("$ curl -i http://{at}/ws"),
+             correct, but a little older than usual. The console keeps retrying the feed. The \
+             usual cause is a proxy that does not forward upgrades.",
+        )
+        .evidence(link.endpoints.iter().map(endpoint_line))
+        .step(case.curl(&["-i"], &format!("{at}/ws")))
+        .advise(
             "The expected answer is 426 UPGRADE_REQUIRED; anything else comes from a proxy in \
-             between."
-                .to_owned(),
-        ],
-        since: since(case),
-    }
+             between.",
+        )
+        .since(state_since(case))
 }
 
 fn disconnected(case: &Case) -> Finding {
-    let link = case.link;
-    let never = link.last_data_ms.is_none();
-    let down = link
-        .endpoints
-        .iter()
-        .filter(|e| e.rest == Way::Down)
-        .count();
-    let title = if never {
-        "No node answers yet".to_owned()
-    } else {
-        "The console lost the connection to all nodes".to_owned()
-    };
-    let first = link
-        .endpoints
-        .first()
-        .map_or("localhost:8081", |e| &e.address);
-    let mut fix = vec![format!("$ curl http://{first}/api/v1/status")];
-    if never {
-        fix.push("Check the address, or connect to another node:".to_owned());
-        fix.push("$ ringmaster --endpoint HOST:PORT".to_owned());
+    let endpoints = &case.link.endpoints;
+    let first = endpoints.first().map_or("localhost:8081", |e| &e.address);
+    let mut fix = vec![case.curl_status(first)];
+    let (title, known) = if case.link.last_data_ms.is_none() {
+        fix.push(Fix::advice(
+            "Check the address, or connect to another node:",
+        ));
+        fix.push(case.run(Operation::OpenDashboard(vec!["HOST:PORT".to_owned()])));
         // named endpoints belong to a cluster that exists
-        if link.has_default_endpoints() {
-            fix.push("Or start a first node:".to_owned());
-            fix.push("$ ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1".to_owned());
+        if case.link.has_default_endpoints() {
+            let start = "ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1";
+            fix.extend([Fix::advice("Or start a first node:"), Fix::shell(start)]);
         }
+        let known = "Nothing is known about the cluster yet.";
+        ("No node answers yet", known)
     } else {
-        fix.push("Check the logs of the nodes, and start those that are down:".to_owned());
-        let members = case.cluster.members.as_ref();
-        let down = members
-            .into_iter()
-            .flat_map(|m| m.value.cluster_members.values());
-        fix.extend(down.map(|m| case.start_command(&m.node_id)));
-    }
-    Finding {
-        code: Code::ConsoleDisconnected,
-        severity: Severity::Error,
-        title,
-        explanation: format!(
-            "{down} of {} cannot be reached. The console keeps trying; press r to retry now. {}",
-            format::plural(link.endpoints.len(), "endpoint"),
-            if never {
-                "Nothing is known about the cluster yet."
-            } else {
-                "The screens keep the last known state, marked stale. The cluster itself may be \
-                 healthy: only this console's connection to it is known to be broken."
-            }
-        ),
-        evidence: link.endpoints.iter().map(endpoint_line).collect(),
-        fix,
-        since: since(case),
-    }
+        let advice = "Check the logs of the nodes, and start those that are down:";
+        fix.push(Fix::advice(advice));
+        fix.extend(case.members().map(|m| case.start_command(&m.node_id)));
+        let known = "The screens keep the last known state, marked stale. The cluster itself may \
+                     be healthy: only this console's connection to it is known to be broken.";
+        ("The console lost the connection to all nodes", known)
+    };
+    let down = endpoints.iter().filter(|e| e.rest == Way::Down).count();
+    let all = format::plural(endpoints.len(), "endpoint");
+    Finding::error(Code::ConsoleDisconnected, title)
+        .explain(format!(
+            "{down} of {all} cannot be reached. The console keeps trying; press r to retry now. \
+             {known}"
+        ))
+        .evidence(endpoints.iter().map(endpoint_line))
+        .steps(fix)
+        .since(state_since(case))
 }
 
-fn clock_skew(case: &Case, found: &mut Vec<Finding>) {
-    let Some(skew) = case.cluster.clock_skew_ms else {
-        return;
-    };
-    if skew.abs() <= super::SKEW_MAX_MS {
-        return;
-    }
+fn clock_skew(case: &Case) -> Option<Finding> {
+    let skew = case.cluster.clock_skew_ms?;
     let at = case.link.endpoint.as_deref().unwrap_or("the node");
-    let by = format::age(std::time::Duration::from_millis(skew.unsigned_abs()));
+    let by = format::age(Duration::from_millis(skew.unsigned_abs()));
     let way = if skew > 0 { "ahead of" } else { "behind" };
-    found.push(Finding {
-        code: Code::ClockSkew,
-        severity: Severity::Warning,
-        title: format!("The clock of {at} is {by} {way} this machine's"),
-        explanation: "Ages are measured on this machine and stay correct; event times come from \
-                      the nodes. Which of two concurrent writes wins depends on the nodes' clocks."
-            .to_owned(),
-        evidence: vec![],
-        fix: vec![
-            "$ timedatectl status".to_owned(),
-            "$ chronyc tracking".to_owned(),
-        ],
-        since: None,
-    });
+    let title = format!("The clock of {at} is {by} {way} this machine's");
+    (skew.abs() > SKEW_MAX_MS).then(|| {
+        Finding::warning(Code::ClockSkew, title)
+            .explain(
+                "Ages are measured on this machine and stay correct; event times come from the \
+                 nodes. Which of two concurrent writes wins depends on the nodes' clocks.",
+            )
+            .shell("timedatectl status")
+            .shell("chronyc tracking")
+    })
 }

@@ -1,412 +1,300 @@
 //! Single nodes: unable to join, down, in standby, unreachable, with a wrong clock.
 
+use std::time::Duration;
+
 use ringmaster_shared::{
-    api::membership::MemberInfo,
-    event::{Event, EventCode, Severity},
+    api::{health::StatusResponse, membership::MemberInfo},
+    event::{EventCode, Severity},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Case, EVENT_FRESH_MS, Finding, code::Code, storage_rules::blocked_recoveries};
-use crate::{cluster::restart::is_progressing, format};
+use super::{
+    case::{CONVERGENCE_MS, Case, waiting_line},
+    code::Code,
+    finding::{Finding, has_code},
+    fix::Operation,
+    quorum_rules::replace_quorum_finding,
+};
+use crate::{
+    cluster::{NodeRecord, restart::is_progressing},
+    format,
+    link::LinkState,
+};
+
+/// A member that has been dead for this long may be lost: the fix then offers to remove it.
+const LONG_GONE_MS: u64 = 600_000;
+
+const START_AGAIN: &str = "On its machine, start it again with any seed:";
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    wont_join(case, found);
-    members(case, found);
+    found.extend(
+        case.answering()
+            .filter_map(|(id, s)| wont_join(case, id, s)),
+    );
+    members_down(case, found);
     standby(case, found);
-    drained(case, found);
+    found.extend(case.answering().filter_map(|(id, s)| drained(case, id, s)));
     recovering(case, found);
-    unanswered(case, found);
-    clocks(case, found);
-}
-
-/// Problem 2 of the guide.
-fn wont_join(case: &Case, found: &mut Vec<Finding>) {
-    for (id, node) in case.answering() {
-        let Some(status) = node.status.as_ref().map(|s| &s.value) else {
-            continue;
-        };
-        let alone = status.replication.total_nodes <= 1;
-        if status.node.lifecycle != Lifecycle::Joining || !alone {
-            continue;
-        }
-        let seed = case.seed_for(id);
-        let waiting = status
-            .node
-            .waiting_for
-            .as_deref()
-            .unwrap_or("a reachable seed");
-        found.push(Finding {
-            code: Code::NodeWontJoin,
-            // the cluster itself is well
-            severity: Severity::Info,
-            title: format!("{id} cannot join the cluster"),
-            explanation:
-                "It keeps trying its seeds, and joins as soon as one of them answers. Until \
-                          then it serves no requests. Check the seed's address, or give it another \
-                          seed."
-                    .to_owned(),
-            evidence: vec![
-                format!("{id}: joining, total_members 1"),
-                format!("waiting for: {}", waiting.trim_end_matches('.')),
-            ],
-            fix: vec![
-                format!("$ curl http://{seed}/gossip/status"),
-                "Or stop it (Ctrl+C) and start it with that seed:".to_owned(),
-                case.start_command(id),
-            ],
-            since: Some(status.node.start_time),
-        });
+    if case.link.state != LinkState::Disconnected {
+        let nodes = case.cluster.nodes.iter();
+        found.extend(nodes.filter_map(|(id, node)| unreachable(case, id, node)));
+    }
+    if !has_code(found, Code::ClockSkew) {
+        found.extend(clocks(case));
     }
 }
 
-fn members(case: &Case, found: &mut Vec<Finding>) {
-    let Some(members) = &case.cluster.members else {
-        return;
-    };
+/// Problem 2 of the guide. The cluster itself is well.
+fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
+    if status.node.lifecycle != Lifecycle::Joining || status.replication.total_nodes > 1 {
+        return None;
+    }
+    let waiting = status.node.waiting_for.as_deref();
+    let waiting = waiting.unwrap_or("a reachable seed").trim_end_matches('.');
+    let finding = Finding::info(Code::NodeWontJoin, format!("{id} cannot join the cluster"))
+        .explain(
+            "It keeps trying its seeds, and joins as soon as one of them answers. Until then it \
+             serves no requests. Check the seed's address, or give it another seed.",
+        )
+        .evidence([format!("{id}: joining, total_members 1")])
+        .evidence([format!("waiting for: {waiting}")])
+        .step(case.curl(&[], &format!("{}/gossip/status", case.seed_for(id))))
+        .advise("Or stop it (Ctrl+C) and start it with that seed:")
+        .step(case.start_command(id));
+    Some(finding.since(status.node.start_time))
+}
+
+fn members_down(case: &Case, found: &mut Vec<Finding>) {
+    use MemberStatus::{Dead, Stopped, Suspected};
     let lost = case.cluster.partition_counts().map_or(0, |c| c.unavailable);
     let quorum = if lost > 0 {
         "quorum is lost"
-    } else if found.iter().any(|f| f.code == Code::WriteQuorumLost) {
+    } else if has_code(found, Code::WriteQuorumLost) {
         "writes are refused"
     } else {
         "quorum holds"
     };
-    let all = || members.value.cluster_members.values();
-    let down = [
-        MemberStatus::Dead,
-        MemberStatus::Suspected,
-        MemberStatus::Stopped,
-    ];
-    // the members that are missing from a quorum are named there
-    let covered = found.iter().any(|f| f.code == Code::QuorumLost);
-    let in_ring = |m: &MemberInfo| {
-        let ring = case.cluster.topology.as_ref();
-        ring.is_some_and(|ring| ring.contains(&m.node_id))
+    let is_quorum_lost = has_code(found, Code::QuorumLost);
+    let has_other_finding = |id: &NodeId| {
+        // gossip lists a member in standby as stopped
+        lifecycle_of(case, id) == Some(Lifecycle::Standby)
+            || (is_quorum_lost && case.is_in_ring(id))
+            || case.is_unstable(id)
+            || case.is_cut_off(id)
     };
-    for status in down {
-        found.extend(
-            all()
-                .filter(|m| m.status == status && !is_in_standby(case, m))
-                .filter(|m| !covered || !in_ring(m))
-                .filter(|m| !case.is_unstable(&m.node_id))
-                .filter(|m| !case.cuts.iter().any(|cut| cut.to == m.node_id))
-                .map(|m| {
-                    let knows_ring = case.cluster.topology.is_some();
-                    if m.status == MemberStatus::Dead && knows_ring && !in_ring(m) {
-                        never_admitted(case, m)
-                    } else {
-                        gone(case, m, quorum)
-                    }
-                }),
-        );
+    for status in [Dead, Suspected, Stopped] {
+        let members = case.members().filter(|m| m.status == status);
+        for m in members.filter(|m| !has_other_finding(&m.node_id)) {
+            let is_outside = case.cluster.topology.is_some() && !case.is_in_ring(&m.node_id);
+            let finding = if status == Dead && is_outside {
+                dead_outside_ring(case, m)
+            } else {
+                member_down(case, m, quorum)
+            };
+            found.push(finding.since(m.status_since));
+        }
     }
 }
 
-/// Gossip lists such a member as stopped; [`standby`] reports it.
-fn is_in_standby(case: &Case, m: &MemberInfo) -> bool {
-    let own = case.answer_of(&m.node_id);
-    own.is_some_and(|own| own.node.lifecycle == Lifecycle::Standby)
+/// As the node itself reports it now.
+fn lifecycle_of(case: &Case, id: &NodeId) -> Option<Lifecycle> {
+    case.answer_of(id).map(|own| own.node.lifecycle)
+}
+
+/// Why the members changed its status.
+fn reason_line(m: &MemberInfo) -> Option<String> {
+    m.reason.as_ref().map(|why| format!("{}: {why}", m.node_id))
 }
 
 /// A dead node that had no place in the ring, and so no data.
-fn never_admitted(case: &Case, m: &MemberInfo) -> Finding {
+fn dead_outside_ring(case: &Case, m: &MemberInfo) -> Finding {
     let id = &m.node_id;
-    let mut fix = case.start_advice("On its machine, start it again with any seed:", [id]);
-    fix.push("Or do nothing: the members forget it an hour after it ended.".to_owned());
-    Finding {
-        code: Code::MemberDead,
-        severity: Severity::Info,
-        title: format!("{id} is dead; it was not in the ring"),
-        explanation:
+    let title = format!("{id} is dead; it was not in the ring");
+    Finding::info(Code::MemberDead, title)
+        .explain(
             "It ended before it was admitted, or after it was removed. It holds no data that \
-                      others need, and misses no writes."
-                .to_owned(),
-        evidence: m.reason.iter().map(|r| format!("{id}: {r}")).collect(),
-        fix,
-        since: Some(m.status_since),
-    }
+             others need, and misses no writes.",
+        )
+        .evidence(reason_line(m))
+        .steps(case.start_advice(START_AGAIN, [id]))
+        .advise("Or do nothing: the members forget it an hour after it ended.")
 }
 
-fn gone(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
+fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let id = &m.node_id;
-    let start = || case.start_advice("On its machine, start it again with any seed:", [id]);
-    let asked = format!("$ curl http://{}/api/v1/status", m.address);
-    let (code, severity, title, explanation, fix) = match m.status {
-        MemberStatus::Suspected => (
-            Code::MemberSuspected,
-            Severity::Warning,
-            format!("{id} did not answer a probe; {quorum}"),
-            "Other nodes probe it, too. If none reaches it, it is marked dead in a few seconds. A \
-             node that is suspected again and again is overloaded, or loses UDP packets.",
-            vec!["Wait a few seconds.".to_owned(), asked],
-        ),
-        MemberStatus::Stopped => (
-            Code::MemberStopped,
-            Severity::Warning,
-            match case.answer_of(id).map(|own| own.node.lifecycle) {
+    let finding = match m.status {
+        MemberStatus::Suspected => {
+            let title = format!("{id} did not answer a probe; {quorum}");
+            Finding::warning(Code::MemberSuspected, title)
+                .explain(
+                    "Other nodes probe it, too. If none reaches it, it is marked dead in a few \
+                     seconds. A node that is suspected again and again is overloaded, or loses UDP \
+                     packets.",
+                )
+                .advise("Wait a few seconds.")
+                .step(case.curl_status(&m.address))
+        }
+        MemberStatus::Stopped => {
+            let title = match lifecycle_of(case, id) {
                 Some(Lifecycle::Joining) => format!("{id} is starting again; {quorum}"),
                 _ => format!("{id} was stopped on purpose; {quorum}"),
-            },
-            "It announced its shutdown and is expected back. Its partitions have one replica fewer; \
-             the writes that it misses are kept as hints.",
-            start(),
-        ),
-        _ => (
-            Code::MemberDead,
-            Severity::Warning,
-            format!("{id} is dead; {quorum}"),
-            "No node reached it within the suspicion timeout. No data has moved: its partitions have \
-             one replica fewer, and the writes that it misses are kept as hints. Once started, it \
-             catches up by itself.",
-            start(),
-        ),
+            };
+            Finding::warning(Code::MemberStopped, title)
+                .explain(
+                    "It announced its shutdown and is expected back. Its partitions have one \
+                     replica fewer; the writes that it misses are kept as hints.",
+                )
+                .steps(case.start_advice(START_AGAIN, [id]))
+        }
+        _ => dead(case, m, quorum),
     };
-    let explanation = match case.hung_process(id) {
-        Some(pid) => format!(
+    let (status, heard) = (m.status.as_str(), case.age_of(m.last_seen));
+    let viewer = case.cluster.members.as_ref();
+    let viewer = viewer.map_or("the cluster", |known| known.value.current_node.as_str());
+    let seen = format!("{status} according to {viewer}, last heard {heard} ago");
+    let hints = case.answering();
+    let hints: u64 = hints
+        .filter_map(|(_, s)| s.storage.hints_owed.get(id))
+        .sum();
+    finding
+        .evidence([seen])
+        .evidence(reason_line(m))
+        .evidence((hints > 0).then(|| format!("{} hints pending for it", format::count(hints))))
+}
+
+fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
+    let id = &m.node_id;
+    let finding = Finding::warning(Code::MemberDead, format!("{id} is dead; {quorum}"))
+        .steps(case.start_advice(START_AGAIN, [id]));
+    let finding = match case.hung_process(id) {
+        Some(pid) => finding.explain(format!(
             "No connection to it is refused, so its machine is unreachable, or its process {pid} \
-             exists and hangs: paused, swapping, or waiting for its disk. The writes that it misses \
-             are kept as hints."
+             exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
+             misses are kept as hints."
+        )),
+        None => finding.explain(
+            "No node reached it within the suspicion timeout. No data has moved: its partitions \
+             have one replica fewer, and the writes that it misses are kept as hints. Once \
+             started, it catches up by itself.",
         ),
-        None => explanation.to_owned(),
     };
-    let mut fix = fix;
-    let is_down = m.status == MemberStatus::Dead && case.advice_if_running(id).is_none();
-    if is_down && case.ms_since(m.status_since) > super::LONG_GONE_MS {
-        fix.push(
-            "Or, if it will not come back, let the others take over its partitions:".to_owned(),
-        );
-        fix.push(format!("$ ringmaster remove {id}"));
+    if case.advice_if_running(id).is_some() || case.ms_since(m.status_since) <= LONG_GONE_MS {
+        return finding;
     }
-    let heard = format::age(format::between(m.last_seen, case.utc));
-    let reason = m.reason.iter().map(|r| format!("{id}: {r}"));
-    let hints = case.answering().filter_map(|(_, node)| {
-        let storage = &node.status.as_ref()?.value.storage;
-        storage.hints_owed.get(id)
-    });
-    let hints: u64 = hints.sum();
-    let pending = (hints > 0).then(|| format!("{} hints pending for it", format::count(hints)));
-    Finding {
-        code,
-        severity,
-        title,
-        explanation,
-        evidence: std::iter::once(format!(
-            "{} according to {}, last heard {heard} ago",
-            m.status.as_str(),
-            case.cluster
-                .members
-                .as_ref()
-                .map_or("the cluster", |k| k.value.current_node.as_str()),
-        ))
-        .chain(reason)
-        .chain(pending)
-        .collect(),
-        fix,
-        since: Some(m.status_since),
-    }
+    finding
+        .advise("Or, if it will not come back, let the others take over its partitions:")
+        .step(case.run(Operation::Remove(id.clone())))
 }
 
 /// One finding for all nodes in standby, because they share the cause.
 fn standby(case: &Case, found: &mut Vec<Finding>) {
-    let own = case.answering().filter_map(|(id, node)| {
-        let status = &node.status.as_ref()?.value.node;
-        (status.lifecycle == Lifecycle::Standby).then_some((id, status))
-    });
-    let held: Vec<_> = own.collect();
-    let Some(since) = held.iter().map(|(_, status)| status.start_time).min() else {
+    let mut nodes: Vec<_> = case.answering().map(|(id, s)| (id, &s.node)).collect();
+    nodes.retain(|(_, node)| node.lifecycle == Lifecycle::Standby);
+    let Some(since) = nodes.iter().map(|(_, node)| node.start_time).min() else {
         return;
     };
-    let ids: Vec<_> = held.iter().map(|(id, _)| *id).collect();
-    let are = if ids.len() == 1 { "is" } else { "are" };
-    let waits = held.iter().map(|(id, status)| {
-        let why = status.waiting_for.as_deref();
-        let why = why.unwrap_or("the order to start").trim_end_matches('.');
-        format!("{id} is waiting for: {why}")
-    });
+    let ids: Vec<_> = nodes.iter().map(|(id, _)| *id).collect();
     // a restart keeps nodes in standby for seconds; after that, its console may be gone
-    let is_outage = take_over_outage(case, found, &ids);
-    let severity = if is_outage {
-        Severity::Error
-    } else if case.ms_since(since) < super::CONVERGENCE_MS {
-        Severity::Info
+    let (severity, effect) = if replace_quorum_finding(case, found, &ids) {
+        (Severity::Error, ", so reads and writes are refused")
+    } else if case.ms_since(since) < CONVERGENCE_MS {
+        (Severity::Info, "")
     } else {
-        Severity::Warning
+        (Severity::Warning, "")
     };
-    found.push(Finding {
-        code: Code::NodeStandby,
-        severity,
-        title: format!(
-            "{} {are} in standby{}",
-            format::names(&ids),
-            if is_outage {
-                ", so reads and writes are refused"
-            } else {
-                ""
-            }
-        ),
-        explanation:
+    let are = if ids.len() == 1 { "is" } else { "are" };
+    let title = format!("{} {are} in standby{effect}", format::names(&ids));
+    let finding = Finding::new(severity, Code::NodeStandby, title)
+        .explain(
             "A node in standby serves no requests until it is told to start. When its hold time \
-                      expires, it starts by itself with the ring and data on its disk."
-                .to_owned(),
-        evidence: waits.collect(),
-        fix: vec![format!(
-            "$ ringmaster start {}",
-            ids.iter()
-                .map(|id| id.as_str())
-                .collect::<Vec<_>>()
-                .join(" ")
-        )],
-        since: Some(since),
-    });
-}
-
-/// Whether the quorum is lost only because of these members. Then their own finding replaces the general one.
-pub(super) fn take_over_outage(case: &Case, found: &mut Vec<Finding>, ids: &[&NodeId]) -> bool {
-    let available = case.cluster.available();
-    let ring = case.cluster.topology.iter().flat_map(|t| &t.members);
-    let mut missing = ring.filter(|m| !available.contains(&m.id));
-    let is_outage =
-        found.iter().any(|f| f.code == Code::QuorumLost) && missing.all(|m| ids.contains(&&m.id));
-    if is_outage {
-        found.retain(|f| f.code != Code::QuorumLost);
-    }
-    is_outage
+             expires, it starts by itself with the ring and data on its disk.",
+        )
+        .evidence(nodes.iter().map(|(id, node)| {
+            let what = node.waiting_for.as_deref();
+            waiting_line(id, what.unwrap_or("the order to start"))
+        }))
+        .step(case.run(Operation::Start(ids.into_iter().cloned().collect())));
+    found.push(finding.since(since));
 }
 
 /// Alive for the cluster, but unreachable for this console: behind a firewall, or ended a moment ago.
-fn unanswered(case: &Case, found: &mut Vec<Finding>) {
-    let Some(members) = &case.cluster.members else {
-        return;
-    };
-    if case.link.state == crate::link::LinkState::Disconnected {
-        return;
+fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
+    let error = node.error.as_ref()?;
+    let is_alive = case.cluster.member(id)?.status == MemberStatus::Alive;
+    if !is_alive || case.is_in_cut(id) || case.is_unstable(id) {
+        return None;
     }
-    for (id, node) in &case.cluster.nodes {
-        let alive = members
-            .value
-            .cluster_members
-            .get(id)
-            .is_some_and(|m| m.status == MemberStatus::Alive);
-        let alive = alive && !case.is_in_cut(id) && !case.is_unstable(id);
-        let Some(error) = node.error.as_ref().filter(|_| alive) else {
-            continue;
-        };
-        found.push(Finding {
-            code: Code::NodeUnreachable,
-            severity: Severity::Warning,
-            title: format!("{id} does not answer this console; the members consider it alive"),
-            explanation:
-                "If it has just ended, they mark it dead within seconds. Otherwise its advertised address may not \
-                 work from here, or a firewall blocks this machine."
-                    .to_owned(),
-            evidence: vec![format!("{}: {}", node.address, error.message)],
-            fix: vec![format!("$ curl http://{}/api/v1/status", node.address)],
-            since: None,
-        });
-    }
+    let title = format!("{id} does not answer this console; the members consider it alive");
+    let finding = Finding::warning(Code::NodeUnreachable, title)
+        .explain(
+            "If it has just ended, they mark it dead within seconds. Otherwise its advertised \
+             address may not work from here, or a firewall blocks this machine.",
+        )
+        .evidence([format!("{}: {}", node.address, error.message)]);
+    Some(finding.step(case.curl_status(&node.address)))
 }
 
-/// The newest event of a code from each reporter, at most [`EVENT_FRESH_MS`] old.
-pub(super) fn recent<'a>(case: &Case<'a>, code: EventCode) -> Vec<&'a Event> {
-    let mut seen: Vec<&Event> = Vec::new();
-    for event in case.cluster.events.iter().rev() {
-        let fresh = event.code == code && case.ms_since(event.time) <= EVENT_FRESH_MS;
-        if fresh && !seen.iter().any(|e| e.reporter == event.reporter) {
-            seen.push(event);
-        }
+/// A node that an operator has drained.
+fn drained(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
+    if status.node.lifecycle != Lifecycle::Draining || is_progressing(status) {
+        return None;
     }
-    seen
-}
-
-/// Nodes that an operator has drained.
-fn drained(case: &Case, found: &mut Vec<Finding>) {
-    for (id, node) in case.answering() {
-        let Some(status) = node.status.as_ref().map(|s| &s.value) else {
-            continue;
-        };
-        if status.node.lifecycle != Lifecycle::Draining || is_progressing(status) {
-            continue;
-        }
-        let why = status.node.waiting_for.iter();
-        found.push(Finding {
-            code: Code::NodeDrained,
-            severity: Severity::Warning,
-            title: format!("{id} is drained: other nodes answer its clients"),
-            explanation:
-                "It stays so until it is resumed or restarts. It still stores its replicas and takes part \
-                          in every quorum."
-                    .to_owned(),
-            evidence: why.map(|why| format!("{id}: {why}")).collect(),
-            fix: vec![format!("$ ringmaster resume {id}")],
-            since: None,
-        });
-    }
+    let why = status.node.waiting_for.as_ref();
+    let title = format!("{id} is drained: other nodes answer its clients");
+    let finding = Finding::warning(Code::NodeDrained, title)
+        .explain(
+            "It stays so until it is resumed or restarts. It still stores its replicas and takes \
+             part in every quorum.",
+        )
+        .evidence(why.map(|why| format!("{id}: {why}")));
+    Some(finding.step(case.run(Operation::Resume(id.clone()))))
 }
 
 /// Members that copy back their data, or whose clock is far off.
 fn recovering(case: &Case, found: &mut Vec<Finding>) {
-    let members = case.cluster.members.as_ref();
-    let members = members.into_iter().flat_map(|m| &m.value.cluster_members);
-    let recovering = members.filter(|(_, member)| {
-        member.status == MemberStatus::Alive && member.lifecycle == Lifecycle::Recovering
-    });
-    let blocked = blocked_recoveries(case);
-    for (id, member) in recovering.filter(|(id, _)| !blocked.contains_key(id)) {
-        let own = case.answer_of(id);
-        let waits = own.and_then(|own| own.node.waiting_for.as_deref());
-        found.push(Finding {
-            code: Code::NodeRecovering,
-            severity: Severity::Warning,
-            title: format!("{id} is recovering and does not count for reads yet"),
-            explanation:
-                "Its answers count again once it has all its data and the right time. Until then its \
-                          partitions have one replica fewer."
-                    .to_owned(),
-            evidence: waits
-                .map(|what| format!("{id} is waiting for: {}", what.trim_end_matches('.')))
-                .into_iter()
-                .collect(),
-            fix: vec!["Wait. It copies its data from the other replicas by itself.".to_owned()],
-            since: Some(member.status_since),
-        });
+    let blocked = case.blocked_recoveries();
+    let alive = case.members().filter(|m| m.status == MemberStatus::Alive);
+    let recovering = alive.filter(|m| m.lifecycle == Lifecycle::Recovering);
+    for member in recovering.filter(|m| !blocked.contains_key(&m.node_id)) {
+        let id = &member.node_id;
+        let waits = case.answer_of(id).and_then(|s| s.node.waiting_for.as_ref());
+        let title = format!("{id} is recovering and does not count for reads yet");
+        let finding = Finding::warning(Code::NodeRecovering, title)
+            .explain(
+                "Its answers count again once it has all its data and the right time. Until then \
+                 its partitions have one replica fewer.",
+            )
+            .evidence(waits.map(|what| waiting_line(id, what)))
+            .advise("Wait. It copies its data from the other replicas by itself.");
+        found.push(finding.since(member.status_since));
     }
 }
 
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.
-fn clocks(case: &Case, found: &mut Vec<Finding>) {
+fn clocks(case: &Case) -> Option<Finding> {
     let off = case.cluster.clocks_off(case.now_ms, case.utc);
-    let events = recent(case, EventCode::ClockSkew);
-    if found.iter().any(|f| f.code == Code::ClockSkew) || (off.is_empty() && events.is_empty()) {
-        return;
-    }
-    let describe = |(id, seconds): (&NodeId, &i64)| {
-        let by = format::age(std::time::Duration::from_secs(seconds.unsigned_abs()));
-        let way = if *seconds > 0 { "ahead of" } else { "behind" };
-        format!("the clock of {id} is {by} {way} the others")
-    };
-    let mut evidence: Vec<String> = off.iter().map(describe).collect();
-    evidence.extend(events.iter().map(|e| e.message.clone()));
+    let events = case.recent_events(EventCode::ClockSkew);
     let wrong: Vec<&NodeId> = off.keys().collect();
-    let on = wrong.first().map(|id| case.on_machine(id));
-    found.push(Finding {
-        code: Code::ClockSkew,
-        severity: Severity::Warning,
-        title: match wrong[..] {
-            [] => "The nodes' clocks differ".to_owned(),
-            [one] => format!("The clock of {one} is wrong"),
-            ref some => format!("The clocks of {} are wrong", format::names(some)),
-        },
-        explanation:
-            "Which of two concurrent writes wins depends on the clocks, so the later one may lose. No write \
-                      is dropped."
-                .to_owned(),
-        evidence,
-        fix: on
-            .map(|on| format!("{on}:"))
-            .into_iter()
-            .chain(["$ timedatectl status".to_owned(), "$ chronyc tracking".to_owned()])
-            .collect(),
-        since: events.first().map(|e| e.time),
-    });
+    let title = match wrong[..] {
+        [] if events.is_empty() => return None,
+        [] => "The nodes' clocks differ".to_owned(),
+        [one] => format!("The clock of {one} is wrong"),
+        ref some => format!("The clocks of {} are wrong", format::names(some)),
+    };
+    let finding = Finding::warning(Code::ClockSkew, title)
+        .explain(
+            "Which of two concurrent writes wins depends on the clocks, so the later one may lose. \
+             No write is dropped.",
+        )
+        .evidence(off.iter().map(|(id, seconds)| {
+            let by = format::age(Duration::from_secs(seconds.unsigned_abs()));
+            let way = if *seconds > 0 { "ahead of" } else { "behind" };
+            format!("the clock of {id} is {by} {way} the others")
+        }))
+        .evidence(events.iter().map(|e| e.message.clone()))
+        .steps(wrong.first().map(|id| case.on_machine(id, ":")))
+        .shell("timedatectl status")
+        .shell("chronyc tracking");
+    Some(finding.since(events.first().map(|e| e.time)))
 }

@@ -4,70 +4,55 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{event::Severity, id::NodeId};
 
-use super::{Case, Finding, code::Code};
+use super::{
+    case::{Case, names_of},
+    code::Code,
+    finding::Finding,
+    fix::Fix,
+};
 use crate::{cluster::CutPath, format};
 
 /// Paths named in one finding.
 const NAMED_MAX: usize = 6;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let Some(since) = case.cuts.iter().map(|cut| cut.since).min() else {
+    let Some(first) = case.cuts.first() else {
         return;
     };
-    let without_quorum: Vec<&NodeId> = case
+    let without_quorum: Vec<_> = case
         .answering()
-        .filter(|(id, node)| {
-            let status = node.status.as_ref().map(|s| &s.value.replication);
-            case.is_in_cut(id) && status.is_some_and(|r| !r.quorum_available)
-        })
-        .map(|(id, _)| id)
+        .filter(|(id, status)| case.is_in_cut(id) && !status.replication.quorum_available)
         .collect();
-    let effect = if without_quorum.is_empty() {
-        "Every key can still be read and written.".to_owned()
+    let (severity, effect) = if without_quorum.is_empty() {
+        let effect = "Every key can still be read and written.";
+        (Severity::Warning, effect.to_owned())
     } else {
-        let who = format::names(&without_quorum);
-        format!("Reads and writes through {who} are refused for lack of a quorum.")
+        let nodes = names_of(&without_quorum);
+        let effect = format!("Reads and writes through {nodes} are refused for lack of a quorum.");
+        (Severity::Error, effect)
     };
-    let mut fix = vec![
-        "Allow these connections in the firewalls, security groups and routes between the machines:"
-            .to_owned(),
-    ];
-    fix.extend(case.cuts.iter().take(NAMED_MAX).map(|cut| {
-        format!(
-            "from the machine of {} to {}, {}",
-            cut.from,
-            cut.address,
-            cut.protocols()
-        )
-    }));
-    if let Some(first) = case.cuts.first() {
-        fix.push(format!("Test it on the machine of {}:", first.from));
-        fix.push(format!("$ curl http://{}/healthz", first.address));
-    }
-    found.push(Finding {
-        code: Code::PathCut,
-        severity: if without_quorum.is_empty() {
-            Severity::Warning
-        } else {
-            Severity::Error
-        },
-        title: title(&case.cuts),
-        explanation: format!(
+    let named = || case.cuts.iter().take(NAMED_MAX);
+    let finding = Finding::new(severity, Code::PathCut, title(&case.cuts))
+        .explain(format!(
             "They run, but the network between them drops their packets. {effect} They reunite by \
              themselves within seconds after the path is open; a restart would not help."
-        ),
-        evidence: case
-            .cuts
-            .iter()
-            .take(NAMED_MAX)
-            .map(|cut| {
-                let lasts = format::age(format::between(cut.since, case.utc));
-                format!("{}, for {lasts}: {}", cut.sentence(), cut.error)
-            })
-            .collect(),
-        fix,
-        since: Some(since),
-    });
+        ))
+        .evidence(named().map(|cut| {
+            let lasts = case.age_of(cut.since);
+            format!("{}, for {lasts}: {}", cut.sentence(), cut.error)
+        }))
+        .advise(
+            "Allow these connections in the firewalls, security groups and routes between the \
+             machines:",
+        )
+        .steps(named().map(|cut| {
+            let (from, to, protocols) = (&cut.from, &cut.address, cut.protocols());
+            Fix::Advice(format!("from the machine of {from} to {to}, {protocols}"))
+        }))
+        .advise(format!("Test it on the machine of {}:", first.from))
+        // `/healthz` needs neither TLS nor a token, and that machine may lack their files
+        .shell(format!("curl http://{}/healthz", first.address));
+    found.push(finding.since(case.cuts.iter().map(|cut| cut.since).min()));
 }
 
 /// Names the node that is cut off from several, if there is one.

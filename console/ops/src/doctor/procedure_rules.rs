@@ -1,8 +1,8 @@
 //! A restart in progress: the common cause of many findings about its nodes.
 
-use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity, id::NodeId};
+use ringmaster_shared::{api::procedure::ProcedureKind, event::Severity};
 
-use super::{Case, Finding, code::Code};
+use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{cluster::restart::LEASE_SECONDS, format};
 
 /// Findings about nodes that are down or have just started.
@@ -32,37 +32,26 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.retain(|f| {
         !CAUSED_BY_RESTART.contains(&f.code) || (f.code == Code::QuorumLost && !is_clean)
     });
-    let nodes: Vec<&NodeId> = procedure.nodes.iter().collect();
-    let nodes = format!("nodes in starting order: {}", format::names(&nodes));
-    let step = format!("step: {}", procedure.title);
-    found.push(Finding {
-        code: Code::RestartUnderWay,
-        severity: if is_clean {
-            Severity::Warning
-        } else {
-            Severity::Info
-        },
-        title: format!(
-            "{} by {} is under way",
-            procedure.kind.title(),
-            procedure.operator
-        ),
-        explanation: format!(
-            "{} Its console renews a lease on every node. If that console is gone, the restart ends by \
-             itself within {LEASE_SECONDS} s, and every node serves.",
-            if is_clean {
-                "All nodes stop and start again. Reads and writes are refused until a quorum is back."
-            } else {
-                "One node restarts after the other; the others serve."
-            }
-        ),
-        evidence: vec![step, nodes],
-        fix: vec![
-            "Wait until it is done. Or take it over and continue it:".to_owned(),
-            "$ ringmaster restart --finish".to_owned(),
-            "or abort it and have every node serve again:".to_owned(),
-            "$ ringmaster restart --abort".to_owned(),
-        ],
-        since: Some(running.since),
-    });
+    let (severity, effect) = if is_clean {
+        let effect = "All nodes stop and start again. Reads and writes are refused until a quorum \
+                      is back.";
+        (Severity::Warning, effect)
+    } else {
+        let effect = "One node restarts after the other; the others serve.";
+        (Severity::Info, effect)
+    };
+    let (kind, nodes) = (procedure.kind.title(), format::names(&procedure.nodes));
+    let title = format!("{kind} by {} is under way", procedure.operator);
+    let finding = Finding::new(severity, Code::RestartUnderWay, title)
+        .explain(format!(
+            "{effect} Its console renews a lease on every node. If that console is gone, the \
+             restart ends by itself within {LEASE_SECONDS} s, and every node serves."
+        ))
+        .evidence([format!("step: {}", procedure.title)])
+        .evidence([format!("nodes in starting order: {nodes}")])
+        .advise("Wait until it is done. Or take it over and continue it:")
+        .step(case.run(Operation::FinishRestart))
+        .advise("or abort it and have every node serve again:")
+        .step(case.run(Operation::AbortRestart));
+    found.push(finding.since(running.since));
 }

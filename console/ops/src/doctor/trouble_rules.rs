@@ -1,18 +1,24 @@
 //! Nodes that take part but are slow or unstable, or whose process crashes repeatedly.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, slice};
 
 use ringmaster_shared::{
-    api::health::StatusResponse,
-    event::{Event, EventCode, Severity},
+    event::{Event, EventCode},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
 
-use super::{Case, Finding, code::Code};
+use super::{
+    case::Case,
+    code::Code,
+    finding::Finding,
+    fix::{Fix, Operation},
+    storage_rules::slow_syncs,
+};
 use crate::{
     cluster::{Answers, Latency, Trouble},
-    format,
+    format::shell_word,
+    snapshot::can_spare,
 };
 
 /// So many crashes within this time are reported.
@@ -21,15 +27,11 @@ const CRASHES_WITHIN_MS: u64 = 10 * 60 * 1_000;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(crashes(case));
-    let has_slow_disk = |id: &NodeId| {
-        let mut slow = found.iter().filter(|f| f.code == Code::DiskSlow);
-        slow.any(|f| f.title.starts_with(&format!("The disk of {id} ")))
-    };
-    let mut troubles = Vec::from_iter(&case.cluster.troubles);
-    troubles.retain(|(id, trouble)| trouble.word() != "slow" || !has_slow_disk(id));
-    for (id, trouble) in troubles {
+    for (id, trouble) in &case.cluster.troubles {
         found.push(match *trouble {
             Trouble::Unstable { times } => unstable(case, id, times),
+            // the finding about its disk names the cause
+            Trouble::Slow { .. } if slow_syncs(case, id).is_some() => continue,
             Trouble::Slow {
                 what,
                 ms,
@@ -62,89 +64,69 @@ fn crashes(case: &Case) -> impl Iterator<Item = Finding> {
         }
     }
     most.retain(|_, events| events.len() >= CRASHES_MIN);
-    most.into_iter().map(|(id, events)| Finding {
-        code: Code::NodeCrashes,
-        severity: Severity::Warning,
-        title: format!("{id} crashes repeatedly"),
-        explanation: "Its process ends without being stopped, and is started again. The last lines of its log \
-                      give the reason. If they do not, the process was killed, probably because the \
-                      machine had no memory left."
-            .to_owned(),
-        evidence: vec![format!(
-            "{} new processes in the last 10 minutes, according to {}",
-            events.len(),
-            events[0].reporter
-        )],
-        fix: vec![
-            format!("{}:", case.on_machine(id)),
-            match case.process_of(id).and_then(|process| process.unit) {
-                Some(unit) => format!("$ journalctl -u {} -n 100", format::shell_word(&unit)),
-                None => "Read the end of its log.".to_owned(),
-            },
-            "$ dmesg | grep -i 'killed process'".to_owned(),
-        ],
-        since: Some(events[0].time),
+    most.into_iter().map(|(id, events)| {
+        let (count, reporter) = (events.len(), &events[0].reporter);
+        let seen = format!("{count} new processes in the last 10 minutes, according to {reporter}");
+        let read_log = match case.process_of(id).and_then(|process| process.unit) {
+            Some(unit) => Fix::Shell(format!("journalctl -u {} -n 100", shell_word(&unit))),
+            None => Fix::advice("Read the end of its log."),
+        };
+        Finding::warning(Code::NodeCrashes, format!("{id} crashes repeatedly"))
+            .explain(
+                "Its process ends without being stopped, and is started again. The last lines of \
+                 its log give the reason. If they do not, the process was killed, probably because \
+                 the machine had no memory left.",
+            )
+            .evidence([seen])
+            .steps([case.on_machine(id, ":"), read_log])
+            .shell("dmesg | grep -i 'killed process'")
+            .since(events[0].time)
     })
 }
 
 fn unstable(case: &Case, id: &NodeId, times: usize) -> Finding {
     let address = case.address_of(id);
-    let about = case.cluster.events.iter().rev();
-    let mut about = about.filter(|e| e.subject.as_ref() == Some(id));
-    let suspicion = about.find(|e| e.code == EventCode::MemberSuspected);
-    let node = case.cluster.nodes.get(id);
-    let error = node.and_then(|node| node.error.as_ref());
-    let mut evidence = vec![format!("suspected {times} times in the last minute")];
-    evidence.extend(suspicion.map(|e| format!("{}: {}", e.reporter, e.message)));
-    evidence.extend(error.map(|e| format!("this console: {address}: {}", e.message)));
-    let (explanation, fix) = if let Some(by) = out_of_reach(case, id) {
-        (
-            format!(
-                "No other node reaches {address}. {by} Probably a firewall blocks its port, or it \
-                 advertises an address that works only on its own machine."
-            ),
-            vec![
-                format!("Open {address} for UDP and TCP, or correct --advertise. On another node:"),
-                format!("$ curl http://{address}/api/v1/status"),
-            ],
-        )
-    } else {
-        (
-            "It answers, then falls silent, and answers again. Probably it is paused now and then: a \
-             starved CPU, a machine that is migrated, or a network that loses packets."
-                .to_owned(),
-            [
-                format!("{}:", case.on_machine(id)),
-                "$ top -b -n 1 | head -20".to_owned(),
-            ]
-            .into_iter()
-            .chain(relieve(case, id))
-            .collect(),
-        )
-    };
-    Finding {
-        code: Code::NodeUnstable,
-        severity: Severity::Warning,
-        // always the same for one node: the selection finds it by its title
-        title: format!("{id} is unstable: it comes and goes"),
-        explanation,
-        evidence,
-        fix,
-        since: None,
+    let mut suspicions = case.events(EventCode::MemberSuspected);
+    let suspicion = suspicions.find(|e| e.subject.as_ref() == Some(id));
+    let error = case.error_of(id);
+    // always the same for one node: the selection finds it by its title
+    let title = format!("{id} is unstable: it comes and goes");
+    let finding = Finding::warning(Code::NodeUnstable, title)
+        .evidence([format!("suspected {times} times in the last minute")])
+        .evidence(suspicion.map(|e| format!("{}: {}", e.reporter, e.message)))
+        .evidence(error.map(|e| format!("this console: {address}: {}", e.message)));
+    match out_of_reach(case, id) {
+        Some(observed) => finding
+            .explain(format!(
+                "No other node reaches {address}. {observed} Probably a firewall blocks its port, \
+                 or it advertises an address that works only on its own machine."
+            ))
+            .advise(format!(
+                "Open {address} for UDP and TCP, or correct --advertise. On another node:"
+            ))
+            .step(case.curl_status(address)),
+        None => finding
+            .explain(
+                "It answers, then falls silent, and answers again. Probably it is paused now and \
+                 then: a starved CPU, a machine that is migrated, or a network that loses packets.",
+            )
+            .step(case.on_machine(id, ":"))
+            .shell("top -b -n 1 | head -20")
+            .steps(drain_advice(case, id)),
     }
 }
 
 /// Lets the other nodes answer its clients, unless there are none, or they do so already.
-fn relieve(case: &Case, id: &NodeId) -> Vec<String> {
-    let is_serving = |own: &StatusResponse| own.node.lifecycle == Lifecycle::Serving;
-    let alone = std::slice::from_ref(id);
-    let can_spare = crate::snapshot::can_spare(case.cluster.serving_with(id, case.now_ms), alone);
-    if !case.answer_of(id).is_none_or(is_serving) || !can_spare {
+fn drain_advice(case: &Case, id: &NodeId) -> Vec<Fix> {
+    let own = case.answer_of(id);
+    let is_serving = own.is_none_or(|own| own.node.lifecycle == Lifecycle::Serving);
+    let serving = case.cluster.serving_with(id, case.now_ms);
+    if !is_serving || !can_spare(serving, slice::from_ref(id)) {
         return Vec::new();
     }
     vec![
-        "Until it is well, let the other nodes answer its clients:".to_owned(),
-        format!("$ ringmaster drain {id}"),
+        Fix::advice("Until it is well, let the other nodes answer its clients:"),
+        case.run(Operation::Drain(id.clone())),
     ]
 }
 
@@ -180,25 +162,16 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
             format!("{id} answers this console after {ms} ms, the others after {others}")
         }
     };
-    let pid = case.cluster.nodes.get(id).and_then(|n| n.status.as_ref());
-    let process = pid.map(|s| format!("$ top -b -n 1 -p {}", s.value.node.pid));
-    let mut fix = vec![format!(
-        "{}, look at CPU, memory and disk:",
-        case.on_machine(id)
-    )];
-    fix.extend(process);
-    fix.push("$ iostat -x 1 3".to_owned());
-    fix.extend(relieve(case, id));
-    Finding {
-        code: Code::NodeSlow,
-        severity: Severity::Warning,
-        title: format!("{id} is much slower than the other nodes"),
-        explanation:
-            "It is alive and answers, but late. Clients that use it wait, and so do requests \
-                      that need its replica."
-                .to_owned(),
-        evidence: vec![evidence],
-        fix,
-        since: None,
-    }
+    let pid = case.last_status(id).map(|status| status.node.pid);
+    let title = format!("{id} is much slower than the other nodes");
+    Finding::warning(Code::NodeSlow, title)
+        .explain(
+            "It is alive and answers, but late. Clients that use it wait, and so do requests that \
+             need its replica.",
+        )
+        .evidence([evidence])
+        .step(case.on_machine(id, ", look at CPU, memory and disk:"))
+        .steps(pid.map(|pid| Fix::Shell(format!("top -b -n 1 -p {pid}"))))
+        .shell("iostat -x 1 3")
+        .steps(drain_advice(case, id))
 }

@@ -7,8 +7,8 @@ use ringmaster_shared::event::Severity;
 use serde::Serialize;
 
 use super::{
-    Finding,
     code::{Check, Code},
+    finding::{Finding, has_code},
 };
 use crate::cluster::Cluster;
 
@@ -32,7 +32,7 @@ impl Verdict {
         if cluster.isolated_viewer(now_ms).is_some() {
             return None;
         }
-        let takes_writes = !findings.iter().any(|f| f.code == Code::WriteQuorumLost);
+        let takes_writes = !has_code(findings, Code::WriteQuorumLost);
         if counts.unavailable > 0 || counts.total == 0 || !takes_writes {
             return Some(Self::Unavailable);
         }

@@ -4,7 +4,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     cluster::Cluster,
     diagnosis::Diagnosis,
-    doctor::{Finding, code::Check},
+    doctor::{Finding, code::Check, fix::Fix},
     format,
 };
 use ringmaster_shared::{api::membership::MemberInfo, id::NodeId, quorum::PartitionCounts};
@@ -115,11 +115,8 @@ pub fn describe(finding: &Finding) -> String {
     if !evidence.is_empty() {
         text = format!("{text} ({})", evidence.join("; "));
     }
-    let commands = finding
-        .fix
-        .iter()
-        .filter_map(|line| line.strip_prefix("$ "));
-    if let Some(command) = commands.into_iter().find(|c| c.starts_with("ringmaster ")) {
+    let own = finding.fix.iter().find(|fix| fix.operation().is_some());
+    if let Some(command) = own.and_then(Fix::command) {
         text = format!("{text}: `{command}`");
     }
     text

@@ -36,7 +36,7 @@ fn lines(finding: &Finding) -> Vec<String> {
             .iter()
             .map(|seen| format!("  seen  {seen}")),
     );
-    lines.extend(finding.fix.iter().map(|fix| match fix.strip_prefix("$ ") {
+    lines.extend(finding.fix.iter().map(|fix| match fix.command() {
         Some(command) => format!("  run   {command}"),
         None => format!("  do    {fix}"),
     }));

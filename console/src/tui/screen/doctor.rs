@@ -16,7 +16,7 @@ use super::interface::{
     View, on,
 };
 use crate::tui::{
-    remedy::{self, Remedies},
+    proposal::proposals,
     theme::Tone,
     widget::{self, Rows},
 };
@@ -158,17 +158,17 @@ fn draw_details(
 /// `▸ Enter  plan to remove node-3    t  …    y  copy the command`
 fn key_line(finding: &Finding, view: &View) -> Line<'static> {
     let theme = &view.theme;
-    let proposals = finding.proposals();
-    let mut keys: Vec<(&str, String)> = Vec::new();
-    keys.extend(proposals.first().map(|p| ("Enter", remedy::label(p))));
-    keys.extend(proposals.get(1).map(|p| ("t", remedy::label(p))));
-    match finding.commands()[..] {
+    let labels = proposals(finding)
+        .into_iter()
+        .map(|proposal| proposal.label);
+    let mut keys: Vec<(&str, String)> = ["Enter", "t"].into_iter().zip(labels).collect();
+    match &finding.commands()[..] {
         [] => {}
         [one] => {
             let words = format::truncate(one, COMMAND_SHOWN, theme.glyphs.ellipsis);
             keys.push(("y", format!("copy `{words}`")));
         }
-        ref some => keys.push(("y", format!("copy the {} commands", some.len()))),
+        some => keys.push(("y", format!("copy the {} commands", some.len()))),
     }
     let mut line = Line::styled(format!(" {} ", theme.glyphs.select), theme.bold());
     if keys.is_empty() {
@@ -226,9 +226,13 @@ fn finding_lines(view: &View, finding: &Finding, width: usize) -> Vec<Line<'stat
         );
     }
     for fix in &finding.fix {
-        match fix.strip_prefix("$ ") {
-            Some(command) => add("run", format::wrap_command(command, room), theme.bold()),
-            None => add("do", format::wrap(fix, room, 0, 4), theme.plain()),
+        match fix.command() {
+            Some(command) => add("run", format::wrap_command(&command, room), theme.bold()),
+            None => add(
+                "do",
+                format::wrap(&fix.to_string(), room, 0, 4),
+                theme.plain(),
+            ),
         }
     }
     lines

@@ -5,7 +5,7 @@ use ringmaster_ops::doctor::{Finding, code::Code, diagnose};
 use crate::tui::{
     command::Command,
     context::{Context, Tone},
-    remedy::Remedies,
+    proposal::proposals,
     scroll::Scroll,
 };
 
@@ -55,7 +55,7 @@ pub fn select(state: &mut DoctorState, ctx: &Context, by: isize) {
 pub fn proposal(state: &DoctorState, ctx: &mut Context, which: usize) -> Option<Command> {
     let findings = findings(ctx);
     let finding = findings.get(state.position(&findings))?;
-    let proposal = finding.proposals().into_iter().nth(which);
+    let proposal = proposals(finding).into_iter().nth(which);
     if proposal.is_none() {
         let text = if finding.commands().is_empty() {
             "nothing to do from here"
@@ -64,7 +64,7 @@ pub fn proposal(state: &DoctorState, ctx: &mut Context, which: usize) -> Option<
         };
         ctx.notify(Tone::Info, text);
     }
-    proposal
+    proposal.map(|proposal| proposal.command)
 }
 
 /// The commands of the selected finding, one a line.

@@ -1,71 +1,97 @@
+//! What the doctor finds in small clusters, and what it prints about it.
+
 mod acceptors;
+mod access;
 mod commands;
 mod proposals;
 mod split_brain;
 mod troubles;
 
-use crate::tui::remedy::Remedies;
-use crate::{
-    cli::args::Cli,
-    tui::fixture::{self, before, id, known},
-};
-use clap::Parser;
-use ringmaster_client::admin::NO_ANSWER;
-use ringmaster_ops::cluster::NodeError;
-use ringmaster_ops::doctor::{code::Code, *};
-use ringmaster_shared::{api::health::ProcessInfo, event::Severity, id::NodeId, member::Lifecycle};
-use ringmaster_shared::{event::EventCode, member::MemberStatus};
+use std::ops::Deref;
 
-fn codes(app: &crate::tui::app::App) -> Vec<Code> {
-    findings(app).iter().map(|f| f.code).collect()
+use ringmaster_client::admin::NO_ANSWER;
+use ringmaster_shared::{
+    api::health::{Problem, ProcessInfo, StatusResponse},
+    event::{EventCode, Severity},
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
+    topology::{ChangeKind, Step},
+};
+
+use super::{
+    Finding,
+    code::Code,
+    diagnose,
+    fix::{Fix, Operation},
+};
+use crate::{
+    cluster::{Latency, NodeError, Trouble},
+    fixture::{self, Scene, before, id, known},
+};
+
+/// A finding with its steps as they are in JSON.
+#[derive(Debug, PartialEq)]
+struct Printed {
+    finding: Finding,
+    fix: Vec<String>,
 }
 
-/// All findings. The program must know the commands that they suggest.
-fn findings(app: &crate::tui::app::App) -> Vec<Finding> {
-    let found = diagnose(&app.cluster, &app.link, app.now_ms, app.utc);
-    let commands = found.iter().flat_map(|f| &f.fix);
-    for command in commands.filter_map(|line| line.strip_prefix("$ ringmaster ")) {
-        let (command, _file) = command.split_once(" > ").unwrap_or((command, ""));
-        let command = command.replace("HOST:PORT", "localhost:8081");
-        let words = ["ringmaster"].into_iter().chain(command.split(' '));
-        if let Err(why) = Cli::try_parse_from(words) {
-            panic!("{command}: {why}");
-        }
+impl Deref for Printed {
+    type Target = Finding;
+
+    fn deref(&self) -> &Finding {
+        &self.finding
     }
-    found
+}
+
+fn codes(scene: &Scene) -> Vec<Code> {
+    findings(scene).iter().map(|f| f.code).collect()
+}
+
+/// All findings. Each command of the console must be a complete [`Operation`], because the binary tests only those.
+fn findings(scene: &Scene) -> Vec<Printed> {
+    let print = |finding: Finding| {
+        let json = serde_json::to_value(&finding.fix).expect("JSON");
+        let fix: Vec<String> = serde_json::from_value(json).expect("strings");
+        for (step, line) in finding.fix.iter().zip(&fix) {
+            let is_own = line.starts_with("$ ringmaster");
+            assert_eq!(is_own, matches!(step, Fix::Run(..)), "{line}");
+            assert!(
+                !is_own || !line.split([' ', ',']).any(str::is_empty),
+                "{line}"
+            );
+        }
+        Printed { finding, fix }
+    };
+    let found = diagnose(&scene.cluster, &scene.link, scene.now_ms, scene.utc);
+    found.into_iter().map(print).collect()
 }
 
 /// Changes the status that one node reports.
-fn change_status(
-    app: &mut crate::tui::app::App,
-    node: &str,
-    change: impl FnOnce(&mut ringmaster_shared::api::health::StatusResponse),
-) {
-    let node = app.cluster.nodes.get_mut(&id(node)).expect("a node");
+fn change_status(scene: &mut Scene, node: &str, change: impl FnOnce(&mut StatusResponse)) {
+    let node = scene.cluster.nodes.get_mut(&id(node)).expect("a node");
     change(&mut node.status.as_mut().expect("answered").value);
 }
 
-fn upgrade(app: &mut crate::tui::app::App, node: &str) {
-    change_status(app, node, |s| s.node.commit = "77aa4bd".to_owned());
+fn upgrade(scene: &mut Scene, node: &str) {
+    change_status(scene, node, |s| s.node.commit = "77aa4bd".to_owned());
 }
 
-fn lose_acceptor_state(app: &mut crate::tui::app::App, nodes: &[&str]) {
+fn lose_acceptor_state(scene: &mut Scene, nodes: &[&str]) {
     for node in nodes {
-        change_status(app, node, |s| {
-            s.cluster
-                .problems
-                .push(ringmaster_shared::api::health::Problem {
-                    code: "VOTES_FORGOTTEN".to_owned(),
-                    severity: Severity::Warning,
-                    message: "it lost its data directory".to_owned(),
-                    since: before(40),
-                });
+        change_status(scene, node, |s| {
+            s.cluster.problems.push(Problem {
+                code: "VOTES_FORGOTTEN".to_owned(),
+                severity: Severity::Warning,
+                message: "it lost its data directory".to_owned(),
+                since: before(40),
+            });
         });
     }
 }
 
-fn acceptor_finding(app: &crate::tui::app::App) -> Finding {
-    let found = findings(app).into_iter();
+fn acceptor_finding(scene: &Scene) -> Printed {
+    let found = findings(scene).into_iter();
     let mut votes = found.filter(|f| f.code == Code::VotesForgotten);
     votes.next().expect("a finding")
 }
@@ -97,9 +123,9 @@ fn lost_quorum_comes_first() {
 
 #[test]
 fn a_node_that_sees_only_itself_does_not_prove_an_outage() {
-    let app = fixture::connected_to_standby();
-    assert_eq!(codes(&app), [Code::ConsoleSeesOne, Code::NodeStandby]);
-    let found = findings(&app);
+    let scene = fixture::connected_to_standby();
+    assert_eq!(codes(&scene), [Code::ConsoleSeesOne, Code::NodeStandby]);
+    let found = findings(&scene);
     assert_eq!(
         found[0].title,
         "This console is connected to node-1, which is in standby"
@@ -110,15 +136,15 @@ fn a_node_that_sees_only_itself_does_not_prove_an_outage() {
     );
     assert_eq!(found[0].evidence[1], "node-2 has not answered this console");
     // the viewer is starting; node-2 serves, but delivers no feed
-    let mut app = fixture::connected_to_standby();
+    let mut scene = fixture::connected_to_standby();
     let healthy = fixture::healthy().cluster.nodes[&id("node-2")].clone();
-    app.cluster.nodes.insert(id("node-2"), healthy);
+    scene.cluster.nodes.insert(id("node-2"), healthy);
     let dead = fixture::one_dead().cluster.nodes[&id("node-3")].clone();
-    app.cluster.nodes.insert(id("node-3"), dead);
-    let status = &mut app.cluster.status.as_mut().expect("a status").value;
+    scene.cluster.nodes.insert(id("node-3"), dead);
+    let status = &mut scene.cluster.status.as_mut().expect("a status").value;
     status.node.lifecycle = Lifecycle::Joining;
-    add_event(&mut app, EventCode::RingChangeStalled);
-    let found = findings(&app);
+    add_event(&mut scene, EventCode::RingChangeStalled);
+    let found = findings(&scene);
     assert_eq!(
         found[0].title,
         "This console is connected to node-1, which is still starting"
@@ -137,9 +163,9 @@ fn a_node_that_sees_only_itself_does_not_prove_an_outage() {
 /// Gossip lists it as stopped until its store is open.
 #[test]
 fn a_stopped_member_that_answers_is_starting() {
-    let mut app = fixture::healthy();
-    fixture::stop_gossip(&mut app.cluster, &[("node-2", Lifecycle::Joining)]);
-    let found = findings(&app);
+    let mut scene = fixture::healthy();
+    fixture::stop_gossip(&mut scene.cluster, &[("node-2", Lifecycle::Joining)]);
+    let found = findings(&scene);
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!(found[0].title, "node-2 is starting again; quorum holds");
     assert_eq!(
@@ -150,24 +176,24 @@ fn a_stopped_member_that_answers_is_starting() {
 
 #[test]
 fn a_restart_replaces_the_findings_that_it_causes() {
-    let mut app = fixture::clean_restart();
-    assert_eq!(codes(&app), [Code::RestartUnderWay]);
-    let found = &findings(&app)[0];
+    let mut scene = fixture::clean_restart();
+    assert_eq!(codes(&scene), [Code::RestartUnderWay]);
+    let found = &findings(&scene)[0];
     assert!(found.title.contains("alice@laptop"), "{found:?}");
     for verb in ["--finish", "--abort"] {
         assert!(found.fix.iter().any(|f| f.contains(verb)), "{found:?}");
     }
     // but no others
-    change_status(&mut app, "node-1", |s| {
+    change_status(&mut scene, "node-1", |s| {
         s.storage.hints_owed.insert(id("node-3"), 4_200);
     });
-    assert_eq!(codes(&app).len(), 2);
+    assert_eq!(codes(&scene).len(), 2);
 }
 
 #[test]
 fn a_node_that_does_not_join() {
-    let mut app = fixture::healthy();
-    let mut lonely = app.cluster.nodes[&id("node-3")].clone();
+    let mut scene = fixture::healthy();
+    let mut lonely = scene.cluster.nodes[&id("node-3")].clone();
     let status = &mut lonely.status.as_mut().expect("answered").value;
     status.node.id = id("node-4");
     status.node.address = "localhost:8084".to_owned();
@@ -176,8 +202,8 @@ fn a_node_that_does_not_join() {
     status.replication.total_nodes = 1;
     status.replication.alive_nodes = 1;
     status.cluster.cluster_id = String::new();
-    app.cluster.nodes.insert(id("node-4"), lonely);
-    let found = findings(&app);
+    scene.cluster.nodes.insert(id("node-4"), lonely);
+    let found = findings(&scene);
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!(found[0].code, Code::NodeWontJoin);
     assert!(found[0].evidence[1].contains("localhost:9999 refuses"));
@@ -188,12 +214,12 @@ fn a_node_that_does_not_join() {
 
 #[test]
 fn inconsistent_views_get_time_to_converge() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-2", |s| {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |s| {
         s.replication.alive_nodes = 2;
         s.cluster.membership_digest = "ffff".to_owned();
     });
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(
         (found[0].code, found[0].severity),
         (Code::InconsistentViews, Severity::Warning)
@@ -205,13 +231,13 @@ fn inconsistent_views_get_time_to_converge() {
             .any(|e| e.starts_with("node-2: alive_members 2"))
     );
 
-    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let recent = members
         .cluster_members
         .get_mut(&id("node-3"))
         .expect("a member");
     recent.status_since = before(5);
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(
         (found[0].code, found[0].severity),
         (Code::ViewsConverging, Severity::Info)
@@ -249,23 +275,23 @@ fn a_console_without_a_feed() {
 
 #[test]
 fn each_problem_has_one_finding() {
-    type Change = fn(&mut crate::tui::app::App);
+    type Change = fn(&mut Scene);
     let cases: [(Code, Change); 33] = [
-        (Code::MemberSuspected, |app| {
-            status_of(app, "node-2", MemberStatus::Suspected);
+        (Code::MemberSuspected, |scene| {
+            status_of(scene, "node-2", MemberStatus::Suspected);
         }),
-        (Code::MemberStopped, |app| {
-            status_of(app, "node-2", MemberStatus::Stopped);
+        (Code::MemberStopped, |scene| {
+            status_of(scene, "node-2", MemberStatus::Stopped);
         }),
-        (Code::NodeStandby, |app| {
-            fixture::stop_gossip(&mut app.cluster, &[("node-2", Lifecycle::Standby)]);
+        (Code::NodeStandby, |scene| {
+            fixture::stop_gossip(&mut scene.cluster, &[("node-2", Lifecycle::Standby)]);
         }),
-        (Code::NodeUnreachable, |app| {
-            let node = app.cluster.nodes.get_mut(&id("node-2")).expect("a node");
+        (Code::NodeUnreachable, |scene| {
+            let node = scene.cluster.nodes.get_mut(&id("node-2")).expect("a node");
             node.error = Some(NodeError::new("timed out", 0));
         }),
-        (Code::EpochsDiffer, |app| {
-            let members = &mut app.cluster.members.as_mut().expect("members").value;
+        (Code::EpochsDiffer, |scene| {
+            let members = &mut scene.cluster.members.as_mut().expect("members").value;
             let m = members
                 .cluster_members
                 .get_mut(&id("node-2"))
@@ -273,137 +299,139 @@ fn each_problem_has_one_finding() {
             m.ring_epoch = 4;
             m.ring_digest = "old".to_owned();
         }),
-        (Code::RingFork, |app| {
-            let members = &mut app.cluster.members.as_mut().expect("members").value;
+        (Code::RingFork, |scene| {
+            let members = &mut scene.cluster.members.as_mut().expect("members").value;
             let m = members
                 .cluster_members
                 .get_mut(&id("node-2"))
                 .expect("a member");
             m.ring_digest = "other".to_owned();
         }),
-        (Code::HintsPilingUp, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::HintsPilingUp, |scene| {
+            change_status(scene, "node-2", |s| {
                 s.storage.hints_owed.insert(id("node-3"), 4_200);
             });
         }),
-        (Code::ClockSkew, |app| {
-            app.cluster.clock_skew_ms = Some(-1_500);
+        (Code::ClockSkew, |scene| {
+            scene.cluster.clock_skew_ms = Some(-1_500);
         }),
-        (Code::UdpBlocked, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::UdpBlocked, |scene| {
+            change_status(scene, "node-2", |s| {
                 let gossip = s.gossip.as_mut().expect("gossip health");
                 gossip.udp_blocked = vec![id("node-3")];
             });
         }),
         // UDP_BLOCKED is not reported for its pairs as well
-        (Code::OwnUdpBlocked, |app| {
-            fixture::without_udp(&mut app.cluster, "node-2");
+        (Code::OwnUdpBlocked, |scene| {
+            fixture::without_udp(&mut scene.cluster, "node-2");
         }),
-        (Code::LocalHealth, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::LocalHealth, |scene| {
+            change_status(scene, "node-2", |s| {
                 let gossip = s.gossip.as_mut().expect("gossip health");
                 gossip.health_score = 5;
                 gossip.health_reasons = vec!["the process was paused".to_owned()];
             });
         }),
-        (Code::SeedUnreachable, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::SeedUnreachable, |scene| {
+            change_status(scene, "node-2", |s| {
                 let gossip = s.gossip.as_mut().expect("gossip health");
                 gossip.seeds_unreachable = vec!["elsewhere:8081".to_owned()];
             });
         }),
-        (Code::InconsistentViews, |app| {
+        (Code::InconsistentViews, |scene| {
             let dead = (MemberStatus::Dead, 95);
-            fixture::set_view(&mut app.cluster, "node-2", "node-3", dead);
+            fixture::set_view(&mut scene.cluster, "node-2", "node-3", dead);
         }),
-        (Code::StoragePoisoned, |app| {
-            add_event(app, EventCode::StoragePoisoned);
+        (Code::StoragePoisoned, |scene| {
+            add_event(scene, EventCode::StoragePoisoned);
         }),
-        (Code::StorageReadOnly, |app| {
-            change_status(app, "node-2", |s| s.storage.read_only = true);
+        (Code::StorageReadOnly, |scene| {
+            change_status(scene, "node-2", |s| s.storage.read_only = true);
         }),
-        (Code::RingFork, |app| add_event(app, EventCode::RingFork)),
-        (Code::DiskNearlyFull, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::RingFork, |scene| {
+            add_event(scene, EventCode::RingFork);
+        }),
+        (Code::DiskNearlyFull, |scene| {
+            change_status(scene, "node-2", |s| {
                 s.storage.disk_free_bytes = Some(400_000_000);
             });
         }),
-        (Code::PartitionsDirty, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::PartitionsDirty, |scene| {
+            change_status(scene, "node-2", |s| {
                 s.storage.dirty_partitions.insert(id("node-3"), 41);
             });
         }),
-        (Code::TombstonesBlocked, |app| {
-            add_event(app, EventCode::TombstonesBlocked);
-            change_status(app, "node-2", |s| {
+        (Code::TombstonesBlocked, |scene| {
+            add_event(scene, EventCode::TombstonesBlocked);
+            change_status(scene, "node-2", |s| {
                 s.storage.tombstones_wait_for = vec![id("node-3")];
             });
         }),
-        (Code::RefillBlocked, |app| {
-            add_event(app, EventCode::RefillBlocked);
-            change_status(app, "node-2", |s| {
+        (Code::RefillBlocked, |scene| {
+            add_event(scene, EventCode::RefillBlocked);
+            change_status(scene, "node-2", |s| {
                 s.node.lifecycle = Lifecycle::Recovering;
             });
         }),
-        (Code::VotesForgotten, |app| {
-            lose_acceptor_state(app, &["node-2"]);
+        (Code::VotesForgotten, |scene| {
+            lose_acceptor_state(scene, &["node-2"]);
         }),
-        (Code::SiblingsMany, |app| {
-            add_event(app, EventCode::SiblingsMany);
+        (Code::SiblingsMany, |scene| {
+            add_event(scene, EventCode::SiblingsMany);
         }),
-        (Code::Overloaded, |app| {
-            add_event(app, EventCode::Overloaded);
+        (Code::Overloaded, |scene| {
+            add_event(scene, EventCode::Overloaded);
         }),
-        (Code::RingChangeStalled, |app| {
-            let kind = ringmaster_shared::topology::ChangeKind::Leave;
-            let step = ringmaster_shared::topology::Step::Filling;
-            fixture::changes::begin(&mut app.cluster, kind, "node-3", step);
-            add_event(app, EventCode::RingChangeStalled);
+        (Code::RingChangeStalled, |scene| {
+            let kind = ChangeKind::Leave;
+            let step = Step::Filling;
+            fixture::changes::begin(&mut scene.cluster, kind, "node-3", step);
+            add_event(scene, EventCode::RingChangeStalled);
         }),
-        (Code::CandidateWaiting, |app| {
-            let waiting = fixture::candidate().ctx.cluster.members.expect("members");
+        (Code::CandidateWaiting, |scene| {
+            let waiting = fixture::candidate().cluster.members.expect("members");
             let node = waiting.value.cluster_members[&id("node-4")].clone();
-            let members = &mut app.cluster.members.as_mut().expect("members").value;
+            let members = &mut scene.cluster.members.as_mut().expect("members").value;
             members.cluster_members.insert(id("node-4"), node);
         }),
-        (Code::VersionsMixed, |app| {
-            upgrade(app, "node-2");
+        (Code::VersionsMixed, |scene| {
+            upgrade(scene, "node-2");
         }),
-        (Code::UpgradeUnfinished, |app| {
-            upgrade(app, "node-2");
-            change_status(app, "node-3", |s| s.node.program_replaced = true);
+        (Code::UpgradeUnfinished, |scene| {
+            upgrade(scene, "node-2");
+            change_status(scene, "node-3", |s| s.node.program_replaced = true);
         }),
-        (Code::PathCut, |app| {
-            fixture::cut(&mut app.cluster, "node-2", "node-3", 40);
+        (Code::PathCut, |scene| {
+            fixture::cut(&mut scene.cluster, "node-2", "node-3", 40);
         }),
-        (Code::DiskSlow, |app| {
+        (Code::DiskSlow, |scene| {
             for (node, us) in [("node-1", 900), ("node-2", 250_000), ("node-3", 1_100)] {
-                change_status(app, node, |s| s.storage.sync_us = Some(us));
+                change_status(scene, node, |s| s.storage.sync_us = Some(us));
             }
         }),
-        (Code::HintsPending, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::HintsPending, |scene| {
+            change_status(scene, "node-2", |s| {
                 s.storage.hints_owed.insert(id("node-3"), 12);
             });
         }),
-        (Code::NodeDrained, |app| {
-            change_status(app, "node-2", |s| {
+        (Code::NodeDrained, |scene| {
+            change_status(scene, "node-2", |s| {
                 s.node.lifecycle = Lifecycle::Draining;
                 s.node.waiting_for = Some("drained by an operator".to_owned());
             });
         }),
-        (Code::RequestsRefused, |app| {
-            change_status(app, "node-2", |s| s.replication.refused_per_s = 400);
+        (Code::RequestsRefused, |scene| {
+            change_status(scene, "node-2", |s| s.replication.refused_per_s = 400);
         }),
-        (Code::ClockSkew, |app| {
-            let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+        (Code::ClockSkew, |scene| {
+            let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
             node.status.as_mut().expect("answered").stamped = before(-420);
         }),
     ];
     for (code, change) in cases {
-        let mut app = fixture::healthy();
-        change(&mut app);
-        let found = findings(&app);
+        let mut scene = fixture::healthy();
+        change(&mut scene);
+        let found = findings(&scene);
         let codes: Vec<_> = found.iter().map(|f| f.code).collect();
         assert_eq!(codes, [code]);
         let f = &found[0];
@@ -415,25 +443,25 @@ fn each_problem_has_one_finding() {
     }
 }
 
-fn status_of(app: &mut crate::tui::app::App, node: &str, status: MemberStatus) {
-    let members = &mut app.cluster.members.as_mut().expect("members").value;
+fn status_of(scene: &mut Scene, node: &str, status: MemberStatus) {
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let m = members
         .cluster_members
         .get_mut(&id(node))
         .expect("a member");
     m.status = status;
     m.status_since = before(3);
-    fixture::settle(&mut app.cluster);
+    fixture::settle(&mut scene.cluster);
 }
 
-fn add_event(app: &mut crate::tui::app::App, code: EventCode) {
+fn add_event(scene: &mut Scene, code: EventCode) {
     let event = fixture::event(60, code, Severity::Warning, "node-2", "a message");
-    app.cluster.events.push_back(event);
+    scene.cluster.events.push_back(event);
 }
 
 #[test]
 fn old_events_and_those_of_an_earlier_process_are_ignored() {
-    let mut app = fixture::healthy();
+    let mut scene = fixture::healthy();
     let old = fixture::event(
         900,
         EventCode::UdpBlocked,
@@ -448,42 +476,42 @@ fn old_events_and_those_of_an_earlier_process_are_ignored() {
         "node-2",
         "past",
     );
-    app.cluster.events.extend([earlier_process, old]);
-    assert_eq!(codes(&app), []);
+    scene.cluster.events.extend([earlier_process, old]);
+    assert_eq!(codes(&scene), []);
 }
 
 #[test]
 fn other_problems_reported_by_the_daemon_are_shown() {
-    let mut app = fixture::healthy();
-    let mut status = app.cluster.status.clone().expect("a status").value;
-    status.cluster.problems = vec![ringmaster_shared::api::health::Problem {
+    let mut scene = fixture::healthy();
+    let mut status = scene.cluster.status.clone().expect("a status").value;
+    status.cluster.problems = vec![Problem {
         code: "RING_CHANGE_STALLED".to_owned(),
         severity: Severity::Warning,
         message: "The ring change of epoch 6 is waiting for node-3.".to_owned(),
         since: before(80),
     }];
-    app.cluster.status = Some(known(status));
-    let found = findings(&app);
+    scene.cluster.status = Some(known(status));
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::Reported);
     assert!(found[0].explanation.contains("RING_CHANGE_STALLED"));
 }
 
 #[test]
 fn unconfirmed_tombstones_are_normal_until_the_node_reports_them() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-2", |s| {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |s| {
         s.storage.tombstones_wait_for = vec![id("node-3")];
     });
-    assert_eq!(codes(&app), []);
+    assert_eq!(codes(&scene), []);
     // nor is a stall that is over reported
-    add_event(&mut app, EventCode::RingChangeStalled);
-    assert_eq!(codes(&app), []);
+    add_event(&mut scene, EventCode::RingChangeStalled);
+    assert_eq!(codes(&scene), []);
 }
 
 #[test]
 fn a_full_disk_is_reported_with_its_reason_and_effects() {
-    let app = fixture::changes::read_only_node();
-    let found = findings(&app);
+    let scene = fixture::changes::read_only_node();
+    let found = findings(&scene);
     let of = |code| found.iter().find(|f| f.code == code).expect("found");
     let full = of(Code::StorageReadOnly);
     assert!(full.evidence[0].contains("64 MB are kept in reserve"));
@@ -506,11 +534,11 @@ fn a_candidate_can_replace_a_dead_node() {
 
 #[test]
 fn a_candidate_that_died_is_no_lost_replica() {
-    let mut app = fixture::candidate();
-    let members = app.cluster.members.as_mut().expect("known");
+    let mut scene = fixture::candidate();
+    let members = scene.cluster.members.as_mut().expect("known");
     let candidate = members.value.cluster_members.get_mut(&id("node-4"));
     candidate.expect("the candidate").status = MemberStatus::Dead;
-    let found = findings(&app);
+    let found = findings(&scene);
     let about = |id: &str| found.iter().find(|f| f.title.starts_with(id));
     let dead = about("node-4 is dead").expect("a finding");
     assert_eq!(dead.title, "node-4 is dead; it was not in the ring");
@@ -522,15 +550,15 @@ fn a_candidate_that_died_is_no_lost_replica() {
 
 #[test]
 fn epochs_may_differ_right_after_a_ring_change() {
-    let mut app = fixture::healthy();
-    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let mut scene = fixture::healthy();
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let behind = members.cluster_members.get_mut(&id("node-2"));
     behind.expect("a member").ring_epoch = 4;
     for (seconds_ago, severity) in [(60, Severity::Warning), (5, Severity::Info)] {
         let code = EventCode::RingChanged;
         let event = fixture::event(seconds_ago, code, Severity::Info, "node-1", "done");
-        app.cluster.events.push_back(event);
-        let found = findings(&app);
+        scene.cluster.events.push_back(event);
+        let found = findings(&scene);
         assert_eq!(
             (found[0].code, found[0].severity),
             (Code::EpochsDiffer, severity)
@@ -540,9 +568,9 @@ fn epochs_may_differ_right_after_a_ring_change() {
 
 #[test]
 fn a_ring_with_fewer_members_than_replicas_is_reported() {
-    let mut app = fixture::healthy();
-    app.cluster = fixture::cluster(2);
-    let found = findings(&app);
+    let mut scene = fixture::healthy();
+    scene.cluster = fixture::cluster(2);
+    let found = findings(&scene);
     let [few] = &found[..] else {
         panic!("one finding: {found:?}");
     };
@@ -562,6 +590,6 @@ fn a_ring_with_fewer_members_than_replicas_is_reported() {
         "",
     );
     event.details = serde_json::json!({ "source": "node-9" });
-    app.cluster.events.push_back(event);
-    assert_eq!(codes(&app), [Code::OtherCluster]);
+    scene.cluster.events.push_back(event);
+    assert_eq!(codes(&scene), [Code::OtherCluster]);
 }

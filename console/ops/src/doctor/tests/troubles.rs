@@ -1,20 +1,16 @@
 //! Nodes that are unstable or crash, refused requests, and replicas in one zone.
 
-use ringmaster_ops::doctor::code::Code;
-use ringmaster_shared::event::{EventCode, Severity};
-
-use super::{before, change_status, codes, findings};
-use crate::tui::fixture::{self, id};
+use super::*;
 
 #[test]
 fn an_unstable_node_is_paused_or_out_of_reach() {
-    let mut app = fixture::healthy();
-    let unstable = ringmaster_ops::cluster::Trouble::Unstable { times: 14 };
-    app.cluster.troubles.insert(id("node-2"), unstable);
+    let mut scene = fixture::healthy();
+    let unstable = Trouble::Unstable { times: 14 };
+    scene.cluster.troubles.insert(id("node-2"), unstable);
     let mut first_step = |rtts: [Option<u64>; 20]| {
-        let node = app.cluster.nodes.get_mut(&id("node-2")).expect("a node");
+        let node = scene.cluster.nodes.get_mut(&id("node-2")).expect("a node");
         node.rtts = rtts.into();
-        let found = findings(&app);
+        let found = findings(&scene);
         assert_eq!(found.len(), 1, "{found:?}");
         found[0].fix[0].clone()
     };
@@ -36,14 +32,14 @@ fn an_unstable_node_is_paused_or_out_of_reach() {
 
 #[test]
 fn crashes_are_reported_but_not_restarts() {
-    let mut app = fixture::healthy();
+    let mut scene = fixture::healthy();
     let mut restart = |seconds_ago, was: &str| {
         let code = EventCode::MemberRestarted;
         let mut event = fixture::event(seconds_ago, code, Severity::Info, "node-1", "");
         event.subject = Some(id("node-2"));
         event.details = serde_json::json!({ "was": was });
-        app.cluster.events.push_back(event);
-        codes(&app)
+        scene.cluster.events.push_back(event);
+        codes(&scene)
     };
     for (seconds_ago, was) in [
         (900, "dead"),
@@ -54,32 +50,32 @@ fn crashes_are_reported_but_not_restarts() {
         assert_eq!(restart(seconds_ago, was), []);
     }
     assert_eq!(restart(20, "suspected"), [Code::NodeCrashes]);
-    let log = |app: &crate::tui::app::App| findings(app)[0].fix[1].clone();
-    assert_eq!(log(&app), "Read the end of its log.");
-    let node = app.cluster.nodes.get_mut(&id("node-2")).expect("a node");
+    let log = |scene: &Scene| findings(scene)[0].fix[1].clone();
+    assert_eq!(log(&scene), "Read the end of its log.");
+    let node = scene.cluster.nodes.get_mut(&id("node-2")).expect("a node");
     node.status.as_mut().expect("answered").value.node.unit = Some("ringd@2.service".into());
-    assert_eq!(log(&app), "$ journalctl -u ringd@2.service -n 100");
+    assert_eq!(log(&scene), "$ journalctl -u ringd@2.service -n 100");
 }
 
 #[test]
 fn requests_that_failed_until_a_member_returned_are_no_finding() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-2", |s| s.replication.refused_per_s = 400);
-    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |s| s.replication.refused_per_s = 400);
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let member = members.cluster_members.get_mut(&id("node-3"));
     member.expect("a member").status_since = before(5);
-    assert_eq!(findings(&app), []);
+    assert_eq!(findings(&scene), []);
 }
 
 #[test]
 fn a_zone_with_most_replicas_of_a_partition_is_reported() {
-    let mut app = fixture::healthy();
-    app.cluster = fixture::cluster(6);
-    assert_eq!(findings(&app), []);
-    let ring = app.cluster.topology.as_mut().expect("a ring");
+    let mut scene = fixture::healthy();
+    scene.cluster = fixture::cluster(6);
+    assert_eq!(findings(&scene), []);
+    let ring = scene.cluster.topology.as_mut().expect("a ring");
     // node-1 and node-4 are in one zone
     ring.table[7] = vec![0, 3, 1];
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(
         (found[0].code, found[0].severity, found.len()),
         (Code::ZoneLossStops, Severity::Warning, 1)
@@ -88,11 +84,11 @@ fn a_zone_with_most_replicas_of_a_partition_is_reported() {
     assert!(found[0].fix[1].contains("plan rebalance"));
 
     // two zones are never enough for three replicas
-    let ring = app.cluster.topology.as_mut().expect("a ring");
+    let ring = scene.cluster.topology.as_mut().expect("a ring");
     for member in &mut ring.members {
         member.zone = member.zone.replace('c', "b");
     }
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].severity, Severity::Info);
     assert!(found[0].fix[0].contains("1 more zone"), "{found:?}");
 }

@@ -29,12 +29,12 @@ fn the_command_has_the_address_of_the_node() {
             "--bind=<its address> --advertise=db3.example:8083 ",
         ),
     ] {
-        let mut app = fixture::one_dead();
-        let members = app.cluster.members.as_mut().expect("members");
+        let mut scene = fixture::one_dead();
+        let members = scene.cluster.members.as_mut().expect("members");
         let member = members.value.cluster_members.get_mut(&id("node-3"));
         address.clone_into(&mut member.expect("a member").address);
-        let found = findings(&app);
-        let fix = found[0].commands()[0];
+        let found = findings(&scene);
+        let fix = &found[0].commands()[0];
         let start = format!("ringd --node-id=node-3 --port=8083 {flags}--data-dir=");
         assert!(fix.starts_with(&start), "{fix}");
     }
@@ -42,13 +42,13 @@ fn the_command_has_the_address_of_the_node() {
 
 #[test]
 fn a_recovering_node_is_not_to_be_started() {
-    let mut app = fixture::two_dead();
-    let members = app.cluster.members.as_mut().expect("members");
+    let mut scene = fixture::two_dead();
+    let members = scene.cluster.members.as_mut().expect("members");
     let member = members.value.cluster_members.get_mut(&id("node-2"));
     let member = member.expect("a member");
     member.status = MemberStatus::Alive;
     member.lifecycle = Lifecycle::Recovering;
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::QuorumLost);
     let fix = &found[0].fix;
     assert_eq!(
@@ -62,45 +62,45 @@ fn a_recovering_node_is_not_to_be_started() {
 /// Two processes must not use one data directory, or one id.
 #[test]
 fn no_finding_suggests_to_start_a_running_node() {
-    type State = fn(&mut crate::tui::app::App);
+    type State = fn(&mut Scene);
     let states: [(State, &str); 4] = [
         (
-            |app| {
-                let members = &mut app.cluster.members.as_mut().expect("members").value;
+            |scene| {
+                let members = &mut scene.cluster.members.as_mut().expect("members").value;
                 let node = members.cluster_members.get_mut(&id("node-3"));
                 node.expect("a member").lifecycle = Lifecycle::Recovering;
-                fixture::settle(&mut app.cluster);
+                fixture::settle(&mut scene.cluster);
             },
             "node-3 runs and is recovering: do not start it again.",
         ),
         (
-            |app| status_of(app, "node-3", MemberStatus::Suspected),
+            |scene| status_of(scene, "node-3", MemberStatus::Suspected),
             "node-3 runs and is serving: do not start it again.",
         ),
         (
-            |app| fixture::stop_gossip(&mut app.cluster, &[("node-3", Lifecycle::Joining)]),
+            |scene| fixture::stop_gossip(&mut scene.cluster, &[("node-3", Lifecycle::Joining)]),
             "node-3 runs and is joining: do not start it again.",
         ),
         (
-            |app| fixture::stop_gossip(&mut app.cluster, &[("node-3", Lifecycle::Standby)]),
+            |scene| fixture::stop_gossip(&mut scene.cluster, &[("node-3", Lifecycle::Standby)]),
             "$ ringmaster start node-3",
         ),
     ];
     for (state, instead) in states {
-        let mut app = fixture::healthy();
-        let kind = ringmaster_shared::topology::ChangeKind::Leave;
-        let step = ringmaster_shared::topology::Step::Filling;
-        fixture::changes::begin(&mut app.cluster, kind, "node-3", step);
-        state(&mut app);
-        change_status(&mut app, "node-2", |s| {
+        let mut scene = fixture::healthy();
+        let kind = ChangeKind::Leave;
+        let step = Step::Filling;
+        fixture::changes::begin(&mut scene.cluster, kind, "node-3", step);
+        state(&mut scene);
+        change_status(&mut scene, "node-2", |s| {
             s.storage.hints_owed.insert(id("node-3"), 4_200);
             s.storage.dirty_partitions.insert(id("node-3"), 41);
             s.storage.tombstones_wait_for = vec![id("node-3")];
         });
-        add_event(&mut app, EventCode::TombstonesBlocked);
-        add_event(&mut app, EventCode::RingChangeStalled);
-        lose_acceptor_state(&mut app, &["node-2"]);
-        let found = findings(&app);
+        add_event(&mut scene, EventCode::TombstonesBlocked);
+        add_event(&mut scene, EventCode::RingChangeStalled);
+        lose_acceptor_state(&mut scene, &["node-2"]);
+        let found = findings(&scene);
         let waiting = [
             Code::HintsPilingUp,
             Code::PartitionsDirty,
@@ -121,10 +121,10 @@ fn no_finding_suggests_to_start_a_running_node() {
 
 #[test]
 fn the_fix_for_a_voter_in_standby_ends_its_standby() {
-    let mut app = fixture::healthy();
-    fixture::stop_gossip(&mut app.cluster, &[("node-3", Lifecycle::Standby)]);
-    lose_acceptor_state(&mut app, &["node-2"]);
-    let votes = acceptor_finding(&app);
+    let mut scene = fixture::healthy();
+    fixture::stop_gossip(&mut scene.cluster, &[("node-3", Lifecycle::Standby)]);
+    lose_acceptor_state(&mut scene, &["node-2"]);
+    let votes = acceptor_finding(&scene);
     assert_eq!(votes.severity, Severity::Error);
     let start = "$ ringmaster start node-3";
     assert!(votes.fix.iter().any(|l| l == start), "{votes:?}");
@@ -136,10 +136,10 @@ fn the_fix_for_a_voter_in_standby_ends_its_standby() {
 
 #[test]
 fn a_member_that_is_marked_dead_but_answers_is_not_to_be_started() {
-    let mut app = fixture::one_dead();
-    let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+    let mut scene = fixture::one_dead();
+    let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
     node.error = None;
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::MemberDead);
     assert_eq!(
         found[0].fix,
@@ -150,14 +150,14 @@ fn a_member_that_is_marked_dead_but_answers_is_not_to_be_started() {
 /// Standby ordered by an operator, without a restart procedure.
 #[test]
 fn with_all_nodes_in_standby_the_fix_ends_the_standby() {
-    let mut app = fixture::connected_to_standby();
+    let mut scene = fixture::connected_to_standby();
     let held = ["node-1", "node-2", "node-3"].map(|node| (node, Lifecycle::Standby));
-    let mut all = fixture::healthy().ctx.cluster;
+    let mut all = fixture::healthy().cluster;
     fixture::stop_gossip(&mut all, &held);
-    app.cluster.nodes = all.nodes;
-    let own = app.cluster.nodes[&id("node-1")].status.clone();
-    app.cluster.status = own;
-    let found = findings(&app);
+    scene.cluster.nodes = all.nodes;
+    let own = scene.cluster.nodes[&id("node-1")].status.clone();
+    scene.cluster.status = own;
+    let found = findings(&scene);
     let codes: Vec<_> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, [Code::NodeStandby]);
     assert_eq!(found[0].severity, Severity::Error);
@@ -170,10 +170,10 @@ fn with_all_nodes_in_standby_the_fix_ends_the_standby() {
 
 #[test]
 fn the_start_command_repeats_the_flags_of_the_node() {
-    let mut app = fixture::healthy();
-    status_of(&mut app, "node-3", MemberStatus::Dead);
-    let start = |app: &crate::tui::app::App| {
-        let found = findings(app);
+    let mut scene = fixture::healthy();
+    status_of(&mut scene, "node-3", MemberStatus::Dead);
+    let start = |scene: &Scene| {
+        let found = findings(scene);
         let dead = found.into_iter().find(|f| f.code == Code::MemberDead);
         dead.expect("a finding").fix[1].clone()
     };
@@ -186,30 +186,30 @@ fn the_start_command_repeats_the_flags_of_the_node() {
     };
     // no node reported its flags: placeholders for what is unknown
     let guess = "$ ringd --node-id=node-3 --port=8083 --data-dir=<its data dir> --zone=c";
-    assert_eq!(start(&app), format!("{guess} --seed-node=localhost:8081"));
+    assert_eq!(start(&scene), format!("{guess} --seed-node=localhost:8081"));
     // gossip flags are taken from another node, except for the path of the keyring
-    change_status(&mut app, "node-2", |s| {
+    change_status(&mut scene, "node-2", |s| {
         s.node.start_flags = flags("node-2", "/etc/ringd/two");
     });
     let gossip = "--gossip-keyring-file=<its keyring> --gossip-verify-incoming=false";
     assert_eq!(
-        start(&app),
+        start(&scene),
         format!("{guess} {gossip} --seed-node=localhost:8081")
     );
     // with a config file, there are hardly any other flags
-    change_status(&mut app, "node-2", |s| {
+    change_status(&mut scene, "node-2", |s| {
         s.node.start_flags = vec!["--config=/etc/ringd/two.toml".into()];
     });
     let config = "--config=<its config file>";
     assert_eq!(
-        start(&app),
+        start(&scene),
         format!("{guess} {config} --seed-node=localhost:8081")
     );
-    change_status(&mut app, "node-3", |s| {
+    change_status(&mut scene, "node-3", |s| {
         s.node.start_flags = flags("node-3", "/etc/ringd/three");
     });
     assert_eq!(
-        start(&app),
+        start(&scene),
         "$ ringd --node-id=node-3 --port=8083 '--data-dir=/srv/my data/3' \
          --gossip-keyring-file=/etc/ringd/three --gossip-verify-incoming=false \
          --seed-node=localhost:8081"
@@ -218,29 +218,29 @@ fn the_start_command_repeats_the_flags_of_the_node() {
 
 #[test]
 fn commands_name_an_endpoint_of_this_cluster() {
-    let mut app = fixture::healthy();
-    fixture::stop_gossip(&mut app.cluster, &[("node-2", Lifecycle::Standby)]);
-    let fix = |app: &crate::tui::app::App| {
-        let found = findings(app);
+    let mut scene = fixture::healthy();
+    fixture::stop_gossip(&mut scene.cluster, &[("node-2", Lifecycle::Standby)]);
+    let fix = |scene: &Scene| {
+        let found = findings(scene);
         found[0].fix.last().expect("a command").clone()
     };
     let start = "$ ringmaster start node-2";
-    assert_eq!(fix(&app), start, "the default endpoints are enough");
-    for (n, endpoint) in app.link.endpoints.iter_mut().enumerate() {
+    assert_eq!(fix(&scene), start, "the default endpoints are enough");
+    for (n, endpoint) in scene.link.endpoints.iter_mut().enumerate() {
         endpoint.address = format!("ring-{n}:9000");
     }
-    app.link.endpoint = Some("ring-1:9000".to_owned());
-    assert_eq!(fix(&app), format!("{start} --endpoint ring-1:9000"));
+    scene.link.endpoint = Some("ring-1:9000".to_owned());
+    assert_eq!(fix(&scene), format!("{start} --endpoint ring-1:9000"));
 }
 
 /// The console was opened after the failure: the other members remember the process.
 #[test]
 fn a_new_console_has_the_right_command_too() {
-    let mut app = fixture::one_dead();
-    let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+    let mut scene = fixture::one_dead();
+    let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
     node.status = None;
     let mut remember = |unit: Option<&str>| {
-        let members = app.cluster.members.as_mut().expect("members");
+        let members = scene.cluster.members.as_mut().expect("members");
         let member = members.value.cluster_members.get_mut(&id("node-3"));
         member.expect("a member").process = Some(ProcessInfo {
             pid: 2473,
@@ -249,38 +249,38 @@ fn a_new_console_has_the_right_command_too() {
             program: None,
             unit: unit.map(str::to_owned),
         });
-        findings(&app)[0].fix.join("\n")
+        findings(&scene)[0].fix.join("\n")
     };
     let start = "$ ringd --node-id=node-3 --data-dir=/srv/3 --seed-node=localhost:8081";
     assert!(remember(None).contains(start));
     let unit = remember(Some("ringd@3.service"));
     assert!(unit.contains("$ systemctl start ringd@3.service"), "{unit}");
     assert!(!unit.contains("$ ringd"), "{unit}");
-    let node = app.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+    let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
     node.error = Some(NodeError::new(NO_ANSWER, 0));
-    let hangs = findings(&app)[0].fix.join("\n");
+    let hangs = findings(&scene)[0].fix.join("\n");
     assert!(hangs.contains("$ kill -CONT 2473"), "{hangs}");
 }
 
 /// A second process could not use its port.
 #[test]
 fn a_process_that_hangs_is_looked_for_before_it_is_started() {
-    let hang = |app: &mut crate::tui::app::App, node: &str| {
-        let node = app.cluster.nodes.get_mut(&id(node)).expect("a node");
+    let hang = |scene: &mut Scene, node: &str| {
+        let node = scene.cluster.nodes.get_mut(&id(node)).expect("a node");
         node.error = Some(NodeError::new(NO_ANSWER, 0));
     };
-    let mut app = fixture::one_dead();
-    let fix_of = |app: &crate::tui::app::App, code| {
-        let mut found = findings(app).into_iter();
+    let mut scene = fixture::one_dead();
+    let fix_of = |scene: &Scene, code| {
+        let mut found = findings(scene).into_iter();
         found.find(|f| f.code == code).expect("a finding").fix
     };
-    let refused = fix_of(&app, Code::MemberDead);
+    let refused = fix_of(&scene, Code::MemberDead);
     assert!(
         !refused.iter().any(|line| line.contains("kill -CONT")),
         "{refused:?}"
     );
-    hang(&mut app, "node-3");
-    let silent = fix_of(&app, Code::MemberDead);
+    hang(&mut scene, "node-3");
+    let silent = fix_of(&scene, Code::MemberDead);
     let at = |start: &str| silent.iter().position(|line| line.starts_with(start));
     assert!(
         at("$ kill -CONT 4102") < at("$ ringd --node-id=node-3"),
@@ -288,79 +288,76 @@ fn a_process_that_hangs_is_looked_for_before_it_is_started() {
     );
     assert!(at("$ kill -CONT 4102").is_some(), "{silent:?}");
 
-    let mut app = fixture::two_dead();
-    hang(&mut app, "node-3");
-    let outage = fix_of(&app, Code::QuorumLost);
+    let mut scene = fixture::two_dead();
+    hang(&mut scene, "node-3");
+    let outage = fix_of(&scene, Code::QuorumLost);
     assert!(
         outage.iter().any(|line| line == "$ kill -CONT 4102"),
         "{outage:?}"
     );
     let is_cut_off = "If the others run, only node-1 is cut off: check its network.";
     assert_ne!(outage[0], is_cut_off, "node-2 has ended");
-    hang(&mut app, "node-2");
-    assert_eq!(fix_of(&app, Code::QuorumLost)[0], is_cut_off);
+    hang(&mut scene, "node-2");
+    assert_eq!(fix_of(&scene, Code::QuorumLost)[0], is_cut_off);
 }
 
 #[test]
 fn hints_for_a_dead_node_are_part_of_its_finding() {
-    let mut app = fixture::one_dead();
-    change_status(&mut app, "node-1", |s| {
+    let mut scene = fixture::one_dead();
+    change_status(&mut scene, "node-1", |s| {
         s.storage.hints_owed.insert(id("node-3"), 493);
     });
-    let status = &mut app.cluster.status.as_mut().expect("answered").value;
-    status
-        .cluster
-        .problems
-        .push(ringmaster_shared::api::health::Problem {
-            code: "HINTS_OWED".to_owned(),
-            severity: Severity::Info,
-            message: "493 hints pending for node-3".to_owned(),
-            since: before(14),
-        });
-    let found = findings(&app);
-    assert_eq!(codes(&app), [Code::MemberDead]);
+    let status = &mut scene.cluster.status.as_mut().expect("answered").value;
+    status.cluster.problems.push(Problem {
+        code: "HINTS_OWED".to_owned(),
+        severity: Severity::Info,
+        message: "493 hints pending for node-3".to_owned(),
+        since: before(14),
+    });
+    let found = findings(&scene);
+    assert_eq!(codes(&scene), [Code::MemberDead]);
     let named = |line: &String| line == "493 hints pending for it";
     assert!(found[0].evidence.iter().any(named), "{found:?}");
 }
 
 #[test]
 fn commands_use_tls_if_the_console_does() {
-    let fixes = |app: &crate::tui::app::App| {
-        let found = findings(app).into_iter();
+    let fixes = |scene: &Scene| {
+        let found = findings(scene).into_iter();
         found
             .flat_map(|finding| finding.fix)
             .collect::<Vec<_>>()
             .join("\n")
     };
-    let mut app = fixture::disconnected();
-    app.link.access.ca_file = Some("my certs/ca.crt".into());
-    let text = fixes(&app);
+    let mut scene = fixture::disconnected();
+    scene.link.access.ca_file = Some("my certs/ca.crt".into());
+    let text = fixes(&scene);
     let curl = "$ curl --cacert 'my certs/ca.crt' https://localhost:8081/api/v1/status";
     assert!(text.contains(curl), "{text}");
 
-    app.link.access.token_file = Some("t".into());
+    scene.link.access.token_file = Some("t".into());
     let curl = "ca.crt' -H @<(sed 's/^/Authorization: Bearer /' t) https://localhost:8081/";
-    let text = fixes(&app);
+    let text = fixes(&scene);
     assert!(text.contains(curl), "{text}");
 
-    let mut app = fixture::restart_elsewhere();
-    let plain = fixes(&app);
+    let mut scene = fixture::clean_restart();
+    let plain = fixes(&scene);
     assert!(
         plain.contains("$ ringmaster ") && !plain.contains("--ca-file"),
         "{plain}"
     );
-    app.link.access.ca_file = Some("ca.crt".into());
-    for line in fixes(&app)
+    scene.link.access.ca_file = Some("ca.crt".into());
+    for line in fixes(&scene)
         .lines()
         .filter(|line| line.starts_with("$ ringmaster "))
     {
         assert!(line.ends_with(" --ca-file ca.crt"), "{line}");
     }
-    app.link.access = ringmaster_client::admin::Access {
+    scene.link.access = ringmaster_client::admin::Access {
         https: true,
         ..ringmaster_client::admin::Access::default()
     };
-    for line in fixes(&app)
+    for line in fixes(&scene)
         .lines()
         .filter(|line| line.starts_with("$ ringmaster "))
     {
@@ -373,18 +370,18 @@ fn commands_use_tls_if_the_console_does() {
 
 #[test]
 fn the_advice_for_hints_names_what_holds_them_up() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-1", |s| {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-1", |s| {
         s.storage.hints_owed.insert(id("node-3"), 1);
     });
-    let advice = |app: &crate::tui::app::App| {
-        let mut found = findings(app).into_iter();
+    let advice = |scene: &Scene| {
+        let mut found = findings(scene).into_iter();
         let hints = found.find(|f| f.code == Code::HintsPending);
         hints.expect("a finding").fix[0].clone()
     };
-    assert!(advice(&app).starts_with("Wait"));
-    change_status(&mut app, "node-3", |s| s.storage.read_only = true);
-    assert!(advice(&app).starts_with("Free space on the disks of node-3"));
-    fixture::cut(&mut app.cluster, "node-1", "node-3", 40);
-    assert!(advice(&app).contains("network"));
+    assert!(advice(&scene).starts_with("Wait"));
+    change_status(&mut scene, "node-3", |s| s.storage.read_only = true);
+    assert!(advice(&scene).starts_with("Free space on the disks of node-3"));
+    fixture::cut(&mut scene.cluster, "node-1", "node-3", 40);
+    assert!(advice(&scene).contains("network"));
 }

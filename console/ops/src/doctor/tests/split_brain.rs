@@ -4,13 +4,13 @@ use super::*;
 
 #[test]
 fn split_brain_with_two_clusters() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-3", |s| {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-3", |s| {
         s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
         s.replication.alive_nodes = 1;
         s.replication.total_nodes = 1;
     });
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::SplitBrain);
     assert_eq!(
         found[0].title,
@@ -27,9 +27,9 @@ fn split_brain_with_two_clusters() {
          --into localhost:8081,localhost:8082"
     );
     // this console knows one of its five nodes
-    change_status(&mut app, "node-3", |s| s.replication.total_nodes = 5);
+    change_status(&mut scene, "node-3", |s| s.replication.total_nodes = 5);
     assert_eq!(
-        findings(&app)[0].fix[1],
+        findings(&scene)[0].fix[1],
         "$ ringmaster adopt --endpoints localhost:8081,localhost:8082 --into localhost:8083"
     );
     assert!(
@@ -41,27 +41,27 @@ fn split_brain_with_two_clusters() {
 /// A member that returned with a seed of the other cluster would be refused.
 #[test]
 fn the_seed_of_a_node_is_in_its_own_cluster() {
-    let mut app = fixture::one_dead();
-    let start = |app: &crate::tui::app::App| {
-        let found = findings(app);
+    let mut scene = fixture::one_dead();
+    let start = |scene: &Scene| {
+        let found = findings(scene);
         let dead = found.iter().find(|f| f.code == Code::MemberDead);
-        dead.expect("node-3 is dead").commands()[0].to_owned()
+        dead.expect("node-3 is dead").commands().remove(0)
     };
-    assert!(start(&app).ends_with("--seed-node=localhost:8081"));
-    change_status(&mut app, "node-1", |s| {
+    assert!(start(&scene).ends_with("--seed-node=localhost:8081"));
+    change_status(&mut scene, "node-1", |s| {
         s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
     });
-    assert!(start(&app).ends_with("--seed-node=localhost:8082"));
+    assert!(start(&scene).ends_with("--seed-node=localhost:8082"));
     // no known node is in its cluster
-    change_status(&mut app, "node-3", |s| {
+    change_status(&mut scene, "node-3", |s| {
         s.cluster.cluster_id = "8888c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
     });
-    assert!(start(&app).ends_with("--seed-node=<a running node>"));
+    assert!(start(&scene).ends_with("--seed-node=<a running node>"));
 }
 
 #[test]
 fn another_cluster_is_reported_through_one_of_the_two() {
-    let mut app = fixture::healthy();
+    let mut scene = fixture::healthy();
     let event = |source: &str| {
         let code = EventCode::ForeignMessages;
         let mut event = fixture::event(20, code, Severity::Warning, "node-2", "refused");
@@ -70,13 +70,14 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     };
     // it has merged into this cluster since
     for member in ["node-3 at 127.0.0.1:8083", "node-3", "localhost:8083"] {
-        app.cluster.events.push_back(event(member));
-        assert_eq!(codes(&app), [], "{member}");
+        scene.cluster.events.push_back(event(member));
+        assert_eq!(codes(&scene), [], "{member}");
     }
-    app.cluster
+    scene
+        .cluster
         .events
         .push_back(event("node-9 at 10.0.0.9:8081"));
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::OtherCluster);
     let ask = "$ ringmaster doctor --endpoint localhost:8082,10.0.0.9:8081";
     assert_eq!(found[0].fix[1], ask);
@@ -85,21 +86,21 @@ fn another_cluster_is_reported_through_one_of_the_two() {
     let code = EventCode::MemberJoined;
     let mut joined = fixture::event(10, code, Severity::Info, "node-1", "joined");
     joined.subject = Some(id("node-9"));
-    app.cluster.events.push_back(joined);
-    assert_eq!(codes(&app), []);
+    scene.cluster.events.push_back(joined);
+    assert_eq!(codes(&scene), []);
 }
 
 #[test]
 fn split_brain_with_nodes_that_see_only_themselves() {
-    let mut app = fixture::healthy();
+    let mut scene = fixture::healthy();
     for node in ["node-1", "node-2", "node-3"] {
-        change_status(&mut app, node, |s| {
+        change_status(&mut scene, node, |s| {
             s.replication.alive_nodes = 1;
             s.replication.quorum_available = false;
             s.cluster.membership_digest = format!("of {}", s.node.id);
         });
     }
-    let found = findings(&app);
+    let found = findings(&scene);
     assert_eq!(found[0].code, Code::SplitBrain);
     assert_eq!(
         found[0].title,
@@ -111,10 +112,10 @@ fn split_brain_with_nodes_that_see_only_themselves() {
 
 #[test]
 fn a_seed_that_returned_a_moment_ago_is_no_finding() {
-    let mut app = fixture::healthy();
-    change_status(&mut app, "node-2", |s| {
+    let mut scene = fixture::healthy();
+    change_status(&mut scene, "node-2", |s| {
         let gossip = s.gossip.as_mut().expect("gossip health");
         gossip.seeds_unreachable = vec!["localhost:8083".to_owned()];
     });
-    assert_eq!(codes(&app), []);
+    assert_eq!(codes(&scene), []);
 }

@@ -4,14 +4,14 @@ use super::*;
 
 #[test]
 fn lost_acceptor_state_is_an_error_once_too_few_voters_are_left() {
-    let mut app = fixture::healthy();
-    lose_acceptor_state(&mut app, &["node-2"]);
-    let found = findings(&app);
+    let mut scene = fixture::healthy();
+    lose_acceptor_state(&mut scene, &["node-2"]);
+    let found = findings(&scene);
     assert_eq!(found[0].severity, Severity::Warning);
     assert_eq!(found[0].since, Some(before(40)));
     assert!(!found[0].fix.iter().any(|line| line.contains("refill")));
-    lose_acceptor_state(&mut app, &["node-3"]);
-    let found = findings(&app);
+    lose_acceptor_state(&mut scene, &["node-3"]);
+    let found = findings(&scene);
     assert_eq!(found[0].severity, Severity::Error);
     assert!(found[0].title.contains("node-2 and node-3"), "{found:?}");
     let order = "$ ringmaster refill node-2 --accept-loss";
@@ -21,28 +21,28 @@ fn lost_acceptor_state_is_an_error_once_too_few_voters_are_left() {
 #[test]
 fn voters_that_are_down_do_not_count_for_the_majority() {
     // of three voters one is dead and one lost its acceptor state: no majority is left
-    let mut app = fixture::one_dead();
-    lose_acceptor_state(&mut app, &["node-2"]);
-    let found = acceptor_finding(&app);
+    let mut scene = fixture::one_dead();
+    lose_acceptor_state(&mut scene, &["node-2"]);
+    let found = acceptor_finding(&scene);
     assert_eq!(found.severity, Severity::Error, "{found:?}");
     let start = found.fix.iter().position(|f| f.contains("node-id=node-3"));
     let again = "$ ringmaster refill node-2 --accept-loss";
     let again = found.fix.iter().position(|f| f == again);
     assert!(start.is_some() && start < again, "{found:?}");
     // a member that lost its data but kept its acceptor state votes
-    let mut app = fixture::healthy();
-    lose_acceptor_state(&mut app, &["node-2"]);
-    let members = &mut app.cluster.members.as_mut().expect("members").value;
+    let mut scene = fixture::healthy();
+    lose_acceptor_state(&mut scene, &["node-2"]);
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
     let third = members.cluster_members.get_mut(&id("node-3"));
     third.expect("a member").lifecycle = Lifecycle::Recovering;
-    assert_eq!(acceptor_finding(&app).severity, Severity::Warning);
+    assert_eq!(acceptor_finding(&scene).severity, Severity::Warning);
 }
 
 #[test]
 fn members_that_are_not_voters_do_not_count() {
-    let mut app = fixture::healthy();
-    app.cluster = fixture::cluster(9);
-    let ring = app.cluster.topology.clone().expect("a ring");
+    let mut scene = fixture::healthy();
+    scene.cluster = fixture::cluster(9);
+    let ring = scene.cluster.topology.clone().expect("a ring");
     let voters = ring.voters();
     let names: Vec<&str> = voters.iter().map(NodeId::as_str).collect();
     let all = ring.members.iter().map(|m| m.id.as_str());
@@ -50,10 +50,10 @@ fn members_that_are_not_voters_do_not_count() {
     assert_eq!((names.len(), others.len()), (7, 2));
     // three of seven voters, and two other members: four voters are left, a majority
     let lost = [&names[..3], &others].concat();
-    lose_acceptor_state(&mut app, &lost);
-    assert_eq!(acceptor_finding(&app).severity, Severity::Warning);
-    lose_acceptor_state(&mut app, &names[3..4]);
-    let found = acceptor_finding(&app);
+    lose_acceptor_state(&mut scene, &lost);
+    assert_eq!(acceptor_finding(&scene).severity, Severity::Warning);
+    lose_acceptor_state(&mut scene, &names[3..4]);
+    let found = acceptor_finding(&scene);
     assert_eq!(found.severity, Severity::Error);
     let again = found.fix.last().expect("an order");
     assert!(
@@ -64,18 +64,20 @@ fn members_that_are_not_voters_do_not_count() {
 
 #[test]
 fn replicas_that_wait_for_each_other_are_one_finding_with_one_command() {
-    let mut app = fixture::healthy();
+    let mut scene = fixture::healthy();
     for node in ["node-1", "node-2"] {
-        change_status(&mut app, node, |s| s.node.lifecycle = Lifecycle::Recovering);
-        let members = app.cluster.members.as_mut().expect("known");
+        change_status(&mut scene, node, |s| {
+            s.node.lifecycle = Lifecycle::Recovering;
+        });
+        let members = scene.cluster.members.as_mut().expect("known");
         let member = members.value.cluster_members.get_mut(&id(node));
         member.expect("a member").lifecycle = Lifecycle::Recovering;
         let blocked = EventCode::RefillBlocked;
         let event = fixture::event(10, blocked, Severity::Error, node, "both lost their data");
-        app.cluster.events.push_back(event);
+        scene.cluster.events.push_back(event);
     }
-    lose_acceptor_state(&mut app, &["node-1", "node-2"]);
-    let found = findings(&app);
+    lose_acceptor_state(&mut scene, &["node-1", "node-2"]);
+    let found = findings(&scene);
     let [one] = &found[..] else {
         panic!("one finding: {found:?}");
     };

@@ -1,0 +1,222 @@
+//! The commands that several rules suggest, above all those that start a node. None starts a node that may run.
+
+use std::net::IpAddr;
+
+use ringmaster_shared::{
+    api::membership::MemberInfo,
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
+};
+
+use super::{
+    case::Case,
+    fix::{Connection, Fix, Operation, curl},
+};
+use crate::format::shell_word;
+
+const KEYRING_FLAG: &str = "--gossip-keyring-file=";
+
+impl Case<'_> {
+    /// A command of the console that reaches this cluster.
+    pub fn run(&self, operation: Operation) -> Fix {
+        Fix::Run(operation, Connection::of(self.link))
+    }
+
+    pub fn curl(&self, options: &[&str], target: &str) -> Fix {
+        curl(&self.link.access, options, target)
+    }
+
+    pub fn curl_status(&self, address: &str) -> Fix {
+        self.curl(&[], &format!("{address}/api/v1/status"))
+    }
+
+    /// What to do instead of starting `id`, if it runs or may run: two processes must not use one
+    /// data directory.
+    pub fn advice_if_running(&self, id: &NodeId) -> Option<Vec<Fix>> {
+        let runs = |lifecycle: Lifecycle| {
+            let doing = lifecycle.as_str();
+            let advice = format!("{id} runs and is {doing}: do not start it again.");
+            vec![Fix::Advice(advice)]
+        };
+        if let Some(own) = self.answer_of(id) {
+            if own.node.lifecycle != Lifecycle::Standby {
+                return Some(runs(own.node.lifecycle));
+            }
+            let advice =
+                format!("{id} is in standby: do not start a second process, end the standby:");
+            let start = self.run(Operation::Start(vec![id.clone()]));
+            return Some(vec![Fix::Advice(advice), start]);
+        }
+        if let Some(viewer) = self.isolated_viewer() {
+            let viewer = &viewer.node.id;
+            let advice = format!("{viewer} cannot tell whether {id} runs; check first:");
+            let check = self.curl_status(self.address_of(id));
+            return Some(vec![Fix::Advice(advice), check]);
+        }
+        let member = self.cluster.member(id)?;
+        match member.status {
+            MemberStatus::Alive => Some(runs(member.lifecycle)),
+            MemberStatus::Suspected => Some(vec![Fix::Advice(format!(
+                "{id} is suspected: wait a few seconds until it is alive or dead."
+            ))]),
+            MemberStatus::Dead | MemberStatus::Stopped | MemberStatus::Left => None,
+        }
+    }
+
+    /// How to get `ids` serving again: advice for those that run, then `how` and the commands that
+    /// start the others.
+    pub fn start_advice<'i>(
+        &self,
+        how: &str,
+        ids: impl IntoIterator<Item = &'i NodeId>,
+    ) -> Vec<Fix> {
+        let (mut steps, mut down) = (Vec::new(), Vec::new());
+        for id in ids {
+            match (self.advice_if_running(id), self.hung_process(id)) {
+                (Some(advice), _) => steps.extend(advice),
+                (None, Some(pid)) => steps.extend([
+                    self.on_machine(
+                        id,
+                        ", look whether its process is there; state T means paused:",
+                    ),
+                    Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
+                    Fix::Shell(format!("kill -CONT {pid}")),
+                    Fix::advice("If it is not there, start it again:"),
+                    self.start_command(id),
+                ]),
+                (None, None) => down.push(id),
+            }
+        }
+        if !down.is_empty() && !how.is_empty() {
+            steps.push(Fix::advice(how));
+        }
+        // each runs in the foreground of its machine, so they are copied one by one
+        for id in &down {
+            if down.len() > 1 || !is_local(self.address_of(id)) {
+                steps.push(self.on_machine(id, ":"));
+            }
+            steps.push(self.start_command(id));
+        }
+        steps
+    }
+
+    /// The address of a seed for `id`, which must be in its cluster: a serving node that answers, else one
+    /// listed as alive.
+    pub fn seed_for(&self, id: &NodeId) -> String {
+        let mut serving = self.cluster.serving_with(id, self.now_ms);
+        let serving = serving.find(|other| other.node.id != *id);
+        let listed = || {
+            let view = &self.cluster.members.as_ref()?.value;
+            if self.cluster.cluster_of(id).unwrap_or_default() != view.cluster_id {
+                return None;
+            }
+            let alive = |m: &&MemberInfo| &m.node_id != id && m.status.is_reachable();
+            self.members().find(alive).map(|m| m.address.clone())
+        };
+        serving
+            .map(|other| other.node.address.clone())
+            .or_else(listed)
+            .unwrap_or_else(|| "<a running node>".to_owned())
+    }
+
+    /// The command that starts `id` with its previous flags and a seed. Only for a node that is down,
+    /// or is stopped first.
+    ///
+    /// Unknown values are placeholders in angle brackets, which a shell rejects: a guess could start
+    /// an empty node, or one that the others refuse.
+    pub fn start_command(&self, id: &NodeId) -> Fix {
+        let process = self.process_of(id).unwrap_or_default();
+        if let Some(unit) = &process.unit {
+            return Fix::Shell(format!("systemctl start {}", shell_word(unit)));
+        }
+        let flags = match &process.start_flags[..] {
+            [] => self.guessed_flags(id),
+            reported => reported.iter().map(|flag| shell_word(flag)).collect(),
+        };
+        let ringd = shell_word(process.program.as_deref().unwrap_or("ringd"));
+        let (flags, seed) = (flags.join(" "), self.seed_for(id));
+        Fix::Shell(format!("{ringd} {flags} --seed-node={seed}"))
+    }
+
+    /// For a node that never answered: flags derived from its address and from the other nodes.
+    fn guessed_flags(&self, id: &NodeId) -> Vec<String> {
+        let address = self.address_of(id);
+        let mut flags = vec![format!("--node-id={id}")];
+        flags.push(format!("--port={}", port_of(address)));
+        flags.extend(address_flags(address));
+        flags.push("--data-dir=<its data dir>".to_owned());
+        // in another zone it would change the ring
+        let zone = self.cluster.member(id).map(|m| &m.zone);
+        let zone = zone.filter(|zone| *zone != "default");
+        flags.extend(zone.map(|zone| shell_word(&format!("--zone={zone}"))));
+        // gossip flags are the same on all nodes, except for the path of the keyring
+        let others = self.cluster.nodes.keys();
+        let mut others = others.filter_map(|id| Some(&self.last_status(id)?.node.start_flags[..]));
+        let like = others.find(|flags| !flags.is_empty()).unwrap_or_default();
+        if like.iter().any(|flag| flag.starts_with("--config=")) {
+            flags.push("--config=<its config file>".to_owned());
+        }
+        let gossip = like.iter().filter(|flag| flag.starts_with("--gossip-"));
+        flags.extend(gossip.map(|flag| {
+            if flag.starts_with(KEYRING_FLAG) {
+                format!("{KEYRING_FLAG}<its keyring>")
+            } else {
+                shell_word(flag)
+            }
+        }));
+        flags
+    }
+
+    /// `On the machine of node-2 (10.0.0.2)`, and the `rest` of the sentence; without the host where all
+    /// run on one machine.
+    pub fn on_machine(&self, id: &NodeId, rest: &str) -> Fix {
+        let address = self.address_of(id);
+        Fix::Advice(if is_local(address) {
+            format!("On the machine of {id}{rest}")
+        } else {
+            format!("On the machine of {id} ({}){rest}", host_of(address))
+        })
+    }
+
+    /// The command that shows the free space on the disk of a node.
+    pub fn disk_command(&self, id: &NodeId) -> Fix {
+        let process = self.process_of(id).unwrap_or_default();
+        let mut flags = process.start_flags.iter();
+        match flags.find_map(|flag| flag.strip_prefix("--data-dir=")) {
+            Some(dir) => Fix::Shell(format!("df -h {}", shell_word(dir))),
+            None => Fix::shell("df -h"),
+        }
+    }
+}
+
+/// The flags that give a node this `host:port`; none on loopback, where it is by default. Without them it
+/// would announce an address that no other node reaches.
+fn address_flags(address: &str) -> Vec<String> {
+    match host_of(address).parse::<IpAddr>() {
+        _ if is_local(address) => vec![],
+        Ok(ip) => vec![format!("--bind={ip}")],
+        Err(_) => vec![
+            "--bind=<its address>".to_owned(),
+            shell_word(&format!("--advertise={address}")),
+        ],
+    }
+}
+
+fn is_local(address: &str) -> bool {
+    let host = host_of(address);
+    matches!(host, "" | "localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+/// The host of `host:port`, without brackets.
+pub fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
+
+/// The port of `host:port`, or a placeholder.
+pub fn port_of(address: &str) -> &str {
+    match address.rsplit_once(':') {
+        Some((_, port)) if !port.is_empty() => port,
+        _ => "<port>",
+    }
+}

@@ -1,0 +1,100 @@
+//! A finding, and how a rule builds one. Its JSON is part of the released interface.
+
+use jiff::Timestamp;
+use ringmaster_shared::event::Severity;
+use serde::Serialize;
+
+use super::{
+    code::Code,
+    fix::{Fix, Operation},
+};
+
+/// A problem, or one that is about to occur.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    pub code: Code,
+    pub severity: Severity,
+    /// One line, without a full stop.
+    pub title: String,
+    /// Cause and consequences, in a few sentences.
+    pub explanation: String,
+    /// Observations, one line each.
+    pub evidence: Vec<String>,
+    /// What to do, in order.
+    pub fix: Vec<Fix>,
+    pub since: Option<Timestamp>,
+}
+
+impl Finding {
+    /// The first group of suggested commands; the later ones are alternatives.
+    pub fn commands(&self) -> Vec<String> {
+        let steps = self.fix.iter().map(Fix::command);
+        let first = steps.skip_while(Option::is_none);
+        first.map_while(|command| command).collect()
+    }
+
+    /// The suggested commands of the console itself, in order.
+    pub fn operations(&self) -> impl Iterator<Item = &Operation> {
+        self.fix.iter().filter_map(Fix::operation)
+    }
+
+    pub(super) fn new(severity: Severity, code: Code, title: impl Into<String>) -> Self {
+        Self {
+            code,
+            severity,
+            title: title.into(),
+            explanation: String::new(),
+            evidence: Vec::new(),
+            fix: Vec::new(),
+            since: None,
+        }
+    }
+
+    pub(super) fn info(code: Code, title: impl Into<String>) -> Self {
+        Self::new(Severity::Info, code, title)
+    }
+
+    pub(super) fn warning(code: Code, title: impl Into<String>) -> Self {
+        Self::new(Severity::Warning, code, title)
+    }
+
+    pub(super) fn error(code: Code, title: impl Into<String>) -> Self {
+        Self::new(Severity::Error, code, title)
+    }
+
+    pub(super) fn explain(mut self, explanation: impl Into<String>) -> Self {
+        self.explanation = explanation.into();
+        self
+    }
+
+    pub(super) fn evidence(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        self.evidence.extend(lines);
+        self
+    }
+
+    pub(super) fn steps(mut self, steps: impl IntoIterator<Item = Fix>) -> Self {
+        self.fix.extend(steps);
+        self
+    }
+
+    pub(super) fn step(self, step: Fix) -> Self {
+        self.steps([step])
+    }
+
+    pub(super) fn advise(self, text: impl Into<String>) -> Self {
+        self.step(Fix::advice(text))
+    }
+
+    pub(super) fn shell(self, command: impl Into<String>) -> Self {
+        self.step(Fix::shell(command))
+    }
+
+    pub(super) fn since(mut self, since: impl Into<Option<Timestamp>>) -> Self {
+        self.since = since.into();
+        self
+    }
+}
+
+pub(super) fn has_code(found: &[Finding], code: Code) -> bool {
+    found.iter().any(|finding| finding.code == code)
+}

@@ -1,0 +1,195 @@
+//! The steps that fix a finding, as values. They become text only here, and that text is never edited or parsed.
+
+use std::{fmt, path::Path};
+
+use ringmaster_client::admin::Access;
+use ringmaster_shared::id::NodeId;
+use serde::{Serialize, Serializer};
+use strum::EnumCount;
+
+use crate::{
+    format,
+    link::{ENDPOINTS_DEFAULT, LinkView},
+};
+
+/// One step. In JSON it is a string, in which `$ ` marks a command to run as printed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fix {
+    Advice(String),
+    /// A command of another program.
+    Shell(String),
+    /// A command of the console.
+    Run(Operation, Connection),
+}
+
+impl Fix {
+    pub(super) fn advice(text: impl Into<String>) -> Self {
+        Self::Advice(text.into())
+    }
+
+    pub(super) fn shell(command: impl Into<String>) -> Self {
+        Self::Shell(command.into())
+    }
+
+    /// The command line; `None` for advice.
+    pub fn command(&self) -> Option<String> {
+        match self {
+            Self::Advice(_) => None,
+            Self::Shell(command) => Some(command.clone()),
+            Self::Run(operation, connection) => Some(operation.command_line(connection)),
+        }
+    }
+
+    pub fn operation(&self) -> Option<&Operation> {
+        match self {
+            Self::Run(operation, _) => Some(operation),
+            Self::Advice(_) | Self::Shell(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Fix {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Self::Advice(text) => f.write_str(text),
+            Self::Shell(command) => write!(f, "$ {command}"),
+            Self::Run(operation, via) => write!(f, "$ {}", operation.command_line(via)),
+        }
+    }
+}
+
+impl Serialize for Fix {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// Every command of the console that the doctor suggests. A test of the binary parses each of them.
+#[derive(Debug, Clone, PartialEq, Eq, EnumCount)]
+pub enum Operation {
+    /// Open the dashboard on these endpoints.
+    OpenDashboard(Vec<String>),
+    /// Run the doctor on these endpoints.
+    Diagnose(Vec<String>),
+    /// Read a key through this endpoint.
+    ReadCanary(String),
+    ReadSiblings,
+    SaveRing,
+    Repair,
+    AcceptLoss(NodeId),
+    CleanRestart,
+    RestartOutdated,
+    FinishRestart,
+    AbortRestart,
+    Start(Vec<NodeId>),
+    Drain(NodeId),
+    Resume(NodeId),
+    Join(Vec<NodeId>),
+    Remove(NodeId),
+    Replace {
+        dead: NodeId,
+        with: NodeId,
+    },
+    Rebalance,
+    CancelChange,
+    /// Merge the cluster of the `losing` addresses into that of the others.
+    Merge {
+        losing: Vec<String>,
+        into: Vec<String>,
+    },
+}
+
+impl Operation {
+    fn command_line(&self, Connection { endpoint, access }: &Connection) -> String {
+        let mut words = vec!["ringmaster".to_owned()];
+        words.extend(self.arguments());
+        let endpoints = match self {
+            Self::OpenDashboard(all) | Self::Diagnose(all) => Some(all.join(",")),
+            Self::ReadCanary(one) => Some(one.clone()),
+            Self::Merge { .. } => None,
+            _ => endpoint.clone(),
+        };
+        // a CA file implies TLS
+        let needs_scheme = access.https && access.ca_file.is_none();
+        let scheme = if needs_scheme { "https://" } else { "" };
+        words.extend(endpoints.map(|at| format!("--endpoint {scheme}{at}")));
+        let (ca_file, token_file) = access_files(access);
+        words.extend(ca_file.map(|file| format!("--ca-file {file}")));
+        words.extend(token_file.map(|file| format!("--token-file {file}")));
+        if *self == Self::SaveRing {
+            words.push("> ring.json".to_owned());
+        }
+        words.join(" ")
+    }
+
+    /// The verb with its own arguments; the dashboard has none.
+    fn arguments(&self) -> Option<String> {
+        let list = |ids: &[NodeId]| ids.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
+        Some(match self {
+            Self::OpenDashboard(_) => return None,
+            Self::Diagnose(_) => "doctor".to_owned(),
+            Self::ReadCanary(_) => "get ringmaster:canary".to_owned(),
+            Self::ReadSiblings => "get KEY --output json".to_owned(),
+            Self::SaveRing => "ring --output json".to_owned(),
+            Self::Repair => "repair".to_owned(),
+            Self::AcceptLoss(node) => format!("refill {node} --accept-loss"),
+            Self::CleanRestart => "restart --clean".to_owned(),
+            Self::RestartOutdated => "restart --rolling --outdated".to_owned(),
+            Self::FinishRestart => "restart --finish".to_owned(),
+            Self::AbortRestart => "restart --abort".to_owned(),
+            Self::Start(nodes) => format!("start {}", list(nodes)),
+            Self::Drain(node) => format!("drain {node}"),
+            Self::Resume(node) => format!("resume {node}"),
+            Self::Join(nodes) => format!("join {}", list(nodes)),
+            Self::Remove(node) => format!("remove {node}"),
+            Self::Replace { dead, with } => format!("replace {dead} {with}"),
+            Self::Rebalance => "ring plan rebalance".to_owned(),
+            Self::CancelChange => "ring plan cancel".to_owned(),
+            Self::Merge { losing, into } => {
+                let (losing, into) = (losing.join(","), into.join(","));
+                format!("adopt --endpoints {losing} --into {into}")
+            }
+        })
+    }
+}
+
+/// How a suggested command reaches the cluster of this console.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Connection {
+    /// `None` if the default endpoints lead to this cluster.
+    pub endpoint: Option<String>,
+    pub access: Access,
+}
+
+impl Connection {
+    pub(super) fn of(link: &LinkView) -> Self {
+        let named = link.endpoints.iter().filter(|e| !e.learned);
+        let mut named = named.map(|e| &e.address);
+        let is_default = |address: &String| ENDPOINTS_DEFAULT.split(',').any(|d| d == address);
+        let has_default = !link.access.https && named.clone().any(is_default);
+        let endpoint = link.endpoint.as_ref().or_else(|| named.next());
+        Self {
+            endpoint: endpoint.filter(|_| !has_default).cloned(),
+            access: link.access.clone(),
+        }
+    }
+}
+
+/// A request with `curl` and the `access` of this console. `target` is `host:port/path`, and may end in a pipe.
+pub(super) fn curl(access: &Access, options: &[&str], target: &str) -> Fix {
+    let (ca_file, token_file) = access_files(access);
+    let mut words = vec!["curl".to_owned()];
+    words.extend(ca_file.map(|file| format!("--cacert {file}")));
+    // other users can see the arguments of curl, but not what it reads
+    words.extend(token_file.map(|f| format!("-H @<(sed 's/^/Authorization: Bearer /' {f})")));
+    words.extend(options.iter().map(ToString::to_string));
+    let scheme = if access.uses_tls() { "https" } else { "http" };
+    Fix::Shell(format!("{} {scheme}://{target}", words.join(" ")))
+}
+
+/// The CA file and the token file, quoted for a shell. A token is never sent without TLS.
+fn access_files(access: &Access) -> (Option<String>, Option<String>) {
+    let quote = |file: &Path| format::shell_word(&file.to_string_lossy());
+    let token_file = access.token_file.as_deref().filter(|_| access.uses_tls());
+    (access.ca_file.as_deref().map(quote), token_file.map(quote))
+}

@@ -1,0 +1,56 @@
+//! Problems that the connected node reports and no other rule covers, such as those of a later release.
+
+use ringmaster_shared::api::health::{Problem, ProblemCode};
+
+use super::{
+    case::Case,
+    code::Code,
+    finding::{Finding, has_code},
+};
+
+pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    let Some(status) = &case.cluster.status else {
+        return;
+    };
+    let node = &status.value.node;
+    for problem in &status.value.cluster.problems {
+        if is_covered(case, found, problem) {
+            continue;
+        }
+        let title = problem.message.trim_end_matches('.');
+        let explanation = format!("{} reports this with code {}.", node.id, problem.code);
+        let target = format!("{}/api/v1/status | jq .cluster.problems", node.address);
+        let finding = Finding::new(problem.severity, Code::Reported, title)
+            .explain(explanation)
+            .step(case.curl(&["-s"], &target));
+        found.push(finding.since(problem.since));
+    }
+}
+
+fn is_covered(case: &Case, found: &[Finding], problem: &Problem) -> bool {
+    use ProblemCode as P;
+    match problem.known_code() {
+        // their rules also know when there is nothing to report; the header shows an open node
+        Some(
+            P::HintsOwed
+            | P::MemberDead
+            | P::MemberDraining
+            | P::MemberRecovering
+            | P::MemberStopped
+            | P::MemberSuspected
+            | P::NodeDraining
+            | P::OpenToNetwork
+            | P::QuorumLost
+            | P::RingChange,
+        ) => true,
+        Some(P::NodeCandidate) => has_code(found, Code::CandidateWaiting),
+        Some(P::StorageStopped) => has_code(found, Code::StoragePoisoned),
+        // it does not matter while every member answers this console
+        Some(P::MemberUnseen) => {
+            has_code(found, Code::ConsoleSeesOne)
+                || case.ring_members().all(|id| case.answer_of(id).is_some())
+        }
+        // a finding about any other problem has the code of that problem
+        _ => found.iter().any(|f| <&str>::from(f.code) == problem.code),
+    }
+}

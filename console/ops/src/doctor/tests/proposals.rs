@@ -1,0 +1,98 @@
+//! No proposal may reduce what the cluster serves.
+
+use super::*;
+
+/// node-1 is cut off from the two others, which go on; this console reaches all three.
+fn cut_off() -> Scene {
+    let mut scene = fixture::healthy();
+    for other in ["node-2", "node-3"] {
+        fixture::cut(&mut scene.cluster, "node-1", other, 40);
+        fixture::cut(&mut scene.cluster, other, "node-1", 40);
+    }
+    change_status(&mut scene, "node-1", |s| {
+        s.replication.quorum_available = false;
+        s.replication.alive_nodes = 1;
+        s.cluster.membership_digest = "other".to_owned();
+    });
+    let members = scene.cluster.members.as_mut().expect("members");
+    let member = members.value.cluster_members.get_mut(&id("node-1"));
+    member.expect("a member").status = MemberStatus::Dead;
+    scene
+}
+
+#[test]
+fn a_cut_path_is_named_and_nothing_is_restarted() {
+    let scene = cut_off();
+    let found = findings(&scene);
+    let [cut] = &found[..] else {
+        panic!("one cause is one finding: {found:#?}");
+    };
+    assert_eq!((cut.code, cut.severity), (Code::PathCut, Severity::Error));
+    assert_eq!(cut.title, "node-1 is cut off from node-2 and node-3");
+    assert!(
+        cut.explanation.contains("through node-1 are refused"),
+        "{cut:?}"
+    );
+    assert!(
+        cut.evidence[0].contains("localhost:8082 over TCP and UDP"),
+        "{cut:?}"
+    );
+    assert_eq!(cut.operations().next(), None);
+}
+
+#[test]
+fn a_clean_restart_is_proposed_only_while_no_node_serves() {
+    let mut scene = fixture::healthy();
+    for node in ["node-1", "node-2"] {
+        change_status(&mut scene, node, |s| s.replication.alive_nodes = 1);
+    }
+    let split = &findings(&scene)[0];
+    assert_eq!(
+        (split.code, split.operations().next()),
+        (Code::SplitBrain, None)
+    );
+}
+
+/// The others do not answer, so their missing replicas make every request late.
+#[test]
+fn the_last_node_is_never_drained() {
+    let mut scene = fixture::healthy();
+    let slow = Trouble::Slow {
+        what: Latency::Peers,
+        ms: 900,
+        others_ms: 2,
+    };
+    scene.cluster.troubles.insert(id("node-1"), slow);
+    let drains = |scene: &Scene| {
+        let found = findings(scene);
+        let mut all = found.iter().flat_map(|f| f.operations());
+        all.any(|operation| matches!(operation, Operation::Drain(_)))
+    };
+    assert!(drains(&scene), "the others can take over");
+    let take_status = |scene: &mut Scene, node: &str| {
+        let node = scene.cluster.nodes.get_mut(&id(node)).expect("a node");
+        node.status.take()
+    };
+    take_status(&mut scene, "node-3");
+    assert!(drains(&scene), "node-2 can take over");
+    change_status(&mut scene, "node-2", |s| {
+        s.cluster.cluster_id = "7777c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
+    });
+    assert!(!drains(&scene), "node-2 serves another cluster");
+    take_status(&mut scene, "node-2");
+    assert!(!drains(&scene));
+}
+
+#[test]
+fn an_interrupted_upgrade_names_what_is_left() {
+    let mut scene = fixture::healthy();
+    upgrade(&mut scene, "node-1");
+    for node in ["node-2", "node-3"] {
+        change_status(&mut scene, node, |s| s.node.program_replaced = true);
+    }
+    let found = findings(&scene);
+    let left = "An upgrade is unfinished: node-2 and node-3 still run the old program";
+    assert_eq!(found[0].title, left);
+    let operations: Vec<_> = found[0].operations().collect();
+    assert_eq!(operations, [&Operation::RestartOutdated]);
+}

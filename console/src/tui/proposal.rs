@@ -1,0 +1,78 @@
+//! What the dashboard itself can do about a finding. A proposal does the same as the command that the doctor prints.
+
+use ringmaster_ops::{
+    doctor::{Finding, fix::Operation},
+    format::names,
+    merge::Sides,
+    order::NodeOrder,
+    progress::{Job, ProcedureKind},
+};
+use ringmaster_shared::api::ring::Change;
+
+use crate::tui::command::Command;
+
+pub struct Proposal {
+    pub command: Command,
+    /// What it does, for its key.
+    pub label: String,
+}
+
+/// The suggested operations that the dashboard can carry out, in order.
+pub fn proposals(finding: &Finding) -> Vec<Proposal> {
+    finding.operations().filter_map(Proposal::of).collect()
+}
+
+impl Proposal {
+    /// `None` for an operation that only the command line has.
+    pub fn of(operation: &Operation) -> Option<Self> {
+        let order = |order: NodeOrder, nodes: Vec<_>| {
+            let label = format!("{} {}", order.verb(), names(&nodes));
+            (label, Command::Order(order, nodes))
+        };
+        let plan = |what: String, change| (format!("plan to {what}"), Command::Change(change));
+        let (label, command) = match operation.clone() {
+            Operation::CleanRestart => {
+                let kind = ProcedureKind::CleanRestart;
+                let label = format!("preview a {}", kind.title().to_lowercase());
+                (label, Command::Restart(Job::Begin(kind)))
+            }
+            Operation::RestartOutdated => (
+                "continue the upgrade: preview".to_owned(),
+                Command::Restart(Job::Upgrade),
+            ),
+            Operation::FinishRestart => (
+                "take it over and finish it".to_owned(),
+                Command::TakeOver { aborts: false },
+            ),
+            Operation::AbortRestart => (
+                "abort it, so that every node serves".to_owned(),
+                Command::TakeOver { aborts: true },
+            ),
+            Operation::Start(nodes) => order(NodeOrder::Start, nodes),
+            Operation::Drain(node) => order(NodeOrder::Drain { reason: None }, vec![node]),
+            Operation::Resume(node) => order(NodeOrder::Resume { reason: None }, vec![node]),
+            Operation::Join(nodes) => {
+                plan(format!("add {}", names(&nodes)), Change::Join { nodes })
+            }
+            Operation::Remove(node) => plan(format!("remove {node}"), Change::Remove { node }),
+            Operation::Replace { dead, with } => plan(
+                format!("replace {dead} with {with}"),
+                Change::Replace { dead, with },
+            ),
+            Operation::Rebalance => plan("rebalance".to_owned(), Change::Rebalance {}),
+            Operation::CancelChange => plan("cancel the ring change".to_owned(), Change::Cancel {}),
+            Operation::Merge { losing, into } => (
+                format!("plan to merge the cluster of {}", losing.join(", ")),
+                Command::Merge(Sides { losing, into }),
+            ),
+            Operation::OpenDashboard(_)
+            | Operation::Diagnose(_)
+            | Operation::ReadCanary(_)
+            | Operation::ReadSiblings
+            | Operation::SaveRing
+            | Operation::Repair
+            | Operation::AcceptLoss(_) => return None,
+        };
+        Some(Self { command, label })
+    }
+}
