@@ -2,7 +2,7 @@
 
 use crossterm::event::KeyCode;
 
-use crate::tui::chord::Chord::{self, Char, Code};
+use crate::tui::chord::{Chord, Hint};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum ScreenId {
@@ -23,8 +23,8 @@ pub enum ScreenId {
 pub struct Tab {
     pub title: &'static str,
     pub chords: &'static [Chord],
-    /// For the help: the keys and their description, then the command and its description.
-    pub help: [&'static str; 4],
+    pub keys: Hint,
+    pub command: Hint,
 }
 
 impl ScreenId {
@@ -44,7 +44,10 @@ impl ScreenId {
 
     #[rustfmt::skip]
     pub fn tab(self) -> Tab {
-        let tab = |title, chords: &'static [Chord], help| Tab { title, chords, help };
+        use Chord::{Char, Code};
+        let tab = |title, chords: &'static [Chord], [keys, what, usage, about]: [&'static str; 4]| {
+            Tab { title, chords, keys: Hint::new(keys, what), command: Hint::new(usage, about) }
+        };
         match self {
             Self::Overview => tab("Overview", &[Char('1')], ["1", "overview", ":overview", "open a screen"]),
             Self::Members => tab("Members", &[Char('2')], ["2", "members and their views", ":members", "members and their views"]),
@@ -65,12 +68,12 @@ impl ScreenId {
 
     /// The key that opens it.
     pub fn key(self) -> char {
-        self.tab().help[0].chars().next().unwrap_or_default()
+        self.tab().keys.keys.chars().next().unwrap_or_default()
     }
 
     /// The command that opens it.
     pub fn command(self) -> &'static str {
-        self.tab().help[2].trim_start_matches(':')
+        self.tab().command.keys.trim_start_matches(':')
     }
 }
 

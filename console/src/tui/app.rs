@@ -11,7 +11,10 @@ mod update;
 
 use std::collections::VecDeque;
 
-use crate::tui::{context::Context, screen::Screens};
+use crate::tui::{
+    context::Context,
+    screen::{KEYMAP, Screens},
+};
 pub use update::update;
 
 #[derive(Debug, Clone)]
@@ -30,9 +33,12 @@ pub struct App {
 
 impl App {
     pub fn new(ctx: Context) -> Self {
+        let mut screens = Screens::default();
+        // the help screen lies below the registry, so it cannot import the keymap
+        screens.help.keymap = KEYMAP;
         Self {
             ctx,
-            screens: Screens::new(),
+            screens,
             half: None,
             history: VecDeque::new(),
             unanswered: 0,

@@ -123,8 +123,7 @@ const RESTARTS: [(&str, Command); 5] = [
 
 /// The commands for the help screen.
 pub fn help() -> Vec<Hint> {
-    let screens = ScreenId::ALL.into_iter().map(|screen| screen.tab().help);
-    let screens = screens.map(|[.., usage, what]| Hint::new(usage, what));
+    let screens = ScreenId::ALL.into_iter().map(|screen| screen.tab().command);
     let others = SPECS.iter().map(|s| Hint::new(s.usage, s.what));
     screens.chain(others).collect()
 }

@@ -24,8 +24,7 @@ pub const MIN_HEIGHT: u16 = 16;
 
 pub fn draw(frame: &mut Frame, app: &App) {
     let area = frame.area();
-    let cursor = draw_on(frame.buffer_mut(), area, app);
-    if let Some(cursor) = cursor {
+    if let Some(cursor) = draw_on(frame.buffer_mut(), area, app) {
         frame.set_cursor_position(cursor);
     }
 }

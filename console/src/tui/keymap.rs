@@ -78,9 +78,10 @@ static EVERYWHERE: &[Binding] = &[
 ];
 
 fn everywhere() -> impl Iterator<Item = Binding> {
-    let tabs = ScreenId::ALL.into_iter().map(|screen| {
-        let [keys, what, ..] = screen.tab().help;
-        on(screen.tab().chords, Action::Open(screen), (keys, what))
+    let tabs = ScreenId::ALL.into_iter().map(|screen| Binding {
+        chords: screen.tab().chords,
+        action: Action::Open(screen),
+        hint: screen.tab().keys,
     });
     tabs.chain(EVERYWHERE.iter().copied())
 }

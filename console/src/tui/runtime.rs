@@ -72,8 +72,7 @@ pub async fn run(settings: Settings) -> ExitCode {
             return exit::USAGE.into();
         }
     };
-    let entered = Screen::enter();
-    let mut screen = match entered {
+    let mut screen = match Screen::enter() {
         Ok(screen) => screen,
         Err(error) => {
             report!(
@@ -232,10 +231,7 @@ impl Loop {
         screen: &mut Screen,
     ) -> anyhow::Result<Step> {
         match event {
-            Some(Ok(event)) => match input(event) {
-                Some(msg) => self.take(msg, screen),
-                None => Ok(None),
-            },
+            Some(Ok(event)) => input(event).map_or(Ok(None), |msg| self.take(msg, screen)),
             // The terminal is gone.
             Some(Err(_)) | None => Ok(Some(exit::FAILED)),
         }
@@ -243,20 +239,15 @@ impl Loop {
 
     /// Handles queued messages together, so that a burst needs only one draw.
     fn messages(&mut self, first: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
-        let mut next = Some(first);
+        let mut step = self.take(first, screen)?;
         for _ in 0..BATCH {
-            let Some(msg) = next.take() else {
-                break;
-            };
-            if let Some(exit) = self.take(msg, screen)? {
-                return Ok(Some(exit));
+            if step.is_none()
+                && let Ok(msg) = self.messages.try_recv()
+            {
+                step = self.take(msg, screen)?;
             }
-            next = self.messages.try_recv().ok();
         }
-        match next {
-            Some(msg) => self.take(msg, screen),
-            None => Ok(None),
-        }
+        Ok(step)
     }
 
     fn take(&mut self, msg: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
@@ -280,6 +271,7 @@ impl Loop {
     }
 
     fn effect(&mut self, effect: Effect, screen: &mut Screen) -> anyhow::Result<Step> {
+        let (client, sender) = (self.client.clone(), self.sender.clone());
         match effect {
             Effect::Quit => return Ok(Some(exit::OK)),
             Effect::Suspend => screen.suspend()?,
@@ -295,11 +287,9 @@ impl Loop {
                 }
             }
             Effect::Data { endpoint, request } => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks.spawn(operate(client, endpoint, request, sender));
             }
             Effect::Keys { endpoint, request } => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks.spawn(list(client, endpoint, request, sender));
             }
             Effect::Log {
@@ -307,7 +297,6 @@ impl Loop {
                 node,
                 after,
             } => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks.spawn(async move {
                     let answer = client.node(&endpoint).log(after).await;
                     let answer = answer.map_err(|error| error.why().to_owned());
@@ -319,17 +308,14 @@ impl Loop {
                 id,
                 order,
             } => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks
                     .spawn(change(client, endpoint, id, order, sender));
             }
             Effect::Procedure(command) => self.command(command),
             Effect::Order(order, targets) => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks.spawn(give(client, order, targets, sender));
             }
             Effect::PlanMerge(sides) => {
-                let (client, sender) = (self.client.clone(), self.sender.clone());
                 self.tasks.spawn(plan_merge(client, sides, sender));
             }
             Effect::Yank(text) => yank(&mut self.app, screen, &text)?,
@@ -414,11 +400,8 @@ async fn next_event(keys: &mut Option<EventStream>) -> Option<io::Result<Event>>
 
 async fn forward(mut steps: mpsc::Receiver<Progress>, sender: mpsc::Sender<Msg>) {
     while let Some(progress) = steps.recv().await {
-        if sender
-            .send(Msg::Progress(Box::new(progress)))
-            .await
-            .is_err()
-        {
+        let msg = Msg::Progress(Box::new(progress));
+        if sender.send(msg).await.is_err() {
             return;
         }
     }

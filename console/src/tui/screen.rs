@@ -32,54 +32,32 @@ pub const KEYMAP: Keymap = &[
     doctor::KEYS,
 ];
 
-#[derive(Debug, Clone, Default)]
-pub struct Screens {
-    pub overview: overview::Overview,
-    pub members: members::MembersState,
-    pub quorum: quorum::QuorumState,
-    pub ring: ring::RingState,
-    pub data: data::DataState,
-    pub events: events::EventsState,
-    pub procedures: procedures::ProceduresState,
-    pub doctor: doctor::DoctorState,
-    pub log: log::LogState,
-    pub help: help::HelpState,
+macro_rules! screens {
+    ($($id:ident => $field:ident: $state:ty,)*) => {
+        #[derive(Debug, Clone, Default)]
+        pub struct Screens { $(pub $field: $state,)* }
+
+        impl Screens {
+            pub fn get(&self, id: ScreenId) -> &dyn Screen {
+                match id { $(ScreenId::$id => &self.$field,)* }
+            }
+
+            pub fn get_mut(&mut self, id: ScreenId) -> &mut dyn Screen {
+                match id { $(ScreenId::$id => &mut self.$field,)* }
+            }
+        }
+    };
 }
 
-impl Screens {
-    pub fn new() -> Self {
-        let mut screens = Self::default();
-        screens.help.keymap = KEYMAP;
-        screens
-    }
-
-    pub fn get(&self, id: ScreenId) -> &dyn Screen {
-        match id {
-            ScreenId::Overview => &self.overview,
-            ScreenId::Members => &self.members,
-            ScreenId::Quorum => &self.quorum,
-            ScreenId::Ring => &self.ring,
-            ScreenId::Data => &self.data,
-            ScreenId::Events => &self.events,
-            ScreenId::Procedures => &self.procedures,
-            ScreenId::Doctor => &self.doctor,
-            ScreenId::Log => &self.log,
-            ScreenId::Help => &self.help,
-        }
-    }
-
-    pub fn get_mut(&mut self, id: ScreenId) -> &mut dyn Screen {
-        match id {
-            ScreenId::Overview => &mut self.overview,
-            ScreenId::Members => &mut self.members,
-            ScreenId::Quorum => &mut self.quorum,
-            ScreenId::Ring => &mut self.ring,
-            ScreenId::Data => &mut self.data,
-            ScreenId::Events => &mut self.events,
-            ScreenId::Procedures => &mut self.procedures,
-            ScreenId::Doctor => &mut self.doctor,
-            ScreenId::Log => &mut self.log,
-            ScreenId::Help => &mut self.help,
-        }
-    }
+screens! {
+    Overview => overview: overview::Overview,
+    Members => members: members::Members,
+    Quorum => quorum: quorum::Quorum,
+    Ring => ring: ring::Ring,
+    Data => data: data::Data,
+    Events => events: events::Events,
+    Procedures => procedures: procedures::Procedures,
+    Doctor => doctor: doctor::Doctor,
+    Log => log: log::Log,
+    Help => help: help::Help,
 }

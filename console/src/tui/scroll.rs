@@ -32,10 +32,6 @@ impl Scroll {
         self.top = self.top.min(limit).saturating_add_signed(lines).min(limit);
     }
 
-    pub fn first(&mut self) {
-        self.top = 0;
-    }
-
     /// Goes to the first line if `by` is negative, else to the last one.
     pub fn edge(&mut self, by: isize) {
         // The limit is unknown until the first draw.

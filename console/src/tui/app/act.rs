@@ -70,8 +70,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             ctx.open(ScreenId::Ring);
         }
         Command::Node(id) => {
-            let known = rows::all_members(ctx.shown()).iter().any(|r| r.id == id);
-            if !known {
+            if !rows::all_members(ctx.shown()).iter().any(|r| r.id == id) {
                 return Err(format!("unknown node {id}"));
             }
             ctx.table.selected = Some(id);

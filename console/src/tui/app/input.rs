@@ -7,6 +7,7 @@ use tui_input::{Input, InputRequest};
 
 use super::{App, act};
 use crate::tui::{
+    chord::Chord,
     command,
     context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
     screen::data::edit,
@@ -16,22 +17,23 @@ use crate::tui::{
 const HISTORY_MAX: usize = 100;
 
 pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
-    let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
     match key.code {
-        KeyCode::Esc => cancel(app),
-        _ if ctrl_c => cancel(app),
+        _ if is_cancel(key) => cancel(app),
         KeyCode::Enter => enter(app),
         KeyCode::Tab => complete(app),
         KeyCode::Up => recall(app, true),
         KeyCode::Down => recall(app, false),
         _ => {
-            let Some(prompt) = &mut app.ctx.prompt else {
-                return;
-            };
-            edit(&mut prompt.input, key);
+            if let Some(prompt) = &mut app.ctx.prompt {
+                edit(&mut prompt.input, key);
+            }
             changed(app);
         }
     }
+}
+
+fn is_cancel(key: &KeyEvent) -> bool {
+    key.code == KeyCode::Esc || Chord::Ctrl('c').matches(key, None)
 }
 
 /// Closes the prompt and clears its filter or located key.
@@ -100,11 +102,8 @@ fn remember(app: &mut App, line: &str) {
 }
 
 fn recall(app: &mut App, older: bool) {
-    let prompt = app
-        .ctx
-        .prompt
-        .as_mut()
-        .filter(|p| p.kind == PromptKind::Command);
+    let prompt = app.ctx.prompt.as_mut();
+    let prompt = prompt.filter(|p| p.kind == PromptKind::Command);
     let Some((prompt, last)) = prompt.zip(app.history.len().checked_sub(1)) else {
         return;
     };
@@ -123,12 +122,10 @@ fn recall(app: &mut App, older: bool) {
 /// The next line among those that complete what was typed.
 fn complete(app: &mut App) {
     let (nodes, clusters) = (node_ids(app), app.ctx.clusters.clone());
-    let Some(prompt) = &mut app.ctx.prompt else {
+    let prompt = app.ctx.prompt.as_mut();
+    let Some(prompt) = prompt.filter(|p| p.kind == PromptKind::Command) else {
         return;
     };
-    if prompt.kind != PromptKind::Command {
-        return;
-    }
     let line = prompt.input.value().to_owned();
     let typed = prompt.typed.take().unwrap_or_else(|| line.clone());
     let choices = command::completions(&typed, &nodes, &clusters);
@@ -163,9 +160,7 @@ fn changed(app: &mut App) {
         PromptKind::Locate => {
             if let Err(why) = app.screens.ring.locate(&app.ctx, &line) {
                 app.screens.ring.located = None;
-                if !line.is_empty()
-                    && let Some(prompt) = &mut app.ctx.prompt
-                {
+                if let Some(prompt) = app.ctx.prompt.as_mut().filter(|_| !line.is_empty()) {
                     prompt.error = Some(why);
                 }
             }
@@ -174,8 +169,7 @@ fn changed(app: &mut App) {
 }
 
 pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
-    let ctrl_c = key.code == KeyCode::Char('c') && key.modifiers == KeyModifiers::CONTROL;
-    if key.code == KeyCode::Esc || ctrl_c {
+    if is_cancel(key) {
         app.ctx.confirm = None;
         return;
     }
@@ -208,9 +202,8 @@ pub(super) fn confirm_key(app: &mut App, key: &KeyEvent) {
 /// key bindings.
 pub(super) fn paste(app: &mut App, text: &str) {
     if app.ctx.confirm.is_some() {
-        return app
-            .ctx
-            .notify(Tone::Info, "confirmations must be typed, not pasted");
+        let text = "confirmations must be typed, not pasted";
+        return app.ctx.notify(Tone::Info, text);
     }
     let Some(prompt) = &mut app.ctx.prompt else {
         return;
@@ -218,10 +211,8 @@ pub(super) fn paste(app: &mut App, text: &str) {
     let text = text.trim_end();
     if prompt.input.value().len() + text.len() > LINE_MAX {
         let size = ringmaster_ops::format::bytes(LINE_MAX as u64);
-        return app.ctx.notify(
-            Tone::Warning,
-            format!("too long to paste: a line has at most {size}"),
-        );
+        let text = format!("too long to paste: a line has at most {size}");
+        return app.ctx.notify(Tone::Warning, text);
     }
     // as JSON, a value keeps the characters that a line cannot show
     let text = if prompt.kind == PromptKind::Value {
@@ -231,10 +222,8 @@ pub(super) fn paste(app: &mut App, text: &str) {
     };
     if let Some(c) = text.chars().find(|c| is_unsafe_for_terminal(*c)) {
         let code = u32::from(c);
-        return app.ctx.notify(
-            Tone::Warning,
-            format!("not pasted: the text has the invisible character U+{code:04X}"),
-        );
+        let text = format!("not pasted: the text has the invisible character U+{code:04X}");
+        return app.ctx.notify(Tone::Warning, text);
     }
     for c in text.chars() {
         prompt.input.handle(InputRequest::InsertChar(c));

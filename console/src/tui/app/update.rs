@@ -38,9 +38,9 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
         app.screens.get_mut(screen).poll(&mut app.ctx, is_second);
     }
     let effects = std::mem::take(&mut app.ctx.effects);
-    let is_awaited = |effect: &&Effect| {
+    let is_awaited = |e: &&Effect| {
         matches!(
-            effect,
+            e,
             Effect::Data { .. } | Effect::Change { .. } | Effect::Order(..)
         )
     };
@@ -97,11 +97,8 @@ fn second(app: &mut App) {
 }
 
 fn take(ctx: &mut Context, report: Report) {
-    let at = Arrival {
-        now_ms: ctx.now_ms,
-        utc: ctx.utc,
-    };
-    ctx.cluster.apply(report, at);
+    let (now_ms, utc) = (ctx.now_ms, ctx.utc);
+    ctx.cluster.apply(report, Arrival { now_ms, utc });
     if let Some(frozen) = &mut ctx.frozen {
         frozen.held += 1;
     }
@@ -112,13 +109,12 @@ fn link(ctx: &mut Context, view: LinkView) {
     if before.state == ctx.link.state {
         return;
     }
-    let lasted_ms = ctx.link.since_ms.saturating_sub(before.since_ms);
+    let mut lasted_ms = ctx.link.since_ms.saturating_sub(before.since_ms);
     if ctx.link_log.len() == LINK_LOG_MAX {
         ctx.link_log.pop_front();
     }
     let never = before.state == LinkState::Disconnected && before.last_data_ms.is_none();
     let mut from = (!never).then_some(before.state);
-    let mut lasted_ms = lasted_ms;
     // while a cluster restarts, the console tries one node after the other: that is one change
     if lasted_ms < SETTLED_MS
         && let Some(last) = ctx.link_log.pop_back()
@@ -139,11 +135,8 @@ fn link(ctx: &mut Context, view: LinkView) {
         return;
     }
     // the header shows the state as well, so the answer to a key press stays
-    if ctx
-        .toast
-        .as_ref()
-        .is_some_and(|t| ctx.now_ms < t.since_ms + ANSWER_MS)
-    {
+    let toast = ctx.toast.as_ref();
+    if toast.is_some_and(|t| ctx.now_ms < t.since_ms + ANSWER_MS) {
         return;
     }
     let place = ctx.link.endpoint.clone().unwrap_or_default();

@@ -13,9 +13,10 @@ use tui_input::Input;
 pub const LINE_MAX: usize = 8 * 1024;
 
 /// The purpose of the input line.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum PromptKind {
     /// `:`
+    #[default]
     Command,
     /// `/` on a table.
     Filter,
@@ -26,7 +27,7 @@ pub enum PromptKind {
 }
 
 /// The input line at the bottom.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Prompt {
     pub kind: PromptKind,
     pub input: Input,
@@ -45,10 +46,7 @@ impl Prompt {
         Self {
             kind,
             input: Input::new(text.to_owned()),
-            choices: Vec::new(),
-            typed: None,
-            recalled: None,
-            error: None,
+            ..Self::default()
         }
     }
 

@@ -35,7 +35,7 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
 ]};
 
 #[derive(Debug, Clone, Default)]
-pub struct DataState {
+pub struct Data {
     pub list: KeyList,
     /// The selected key, which need not be in the list. Empty without one.
     pub key: String,
@@ -53,9 +53,9 @@ pub struct DataState {
     pub scroll: Scroll,
 }
 
-impl Screen for DataState {
+impl Screen for Data {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
-        let key = self.key.clone();
+        let (key, mut result) = (self.key.clone(), Ok(()));
         match action {
             // single lines and half pages select a key, whole pages scroll its value
             Action::Step(by) if by.abs() >= ctx.page() => self.scroll.by(by),
@@ -67,18 +67,12 @@ impl Screen for DataState {
             Action::PutKey => ctx.ask(PromptKind::Command, "put "),
             Action::Enter => return Some(Command::Data(DataOp::Get { key })),
             Action::DeleteKey => return Some(Command::Data(DataOp::Delete { key, expects: None })),
-            Action::EditKey | Action::EditFile => {
-                let place = if action == Action::EditKey {
-                    EditIn::Prompt
-                } else {
-                    EditIn::Editor
-                };
-                let result = edit::edit(self, ctx, place);
-                ctx.warn_on(result);
-            }
+            Action::EditKey => result = edit::edit(self, ctx, EditIn::Prompt),
+            Action::EditFile => result = edit::edit(self, ctx, EditIn::Editor),
             Action::NextSibling => operation::next_sibling(self, ctx),
             _ => {}
         }
+        ctx.warn_on(result);
         None
     }
 
@@ -103,8 +97,11 @@ impl Screen for DataState {
         has_prefix
     }
 
+    /// The value, or else the key.
     fn selection(&self, _: &Context) -> Option<String> {
-        self.copied()
+        let value = self.read().and_then(|read| self.value(read));
+        let text = value.map_or_else(|| self.key.clone(), |v| v.as_str().to_owned());
+        (!text.is_empty()).then_some(text)
     }
 
     fn set_filter(&mut self, _: &mut Context, text: &str) {

@@ -20,7 +20,7 @@ use crate::tui::{
     theme::Tone,
     widget::{self, Rows},
 };
-pub use state::DoctorState;
+pub use state::Doctor;
 
 /// Lines of evidence, and lines of one of them.
 const EVIDENCE_MAX: usize = 8;
@@ -33,7 +33,7 @@ pub const KEYS: Keys = Keys { topic: "Doctor", screens: &[ScreenId::Doctor], bin
     on(&[Char('t')], Action::Alternative, ("t", "take the other way")),
 ]};
 
-impl Screen for DoctorState {
+impl Screen for Doctor {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         match action {
             Action::Step(by @ (-1 | 1)) | Action::Edge(by) => state::select(self, ctx, by),
@@ -128,7 +128,7 @@ fn draw_list(view: &View, buf: &mut Buffer, rows: &mut Rows, (selected, room): (
 
 fn draw_details(
     view: &View,
-    state: &DoctorState,
+    state: &Doctor,
     buf: &mut Buffer,
     area: Rect,
     lines: Vec<Line<'static>>,

@@ -38,7 +38,7 @@ pub const KEYS: Keys = Keys { topic: "Events", screens: &[ScreenId::Events], bin
 ]};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct EventsState {
+pub struct Events {
     filter: String,
     /// Only events at least this severe.
     least: Option<Severity>,
@@ -46,7 +46,7 @@ pub struct EventsState {
     back: usize,
 }
 
-impl Screen for EventsState {
+impl Screen for Events {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         match action {
             Action::Step(by) | Action::Edge(by) => {
@@ -117,7 +117,7 @@ impl Screen for EventsState {
     }
 }
 
-fn title(view: &View, state: &EventsState, shown: usize, back: usize) -> String {
+fn title(view: &View, state: &Events, shown: usize, back: usize) -> String {
     let all = entries(view).len();
     let mut parts = vec![if shown < all {
         let all = format::count(all as u64);
@@ -279,7 +279,7 @@ fn folded<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Entry> {
     merged(events).into_iter().map(entry).collect()
 }
 
-fn filtered(view: &View, state: &EventsState) -> Vec<Entry> {
+fn filtered(view: &View, state: &Events) -> Vec<Entry> {
     let filter = Filter::parse(&state.filter);
     let mut entries = entries(view);
     entries.retain(|e| {

@@ -16,12 +16,12 @@ use crate::tui::{
 };
 
 #[derive(Debug, Clone, Default)]
-pub struct HelpState {
+pub struct Help {
     pub keymap: Keymap,
     scroll: Scroll,
 }
 
-impl Screen for HelpState {
+impl Screen for Help {
     fn act(&mut self, _: &mut Context, action: Action) -> Option<Command> {
         match action {
             Action::Step(by) => self.scroll.by(by),

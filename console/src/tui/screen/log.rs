@@ -35,7 +35,7 @@ pub const KEYS: Keys = Keys { topic: "Log", screens: &[ScreenId::Log], bindings:
 ]};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LogState {
+pub struct Log {
     filter: String,
     /// Only lines at least this grave.
     least: Option<LogLevel>,
@@ -45,7 +45,7 @@ pub struct LogState {
     followed: Option<NodeId>,
 }
 
-impl Screen for LogState {
+impl Screen for Log {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         let node = logged_node(ctx);
         match action {
@@ -159,7 +159,7 @@ fn read(ctx: &Context, node: NodeId) -> Option<Effect> {
     })
 }
 
-fn title(view: &View, state: &LogState, log: &NodeLog, shown: usize, back: usize) -> String {
+fn title(view: &View, state: &Log, log: &NodeLog, shown: usize, back: usize) -> String {
     let all = log.lines.len();
     let mut parts = vec![if shown < all {
         format!("{} of {}", shown, format::plural(all, "line"))
@@ -185,7 +185,7 @@ fn title(view: &View, state: &LogState, log: &NodeLog, shown: usize, back: usize
 }
 
 /// Up to the moment that is shown, oldest first.
-fn filtered<'a>(view: &View, state: &LogState, log: &'a NodeLog) -> Vec<&'a LogLine> {
+fn filtered<'a>(view: &View, state: &Log, log: &'a NodeLog) -> Vec<&'a LogLine> {
     let filter = Filter::parse(&state.filter);
     let until = view.ctx.moment.map(|moment| time_of(moment + 1));
     let lines = log.lines.iter().filter(|line| {

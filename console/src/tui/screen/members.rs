@@ -92,7 +92,7 @@ pub const DOWN_NODE: Footer = &[
 pub const MATRIX: Footer = &[MOVE, (Action::Matrix, "w", "table"), BACK];
 
 #[derive(Debug, Clone, Default)]
-pub struct MembersState {
+pub struct Members {
     /// The node whose details are open.
     pub open: Option<NodeId>,
     /// Whether the matrix of membership views is full screen.
@@ -102,7 +102,7 @@ pub struct MembersState {
     columns: Scroll,
 }
 
-impl Screen for MembersState {
+impl Screen for Members {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         match action {
             Action::Step(by) if self.matrix => self.rows.by(by),

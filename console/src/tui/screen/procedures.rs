@@ -51,7 +51,7 @@ pub const ELSEWHERE: Footer = &[
 pub const CHANGING: Footer = &[(Action::Cancel, "c", "cancel"), BACK];
 
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct ProceduresState {
+pub struct Procedures {
     /// Row of the menu.
     pub selected: usize,
     /// The open preview of a restart.
@@ -83,7 +83,7 @@ impl MenuEntry {
     }
 }
 
-impl Screen for ProceduresState {
+impl Screen for Procedures {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         match action {
             Action::Step(by) | Action::Edge(by) => self.step(ctx, by),
@@ -156,7 +156,7 @@ impl Screen for ProceduresState {
     }
 }
 
-impl ProceduresState {
+impl Procedures {
     /// Closes the preview, the plan and the choice that cover the progress.
     pub fn close_plans(&mut self) {
         self.preview = None;
@@ -182,8 +182,7 @@ impl ProceduresState {
 
     /// The selected entry of the menu.
     pub fn entry(&self) -> MenuEntry {
-        let last = MenuEntry::all().last();
-        let chosen = MenuEntry::all().nth(self.selected).or(last);
+        let chosen = MenuEntry::all().nth(self.selected);
         chosen.unwrap_or(MenuEntry::Restart(ProcedureKind::RollingRestart))
     }
 

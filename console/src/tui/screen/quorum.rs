@@ -43,12 +43,12 @@ pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quo
 ]};
 
 #[derive(Debug, Clone, Default)]
-pub struct QuorumState {
+pub struct Quorum {
     /// The partition under the cursor.
     cursor: u16,
 }
 
-impl Screen for QuorumState {
+impl Screen for Quorum {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         let row = isize::from(partitions_per_row(ctx.size.0).cast_signed());
         let by = match action {
@@ -79,7 +79,7 @@ fn partitions_per_row(columns: u16) -> u16 {
     if columns >= 72 { 64 } else { 32 }
 }
 
-fn draw(view: &View, state: &QuorumState, buf: &mut Buffer, area: Rect) {
+fn draw(view: &View, state: &Quorum, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let fresh = view.fresh(view.cluster.ring.as_ref());
@@ -160,7 +160,7 @@ fn draw_counts(view: &View, counts: PartitionCounts, buf: &mut Buffer, rows: &mu
 }
 
 /// One cell per partition with its number of live replicas.
-fn draw_grid(view: &View, state: &QuorumState, buf: &mut Buffer, rows: &mut Rows) {
+fn draw_grid(view: &View, state: &Quorum, buf: &mut Buffer, rows: &mut Rows) {
     let theme = &view.theme;
     let parts = &view.ring.parts;
     let per_row = usize::from(partitions_per_row(rows.rest().width));
@@ -182,7 +182,7 @@ fn draw_grid(view: &View, state: &QuorumState, buf: &mut Buffer, rows: &mut Rows
     }
 }
 
-fn cursor_line(view: &View, state: &QuorumState) -> Line<'static> {
+fn cursor_line(view: &View, state: &Quorum) -> Line<'static> {
     let theme = &view.theme;
     let cursor = usize::from(state.cursor);
     let Some(part) = view.ring.parts.get(cursor) else {

@@ -61,7 +61,7 @@ pub const HIGHLIGHT_KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[Scr
 ]};
 
 #[derive(Debug, Clone, Default)]
-pub struct RingState {
+pub struct Ring {
     /// The partition under the cursor.
     pub cursor: PartitionId,
     pub located: Option<Located>,
@@ -75,7 +75,7 @@ pub struct Located {
     pub partition: PartitionId,
 }
 
-impl Screen for RingState {
+impl Screen for Ring {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         let count = ctx.partitions();
         match action {
@@ -156,7 +156,7 @@ impl Screen for RingState {
     }
 }
 
-impl RingState {
+impl Ring {
     pub fn locate(&mut self, ctx: &Context, text: &str) -> Result<(), String> {
         let key = Key::new(text).map_err(|e| e.to_string())?;
         let partitions = ctx.partitions();
@@ -219,7 +219,7 @@ fn title(view: &View) -> String {
 }
 
 /// The partition of the located key, otherwise the one under the cursor.
-fn marked(state: &RingState) -> u16 {
+fn marked(state: &Ring) -> u16 {
     let located = state.located.as_ref();
     located.map_or(state.cursor, |l| l.partition)
 }
@@ -279,7 +279,7 @@ pub(super) fn draw_circle(view: &View, buf: &mut Buffer, area: Rect, marked: Opt
 }
 
 /// Right of the circle: the ownership table, the marked partition, and the legend.
-fn draw_beside(view: &View, state: &RingState, buf: &mut Buffer, area: Rect) {
+fn draw_beside(view: &View, state: &Ring, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     rows.skip(1);
@@ -307,7 +307,7 @@ fn draw_beside(view: &View, state: &RingState, buf: &mut Buffer, area: Rect) {
 }
 
 /// The marked key or partition, its hash, and its replicas.
-fn cursor_lines(view: &View, state: &RingState) -> Vec<Line<'static>> {
+fn cursor_lines(view: &View, state: &Ring) -> Vec<Line<'static>> {
     let theme = &view.theme;
     let at = marked(state);
     let Some(part) = view.ring.parts.get(usize::from(at)) else {
@@ -335,7 +335,7 @@ fn cursor_lines(view: &View, state: &RingState) -> Vec<Line<'static>> {
     vec![head, list]
 }
 
-fn draw_strip(view: &View, state: &RingState, buf: &mut Buffer, rows: &mut Rows) {
+fn draw_strip(view: &View, state: &Ring, buf: &mut Buffer, rows: &mut Rows) {
     const LABELS: [&str; 5] = ["first", "second", "third", "fourth", "fifth"];
     let width = usize::from(rows.rest().width).saturating_sub(13);
     let ranks: Vec<(usize, &str)> = LABELS

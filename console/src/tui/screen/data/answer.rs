@@ -16,7 +16,7 @@ use ringmaster_shared::{
 };
 use serde_json::Value;
 
-use super::{DataState, FailedWrite};
+use super::{Data, FailedWrite};
 use crate::tui::{
     message::{DataAnswer, DataFailure, DataOp, DataOutcome},
     theme::Tone,
@@ -36,7 +36,7 @@ struct Text<'a> {
     sibling: usize,
 }
 
-pub fn draw(view: &View, data: &DataState, answer: &DataAnswer, buf: &mut Buffer, area: Rect) {
+pub fn draw(view: &View, data: &Data, answer: &DataAnswer, buf: &mut Buffer, area: Rect) {
     let mut text = Text {
         view,
         width: usize::from(area.width).saturating_sub(2),

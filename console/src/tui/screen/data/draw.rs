@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ringmaster_ops::format;
 
-use super::{DataLine, DataState, answer, key_list::KEYS_MAX};
+use super::{Data, DataLine, answer, key_list::KEYS_MAX};
 use crate::tui::{
     context,
     theme::Tone,
@@ -20,7 +20,7 @@ use crate::tui::{
 /// Operations below the value.
 const HISTORY_MAX: u16 = 4;
 
-pub fn draw(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
+pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     let log = data.log.len() as u16;
     let history = match log.min(HISTORY_MAX) {
         // with its heading, and an empty line above
@@ -36,7 +36,7 @@ pub fn draw(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
     draw_log(view, data, buf, below);
 }
 
-fn draw_keys(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
+fn draw_keys(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let list = &data.list;
     let mut rows = Rows::new(area);
@@ -92,7 +92,7 @@ fn draw_keys(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
     }
 }
 
-fn draw_details(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
+fn draw_details(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let shown = data.displayed();
@@ -162,7 +162,7 @@ fn draw_intro(view: &View, buf: &mut Buffer, rows: &mut Rows) {
     }
 }
 
-fn draw_log(view: &View, data: &DataState, buf: &mut Buffer, area: Rect) {
+fn draw_log(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     if area.height < 3 {
         return;

@@ -6,7 +6,7 @@ use ringmaster_ops::format;
 use ringmaster_shared::json_text::{JsonText, compact, pretty};
 
 use super::{
-    DataState, Edit, EditIn, FailedWrite,
+    Data, Edit, EditIn, FailedWrite,
     operation::{check_idle, send},
 };
 use crate::tui::{
@@ -14,7 +14,7 @@ use crate::tui::{
     message::{DataAnswer, DataOp, DataOutcome, Effect},
 };
 
-impl DataState {
+impl Data {
     /// Whether the version that an edit would replace is known.
     pub fn can_edit(&self) -> bool {
         let displayed = self.displayed();
@@ -27,7 +27,7 @@ impl DataState {
 
 /// Opens the displayed value. A key that is not displayed is read first; an operation on its way is
 /// awaited.
-pub fn edit(data: &mut DataState, ctx: &mut Context, place: EditIn) -> Result<(), String> {
+pub fn edit(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), String> {
     if data.key.is_empty() {
         ctx.ask(PromptKind::Command, "put ");
         return Ok(());
@@ -51,7 +51,7 @@ pub fn edit(data: &mut DataState, ctx: &mut Context, place: EditIn) -> Result<()
     Ok(())
 }
 
-pub fn open_value(data: &mut DataState, ctx: &mut Context, place: EditIn) -> Result<(), String> {
+pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), String> {
     let displayed = data.displayed().map(|a| &a.answer);
     let stored = match displayed.map(|answer| &answer.result) {
         Some(Ok(DataOutcome::Read(read))) => data.value(read),
@@ -109,7 +109,7 @@ fn is_raw(value: &JsonText) -> bool {
 
 /// Takes the text that the editor left. The cluster data may have become stale while it was open; the
 /// condition of the write protects newer versions.
-pub fn edited(data: &mut DataState, ctx: &mut Context, result: Result<Option<String>, String>) {
+pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>, String>) {
     let Some(edit) = data.edit.clone() else {
         return;
     };
@@ -142,7 +142,7 @@ pub fn one_line(json: &str) -> String {
     format::printable(&json.replace(['\n', '\r', '\t'], " "))
 }
 
-pub fn write_value(data: &mut DataState, ctx: &mut Context, text: &str) -> Result<(), String> {
+pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
     let Some(Edit { key, expects, .. }) = data.edit.clone() else {
         return Ok(());
     };

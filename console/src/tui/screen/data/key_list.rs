@@ -3,7 +3,7 @@
 use ringmaster_ops::link::LinkState;
 use ringmaster_shared::api::data::ListResponse;
 
-use super::DataState;
+use super::Data;
 use crate::tui::{
     action::ScreenId,
     context::Context,
@@ -95,7 +95,7 @@ impl KeyList {
 }
 
 /// The request for the next page, if the operator is close to the end of the list.
-pub fn next_page(data: &mut DataState, ctx: &mut Context) -> Option<Effect> {
+pub fn next_page(data: &mut Data, ctx: &mut Context) -> Option<Effect> {
     let list = &data.list;
     let endpoint = ctx.link.target().ok()?;
     if ctx.screen != ScreenId::Data
@@ -121,7 +121,7 @@ pub fn next_page(data: &mut DataState, ctx: &mut Context) -> Option<Effect> {
     Some(Effect::Keys { endpoint, request })
 }
 
-pub fn page(data: &mut DataState, ctx: &Context, id: u64, result: Result<ListResponse, String>) {
+pub fn page(data: &mut Data, ctx: &Context, id: u64, result: Result<ListResponse, String>) {
     let list = &mut data.list;
     if list.awaited != Some(id) {
         return;

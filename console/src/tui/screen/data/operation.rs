@@ -13,7 +13,7 @@ use ringmaster_shared::{
     key::Key,
 };
 
-use super::{Answered, DataLine, DataState, FailedWrite, InFlight, edit};
+use super::{Answered, Data, DataLine, FailedWrite, InFlight, edit};
 use crate::tui::{
     action::ScreenId,
     context::{Confirm, ConfirmAction, Context, Tone},
@@ -25,14 +25,14 @@ const FAILED_MAX: usize = 16;
 /// Operations kept in the history.
 const LOG_MAX: usize = 50;
 
-impl DataState {
+impl Data {
     /// The last answer, if it is about the selected key.
     pub fn displayed(&self) -> Option<&Answered> {
         let answered = self.answer.as_ref()?;
         (answered.answer.op.key() == self.key).then_some(answered)
     }
 
-    fn read(&self) -> Option<&ReadResponse> {
+    pub fn read(&self) -> Option<&ReadResponse> {
         match &self.displayed()?.answer.result {
             Ok(DataOutcome::Read(read)) => Some(read),
             _ => None,
@@ -99,13 +99,6 @@ impl DataState {
         }
     }
 
-    /// The text for the clipboard: the value, or else the key.
-    pub fn copied(&self) -> Option<String> {
-        let value = self.read().and_then(|read| self.value(read));
-        let text = value.map_or_else(|| self.key.clone(), |v| v.as_str().to_owned());
-        (!text.is_empty()).then_some(text)
-    }
-
     /// Lists only keys with this prefix, and selects one of them.
     pub fn set_prefix(&mut self, prefix: &str) {
         self.list.set_prefix(prefix);
@@ -126,23 +119,23 @@ impl DataState {
     fn select(&mut self, key: &str) {
         key.clone_into(&mut self.key);
         self.sibling = 0;
-        self.scroll.first();
+        self.scroll.top = 0;
     }
 }
 
-pub fn next_sibling(data: &mut DataState, ctx: &mut Context) {
+pub fn next_sibling(data: &mut Data, ctx: &mut Context) {
     let siblings = data.read().and_then(|read| read.siblings.as_ref());
     match siblings.map(Vec::len) {
         Some(count) => {
             data.sibling = (data.sibling + 1) % count.max(1);
-            data.scroll.first();
+            data.scroll.top = 0;
         }
         None => ctx.notify(Tone::Info, "the key has no siblings"),
     }
 }
 
 /// Begins a typed operation. A delete asks first.
-pub fn begin(data: &mut DataState, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
+pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
     if op.is_write() {
         ctx.may_write()?;
     }
@@ -183,7 +176,7 @@ pub fn begin(data: &mut DataState, ctx: &mut Context, mut op: DataOp) -> Result<
     send(data, ctx, op)
 }
 
-pub fn check_idle(data: &DataState) -> Result<(), String> {
+pub fn check_idle(data: &Data) -> Result<(), String> {
     match &data.in_flight {
         Some(flight) => Err(format!("still waiting for {}", flight.request.op.verb())),
         None => Ok(()),
@@ -200,7 +193,7 @@ fn key_replicas(ctx: &Context, key: &str) -> String {
     names.unwrap_or_else(|| "all its replicas".to_owned())
 }
 
-pub fn send(data: &mut DataState, ctx: &mut Context, op: DataOp) -> Result<(), String> {
+pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
     let id = ctx.next_request();
     data.select(op.key());
@@ -214,7 +207,7 @@ pub fn send(data: &mut DataState, ctx: &mut Context, op: DataOp) -> Result<(), S
     Ok(())
 }
 
-pub fn answered(data: &mut DataState, ctx: &mut Context, answer: DataAnswer) {
+pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     let awaited = data.in_flight.take_if(|f| f.request.id == answer.id);
     let Some(InFlight { edits, .. }) = awaited else {
         return;
@@ -246,7 +239,7 @@ pub fn answered(data: &mut DataState, ctx: &mut Context, answer: DataAnswer) {
     if !is_selected {
         return;
     }
-    data.scroll.first();
+    data.scroll.top = 0;
     if is_conflict {
         // both versions are shown
         let key = data.key.clone();
@@ -296,7 +289,7 @@ fn summary(answer: &DataAnswer) -> (Tone, String) {
 }
 
 /// Takes the result of a later comparison of the replicas.
-pub fn compared(data: &mut DataState, id: u64, replicas: ReplicasResponse) {
+pub fn compared(data: &mut Data, id: u64, replicas: ReplicasResponse) {
     if let Some(answered) = &mut data.answer
         && answered.answer.id == id
     {

@@ -10,14 +10,14 @@ use crate::tui::{
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct DoctorState {
+pub struct Doctor {
     /// Code and title of the selected finding; `None`: the first one.
     selected: Option<(Code, String)>,
     /// Scroll position of its details.
     pub details: Scroll,
 }
 
-impl DoctorState {
+impl Doctor {
     /// The index of the selected finding. One whose title has changed is found by its code.
     pub fn position(&self, findings: &[Finding]) -> usize {
         let Some((code, title)) = &self.selected else {
@@ -36,7 +36,7 @@ fn findings(ctx: &Context) -> Vec<Finding> {
     diagnose(ctx.shown(), &ctx.link, ctx.now_ms, ctx.utc)
 }
 
-pub fn select(state: &mut DoctorState, ctx: &Context, by: isize) {
+pub fn select(state: &mut Doctor, ctx: &Context, by: isize) {
     let findings = findings(ctx);
     let Some(last) = findings.len().checked_sub(1) else {
         return;
@@ -52,7 +52,7 @@ pub fn select(state: &mut DoctorState, ctx: &Context, by: isize) {
 }
 
 /// The proposal with this index of the selected finding. Without one, it notifies the operator.
-pub fn proposal(state: &DoctorState, ctx: &mut Context, which: usize) -> Option<Command> {
+pub fn proposal(state: &Doctor, ctx: &mut Context, which: usize) -> Option<Command> {
     let findings = findings(ctx);
     let finding = findings.get(state.position(&findings))?;
     let proposal = proposals(finding).into_iter().nth(which);
@@ -68,7 +68,7 @@ pub fn proposal(state: &DoctorState, ctx: &mut Context, which: usize) -> Option<
 }
 
 /// The commands of the selected finding, one a line.
-pub fn commands(state: &DoctorState, ctx: &Context) -> Option<String> {
+pub fn commands(state: &Doctor, ctx: &Context) -> Option<String> {
     let findings = findings(ctx);
     let finding = findings.get(state.position(&findings))?;
     let commands = finding.commands();

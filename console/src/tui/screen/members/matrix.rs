@@ -12,7 +12,7 @@ use ringmaster_ops::format;
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 
 use super::{
-    MembersState,
+    Members,
     views::{Cell, Matrix},
 };
 use crate::tui::{
@@ -32,7 +32,7 @@ struct Labels {
     words: bool,
 }
 
-pub fn draw(view: &View, state: &MembersState, buf: &mut Buffer, area: Rect, whole: bool) {
+pub fn draw(view: &View, state: &Members, buf: &mut Buffer, area: Rect, whole: bool) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let fresh = view.fresh(view.cluster.observations.as_ref());

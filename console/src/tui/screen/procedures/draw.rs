@@ -17,7 +17,7 @@ use ringmaster_ops::{
     progress::{Preview, ProcedureKind, Progress, StepState},
 };
 
-use super::{MenuEntry, ProceduresState};
+use super::{MenuEntry, Procedures};
 use crate::tui::{
     action::ScreenId,
     theme::Tone,
@@ -26,7 +26,7 @@ use crate::tui::{
 };
 use step::draw_step;
 
-pub fn draw(view: &View, state: &ProceduresState, buf: &mut Buffer, area: Rect) {
+pub fn draw(view: &View, state: &Procedures, buf: &mut Buffer, area: Rect) {
     if let Some(planned) = &state.change.plan {
         change::draw_plan(view, state, planned, buf, area);
         return;
@@ -54,7 +54,7 @@ pub fn draw(view: &View, state: &ProceduresState, buf: &mut Buffer, area: Rect) 
 /// Minimum height for a menu with gaps and all explanations.
 const TALL: u16 = 20;
 
-fn draw_menu(view: &View, state: &ProceduresState, buf: &mut Buffer, area: Rect) {
+fn draw_menu(view: &View, state: &Procedures, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     if let Some(asked) = &state.change.asked {
@@ -109,7 +109,7 @@ fn draw_menu(view: &View, state: &ProceduresState, buf: &mut Buffer, area: Rect)
 
 fn draw_entry(
     view: &View,
-    state: &ProceduresState,
+    state: &Procedures,
     entry: MenuEntry,
     wide: usize,
     buf: &mut Buffer,
@@ -169,13 +169,7 @@ fn about(kind: ProcedureKind) -> &'static str {
     }
 }
 
-fn draw_preview(
-    view: &View,
-    state: &ProceduresState,
-    preview: &Preview,
-    buf: &mut Buffer,
-    area: Rect,
-) {
+fn draw_preview(view: &View, state: &Procedures, preview: &Preview, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let title = preview.job.kind().title();
@@ -245,7 +239,7 @@ fn draw_preview(
 
 fn draw_progress(
     view: &View,
-    state: &ProceduresState,
+    state: &Procedures,
     progress: &Progress,
     buf: &mut Buffer,
     area: Rect,
@@ -371,7 +365,7 @@ const LOG_ROWS_MAX: usize = 20;
 
 fn draw_log(
     view: &View,
-    state: &ProceduresState,
+    state: &Procedures,
     progress: &Progress,
     buf: &mut Buffer,
     rows: &mut Rows,

@@ -6,14 +6,14 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::id::NodeId;
 
-use super::{ProceduresState, takeover};
+use super::{Procedures, takeover};
 use crate::tui::{
     context::{Confirm, ConfirmAction, Context, Tone},
     message::Effect,
     scroll::Scroll,
 };
 
-pub fn preview(state: &mut ProceduresState, ctx: &Context, job: &Job) {
+pub fn preview(state: &mut Procedures, ctx: &Context, job: &Job) {
     let at = ProcedureKind::ALL.iter().position(|k| *k == job.kind());
     state.selected = at.unwrap_or(0);
     state.close_plans();
@@ -24,7 +24,7 @@ fn preview_now(ctx: &Context, job: &Job) -> Preview {
     procedure::plan::preview(job, &ctx.cluster, &ctx.link.endpoints, ctx.now_ms)
 }
 
-pub fn confirm(state: &mut ProceduresState, ctx: &mut Context) {
+pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     let Some(preview) = state.preview.clone() else {
         return;
     };
@@ -42,14 +42,13 @@ pub fn confirm(state: &mut ProceduresState, ctx: &mut Context) {
     }
     let (count, kind) = (preview.nodes.len(), preview.job.kind());
     let title = format!("{} of {count} nodes", kind.title());
-    let effects = preview.effects.clone();
     // names the restart, because a clean restart refuses writes and a rolling one does not
     let expected = format!("{} {count} nodes", kind.title().to_lowercase());
     let action = ConfirmAction::Procedure {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),
     };
-    ctx.confirm = Some(Confirm::new(action, title, effects, expected));
+    ctx.confirm = Some(Confirm::new(action, title, preview.effects, expected));
 }
 
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
@@ -65,7 +64,7 @@ fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
 
 /// Starts the confirmed restart if it is still valid; the dialog shows an error.
 pub fn confirmed(
-    state: &mut ProceduresState,
+    state: &mut Procedures,
     ctx: &mut Context,
     job: Job,
     agreed: Vec<Target>,

@@ -22,7 +22,7 @@ use ringmaster_shared::{
     topology::Step,
 };
 
-use super::ProceduresState;
+use super::Procedures;
 use crate::tui::{
     action::ScreenId,
     context::{Confirm, ConfirmAction, Context, Tone},
@@ -114,21 +114,20 @@ fn epoch(ctx: &Context) -> Option<Epoch> {
 }
 
 /// Whether the displayed plan can be applied.
-pub fn can_apply_plan(state: &ProceduresState, ctx: &Context) -> bool {
+pub fn can_apply_plan(state: &Procedures, ctx: &Context) -> bool {
     let planned = state.change.plan.as_ref();
     let plan = planned.and_then(|p| p.result.as_ref().ok());
     plan.is_some_and(|p| p.obstacles.is_empty() && epoch(ctx) == Some(p.base_epoch))
 }
 
 /// Opens the list of possible changes; rebalance and cancel have no choices and are planned at once.
-pub fn choose(state: &mut ProceduresState, ctx: &mut Context, verb: ChangeVerb) {
+pub fn choose(state: &mut Procedures, ctx: &mut Context, verb: ChangeVerb) {
     let choices = change::choices(verb, &ctx.cluster);
     state.change.plan = None;
     match choices.as_slice() {
         [] => ctx.notify(Tone::Info, change::nothing_for(verb, &ctx.cluster)),
         [only] if matches!(verb, ChangeVerb::Rebalance | ChangeVerb::Cancel) => {
-            let only = only.clone();
-            plan(state, ctx, only);
+            plan(state, ctx, only.clone());
         }
         _ => {
             state.change.choosing = Some(Choosing {
@@ -141,7 +140,7 @@ pub fn choose(state: &mut ProceduresState, ctx: &mut Context, verb: ChangeVerb) 
 }
 
 /// Plans to remove a dead node, or offers candidates that can replace it.
-pub fn take_out_dead(state: &mut ProceduresState, ctx: &mut Context, node: NodeId) {
+pub fn take_out_dead(state: &mut Procedures, ctx: &mut Context, node: NodeId) {
     let mut choices = change::choices(ChangeVerb::Replace, &ctx.cluster);
     choices.retain(|c| matches!(c, Change::Replace { dead, .. } if *dead == node));
     let remove = Change::Remove { node };
@@ -159,7 +158,7 @@ pub fn take_out_dead(state: &mut ProceduresState, ctx: &mut Context, node: NodeI
 }
 
 /// Plans the selected change.
-pub fn chosen(state: &mut ProceduresState, ctx: &mut Context) {
+pub fn chosen(state: &mut Procedures, ctx: &mut Context) {
     let choosing = state.change.choosing.as_ref();
     if let Some(change) = choosing.and_then(|c| c.choices.get(c.selected).cloned()) {
         plan(state, ctx, change);
@@ -167,14 +166,14 @@ pub fn chosen(state: &mut ProceduresState, ctx: &mut Context) {
 }
 
 /// Requests a plan from the daemon. Planning changes nothing, so a read-only console may do it.
-pub fn plan(state: &mut ProceduresState, ctx: &mut Context, change: Change) {
+pub fn plan(state: &mut Procedures, ctx: &mut Context, change: Change) {
     ctx.open(ScreenId::Procedures);
     state.preview = None;
     state.scroll = Scroll::default();
     ask(state, ctx, ChangeRequest::Plan(change));
 }
 
-fn ask(state: &mut ProceduresState, ctx: &mut Context, order: ChangeRequest) {
+fn ask(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest) {
     let target = match ctx.link.state {
         LinkState::Disconnected => Err("refused: disconnected from every endpoint"),
         LinkState::Connected | LinkState::Fallback => ctx.link.target(),
@@ -197,7 +196,7 @@ fn ask(state: &mut ProceduresState, ctx: &mut Context, order: ChangeRequest) {
 }
 
 /// Handles Enter on a plan: opens the confirmation, or plans again if the plan cannot be applied.
-pub fn confirm(state: &mut ProceduresState, ctx: &mut Context) {
+pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     if state.change.asked.is_some() {
         return;
     }
@@ -230,18 +229,16 @@ pub fn confirm(state: &mut ProceduresState, ctx: &mut Context) {
 }
 
 /// Plans again because the ring has moved on to another epoch.
-fn replan(state: &mut ProceduresState, ctx: &mut Context, change: &Change) {
+fn replan(state: &mut Procedures, ctx: &mut Context, change: &Change) {
     let now = epoch(ctx).map_or("another epoch".to_owned(), |e| format!("epoch {e}"));
-    ctx.notify(
-        Tone::Warning,
-        format!("the ring has moved on to {now}: nothing was changed, planning again"),
-    );
+    let text = format!("the ring has moved on to {now}: nothing was changed, planning again");
+    ctx.notify(Tone::Warning, text);
     ask(state, ctx, ChangeRequest::Plan(change.clone()));
 }
 
 /// Applies the confirmed plan; the dialog shows an error.
 pub fn confirmed(
-    state: &mut ProceduresState,
+    state: &mut Procedures,
     ctx: &mut Context,
     change: &Change,
     plan_id: &str,
@@ -258,7 +255,7 @@ pub fn confirmed(
 }
 
 /// Handles the daemon's answer to a plan or apply request.
-pub fn answered(state: &mut ProceduresState, ctx: &mut Context, answer: ChangeAnswer) {
+pub fn answered(state: &mut Procedures, ctx: &mut Context, answer: ChangeAnswer) {
     let Some(asked) = state.change.asked.take_if(|asked| asked.id == answer.id) else {
         return;
     };
@@ -286,7 +283,7 @@ pub fn answered(state: &mut ProceduresState, ctx: &mut Context, answer: ChangeAn
 }
 
 fn planned(
-    state: &mut ProceduresState,
+    state: &mut Procedures,
     ctx: &Context,
     change: Change,
     result: Result<PlanResponse, String>,
@@ -310,12 +307,7 @@ fn planned(
     });
 }
 
-fn refused(
-    state: &mut ProceduresState,
-    ctx: &mut Context,
-    order: ChangeRequest,
-    failure: &DataFailure,
-) {
+fn refused(state: &mut Procedures, ctx: &mut Context, order: ChangeRequest, failure: &DataFailure) {
     match order {
         ChangeRequest::Plan(change) => planned(state, ctx, change, Err(failure.message.clone())),
         ChangeRequest::Apply { change, .. } if failure.code == Some(ErrorCode::Conflict) => {
@@ -339,7 +331,7 @@ fn refused(
     }
 }
 
-fn begin(state: &mut ProceduresState, ctx: &Context, watch: Watch, ours: bool) {
+fn begin(state: &mut Procedures, ctx: &Context, watch: Watch, ours: bool) {
     // already followed since before the answer: keeps its progress
     if let Some(run) = &mut state.change.run
         && run.is_running()
@@ -377,7 +369,7 @@ fn cluster_id(ctx: &Context) -> Option<ClusterId> {
 }
 
 /// Updates the progress after each report, and detects changes started elsewhere.
-pub fn follow(state: &mut ProceduresState, ctx: &mut Context) {
+pub fn follow(state: &mut Procedures, ctx: &mut Context) {
     // epochs of two clusters do not compare
     let now = cluster_id(ctx);
     let run = &mut state.change.run;
@@ -394,9 +386,6 @@ pub fn follow(state: &mut ProceduresState, ctx: &mut Context) {
         let watch = Watch::new(change::seen(transition), ring.epoch);
         begin(state, ctx, watch, false);
     }
-    let Some(ring) = ctx.cluster.ring.as_ref().map(|r| &r.value) else {
-        return;
-    };
     let (now_ms, epoch) = (ctx.now_ms, ring.epoch);
     let Some(run) = state.change.run.as_mut().filter(|r| r.is_running()) else {
         return;

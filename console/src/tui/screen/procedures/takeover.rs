@@ -30,10 +30,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
         }
     };
     let title = format!("{verb} the {}", running.procedure.kind);
-    let effects = std::iter::once(running.sentence())
-        .chain(steps)
-        .chain(effects)
-        .collect();
+    let effects = [vec![running.sentence()], steps, effects].concat();
     let expected = format!("{} {}", verb.to_lowercase(), running.procedure.kind);
     let action = ConfirmAction::Procedure { job, targets };
     ctx.confirm = Some(Confirm::new(action, title, effects, expected));
@@ -41,8 +38,7 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
 
 /// Whether the displayed restart is still running.
 pub fn check_still_running(ctx: &Context, id: &str) -> Result<(), String> {
-    let running = ctx.remote_restart();
-    match running {
+    match ctx.remote_restart() {
         Some(running) if running.procedure.id == id => Ok(()),
         Some(other) => Err(format!(
             "that restart has ended; another one is running: {}",

@@ -24,7 +24,7 @@ use super::step::draw_step;
 use crate::tui::{
     message::ChangeRequest,
     screen::procedures::{
-        ProceduresState,
+        Procedures,
         ring_change::{Choosing, PendingRequest, Run, ShownPlan},
     },
     theme::{Theme, Tone, node_letter},
@@ -120,7 +120,7 @@ fn facts(view: &View, change: &Change) -> String {
 
 pub fn draw_plan(
     view: &View,
-    state: &ProceduresState,
+    state: &Procedures,
     planned: &ShownPlan,
     buf: &mut Buffer,
     area: Rect,
