@@ -24,8 +24,7 @@ use ringmaster_ops::{
     connect,
     format::count,
     procedure::{Gate, clean::gates::agreed},
-    progress::Target,
-    snapshot::ask_each,
+    snapshot::{Target, ask_each},
 };
 use ringmaster_shared::id::NodeId;
 use rustix::process::{Pid, Signal, getpgid, kill_process};

@@ -1,9 +1,8 @@
 //! Restart procedures: a plan that can be previewed, gates between the steps, and a runner.
 //!
 //! [`clean`] and [`rolling`] are pure: they make the plan from a [`Snapshot`], and evaluate the
-//! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the
-//! timeouts. After a cancelled or failed procedure the nodes serve again by themselves, because their
-//! standby expires.
+//! gates. [`runner`] gives the orders and waits, [`gate_timeout`] has the timeouts. After a cancelled or failed
+//! procedure the nodes serve again by themselves, because their standby expires.
 
 pub mod clean;
 mod findings;
@@ -23,7 +22,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::restart::{current_procedure, is_progressing},
+    cluster::restart::{DrainCause, current_procedure, is_progressing},
     snapshot::{Snapshot, describe_state},
 };
 
@@ -47,8 +46,8 @@ impl Gate {
         )
     }
 
-    fn unmet(at_work: bool, why: String) -> Self {
-        if at_work {
+    fn unmet(is_working: bool, why: String) -> Self {
+        if is_working {
             Self::Working(why)
         } else {
             Self::Waiting(why)
@@ -73,14 +72,14 @@ fn not_serving(id: &NodeId, status: &StatusResponse) -> Option<Gate> {
     Some(if is_progressing(status) {
         Gate::Working(why)
     } else {
-        Gate::Waiting(format!("{why}; {}", remedy(status)))
+        Gate::Waiting(format!("{why}; {}", advice(status)))
     })
 }
 
 /// What to do about a node that does not serve.
-fn remedy(status: &StatusResponse) -> &'static str {
+fn advice(status: &StatusResponse) -> &'static str {
     match status.node.lifecycle {
-        Lifecycle::Draining if !is_progressing(status) => {
+        _ if DrainCause::of(status) == Some(DrainCause::Operator) => {
             "resume it (POST /api/v1/admin/resume) or restart it"
         }
         Lifecycle::Standby => "start it first (POST /api/v1/admin/start)",
@@ -107,7 +106,7 @@ fn preflight(snapshot: &Snapshot, own: Option<&str>) -> Result<(), Refusal> {
             other.sentence()
         )));
     }
-    // After a takeover the nodes are restarting, so paths between them fail.
+    // after a takeover the nodes are restarting, so paths between them fail
     let cut = || snapshot.cut_path_message().filter(|_| own.is_none());
     let obstacle = snapshot.several_clusters_message().or_else(cut);
     obstacle.map_or(Ok(()), |why| Err(Refusal(why)))
@@ -130,10 +129,10 @@ mod tests {
         let mut drained = status("a", Lifecycle::Draining, 5);
         drained.node.waiting_for = Some("drained by an operator (backup) until resumed".into());
         assert!(!is_progressing(&drained));
-        assert!(remedy(&drained).contains("/api/v1/admin/resume"));
+        assert!(advice(&drained).contains("/api/v1/admin/resume"));
         let mut stops = drained.clone();
         stops.node.waiting_for = Some(format!("{STOPPING_REASON}, for a clean restart"));
         assert!(is_progressing(&stops));
-        assert_eq!(remedy(&stops), "wait until it serves");
+        assert_eq!(advice(&stops), "wait until it serves");
     }
 }

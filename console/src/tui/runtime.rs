@@ -137,7 +137,7 @@ impl Loop {
     fn new(settings: Settings, client: Client, screen: &Screen) -> anyhow::Result<Self> {
         let epoch = Instant::now();
         let (sender, messages) = mpsc::channel(QUEUE);
-        let link = driver::spawn(&settings.endpoints, &client, epoch, sender.clone());
+        let link = driver::spawn(&client, epoch, sender.clone());
         let mut app = App::new(Context::new(
             settings.display,
             settings.read_only,

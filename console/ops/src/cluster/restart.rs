@@ -15,19 +15,31 @@ use crate::format;
 /// end of this console.
 pub const LEASE_SECONDS: u64 = 10;
 
-/// Whether the node is stopping, starting or recovering, which takes time. A node that was drained
-/// waits for an operator instead.
-pub fn is_progressing(status: &StatusResponse) -> bool {
-    match status.node.lifecycle {
-        Lifecycle::Joining | Lifecycle::Recovering => true,
-        Lifecycle::Draining => {
-            let why = status.node.waiting_for.as_deref();
-            why.is_some_and(|why| why.starts_with(STOPPING_REASON))
-        }
-        Lifecycle::Candidate | Lifecycle::Serving | Lifecycle::Standby | Lifecycle::Stopped => {
-            false
-        }
+/// Why a node drains.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrainCause {
+    Stopping,
+    /// It drains until an operator resumes it.
+    Operator,
+}
+
+impl DrainCause {
+    /// `None` unless the node drains. The API has the cause only as the beginning of a text.
+    pub fn of(status: &StatusResponse) -> Option<Self> {
+        let cause = match &status.node.waiting_for {
+            Some(why) if why.starts_with(STOPPING_REASON) => Self::Stopping,
+            _ => Self::Operator,
+        };
+        (status.node.lifecycle == Lifecycle::Draining).then_some(cause)
     }
+}
+
+/// Whether the node is stopping, starting or recovering, which takes time but no operator.
+pub fn is_progressing(status: &StatusResponse) -> bool {
+    matches!(
+        status.node.lifecycle,
+        Lifecycle::Joining | Lifecycle::Recovering
+    ) || DrainCause::of(status) == Some(DrainCause::Stopping)
 }
 
 /// Whether the program file of the node was replaced, or an interrupted restart did not come to it.

@@ -69,9 +69,8 @@ impl LinkHandle {
     }
 }
 
-/// Starts the link. `epoch` is the zero of the console's clock.
+/// Starts the link to the client's endpoints. `epoch` is the zero of the console's clock.
 pub fn spawn<M: From<Update> + Send + 'static>(
-    endpoints: &[String],
     client: &Client,
     epoch: Instant,
     out: mpsc::Sender<M>,
@@ -79,7 +78,7 @@ pub fn spawn<M: From<Update> + Send + 'static>(
     let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
     let (seen_tx, seen_rx) = mpsc::channel(SEEN_QUEUE);
     let driver = Driver {
-        link: Link::new(endpoints, epoch.elapsed().as_millis() as u64),
+        link: Link::new(client.endpoints(), epoch.elapsed().as_millis() as u64),
         client: client.with_timeout(Duration::from_millis(POLL_TIMEOUT_MS)),
         epoch,
         out,

@@ -115,10 +115,11 @@ pub fn plan(snapshot: &Snapshot, own: Option<&str>) -> Result<Plan, Refusal> {
             strangers.join("; ")
         )));
     }
-    let bootstrap = choose_bootstrap(&views).id.clone();
-    let mut order: Vec<Target> = views.iter().map(|(t, _)| (*t).clone()).collect();
-    order.sort_by_key(|t| (t.id != bootstrap, t.id.clone()));
     let epoch = views.iter().map(|(_, v)| v.ring.epoch).max().unwrap_or(0);
+    // `views` is sorted by ID, so of several with the newest ring the lowest ID bootstraps
+    let bootstrap = views.iter().position(|(_, v)| v.ring.epoch == epoch);
+    let mut order = snapshot.targets.clone();
+    order[..=bootstrap.unwrap_or(0)].rotate_right(1);
     Ok(Plan {
         cluster_id: cluster_id.clone(),
         order,
@@ -150,17 +151,6 @@ fn outside(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {
         ),
     };
     outside.into_iter().map(says).collect()
-}
-
-/// The node with the newest ring, and of several the lowest ID: `views` is sorted by ID.
-fn choose_bootstrap<'a>(views: &[(&'a Target, &ClusterResponse)]) -> &'a Target {
-    let mut best = &views[0];
-    for candidate in views {
-        if candidate.1.ring.epoch > best.1.ring.epoch {
-            best = candidate;
-        }
-    }
-    best.0
 }
 
 fn notes(views: &[(&Target, &ClusterResponse)]) -> Vec<String> {

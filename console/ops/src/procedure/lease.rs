@@ -51,7 +51,7 @@ pub fn is_taken_over(error: &ClientError) -> bool {
     error.details()["procedure"].is_object()
 }
 
-fn judge(answer: Result<LeaseResponse, ClientError>) -> Verdict {
+fn verdict_of(answer: Result<LeaseResponse, ClientError>) -> Verdict {
     match answer {
         Ok(_) => Verdict::Granted,
         Err(e) if e.is_unsupported() => Verdict::Unknown,
@@ -212,7 +212,7 @@ impl Holder {
             };
             self.order(&state, action)
         };
-        let verdict = judge(self.send(node, &order).await);
+        let verdict = verdict_of(self.send(node, &order).await);
         let mut state = self.lock();
         // the node may have restarted since it was asked
         let restarts = state.restarting.as_ref() == Some(&node.id);

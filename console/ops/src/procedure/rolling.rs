@@ -12,9 +12,9 @@ use ringmaster_shared::{
     quorum::partition_counts,
 };
 
-use super::{Gate, Refusal, findings::obstacle, is_progressing, not_serving, preflight};
+use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
 use crate::{
-    cluster::restart::awaits_restart,
+    cluster::restart::{awaits_restart, is_progressing},
     format,
     snapshot::{Snapshot, Target, describe_state},
 };
@@ -95,7 +95,7 @@ pub fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
 }
 
 /// Whether `node` may be restarted now.
-pub fn may_go(snapshot: &Snapshot, node: &NodeId) -> Gate {
+pub fn may_restart(snapshot: &Snapshot, node: &NodeId) -> Gate {
     if let Some(gate) = unsettled(snapshot) {
         return gate;
     }
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn a_node_may_restart_only_if_quorum_holds_without_it() {
         let three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-        assert!(matches!(may_go(&three, &id("b")), Gate::Met(_)));
+        assert!(matches!(may_restart(&three, &id("b")), Gate::Met(_)));
         let two = snapshot(&["a", "b"], &[5, 5]);
         let why = plan(&two, false).expect_err("quorum of two is two").0;
         assert!(why.contains("would have no quorum"), "{why}");
@@ -293,7 +293,7 @@ mod tests {
             why.starts_with("a does not reach b at b:1 over TCP"),
             "{why}"
         );
-        assert_eq!(may_go(&three, &id("c")), Gate::Waiting(why));
+        assert_eq!(may_restart(&three, &id("c")), Gate::Waiting(why));
     }
 
     #[test]
@@ -316,7 +316,7 @@ mod tests {
             v.status.storage.hints_owed.insert(id("a"), 7);
         }
         assert_eq!(
-            may_go(&pending, &id("b")),
+            may_restart(&pending, &id("b")),
             Gate::Working("c still has 7 hints pending for a".into())
         );
         assert!(plan(&pending, false).is_ok(), "the restart waits for them");
@@ -332,13 +332,13 @@ mod tests {
             m.status = MemberStatus::Suspected;
         }
         assert_eq!(
-            may_go(&dead, &id("b")),
+            may_restart(&dead, &id("b")),
             Gate::Waiting("a sees c as suspected".into())
         );
 
         let mut silent = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         silent.answers[1].view = Err("no answer in time".into());
-        assert!(matches!(may_go(&silent, &id("a")), Gate::Waiting(_)));
+        assert!(matches!(may_restart(&silent, &id("a")), Gate::Waiting(_)));
     }
 
     /// Reads would continue, but two of three replicas have to take a write.
@@ -348,14 +348,14 @@ mod tests {
         if let Ok(v) = &mut full.answers[2].view {
             v.status.storage.read_only = true;
         }
-        let Gate::Waiting(why) = may_go(&full, &id("a")) else {
+        let Gate::Waiting(why) = may_restart(&full, &id("a")) else {
             panic!("only b would take writes");
         };
         assert!(
             why.contains("4 of 4 partitions would take no writes, because c cannot"),
             "{why}"
         );
-        assert!(matches!(may_go(&full, &id("c")), Gate::Met(_)));
+        assert!(matches!(may_restart(&full, &id("c")), Gate::Met(_)));
         assert!(plan(&full, false).is_err());
     }
 
@@ -367,14 +367,14 @@ mod tests {
             c.ring_digest = "another ring".into();
         }
         let want = "Two different rings have the same epoch";
-        assert_eq!(may_go(&forked, &id("a")), Gate::Waiting(want.into()));
+        assert_eq!(may_restart(&forked, &id("a")), Gate::Waiting(want.into()));
         assert_eq!(plan(&forked, false), Err(Refusal(want.into())));
         // a restart cures it
         let mut outdated = snapshot(&["a", "b", "c"], &[5, 5, 5]);
         for view in outdated.answers.iter_mut().flat_map(|a| &mut a.view) {
             view.status.node.program_replaced = true;
         }
-        assert!(matches!(may_go(&outdated, &id("a")), Gate::Met(_)));
+        assert!(matches!(may_restart(&outdated, &id("a")), Gate::Met(_)));
     }
 
     #[test]
@@ -384,7 +384,7 @@ mod tests {
             v.status.node.lifecycle = Lifecycle::Draining;
             v.status.node.waiting_for = Some("drained by an operator (backup)".into());
         }
-        let Gate::Waiting(why) = may_go(&drained, &id("b")) else {
+        let Gate::Waiting(why) = may_restart(&drained, &id("b")) else {
             panic!("it waits for an operator");
         };
         for part in ["c is not serving but draining: drained by", "admin/resume"] {

@@ -187,12 +187,12 @@ impl Runner {
         F: Fn() -> Fut,
         Fut: Future<Output = Gate>,
     {
-        let mut patience = GateTimeout::new(self.began.elapsed());
+        let mut timeout = GateTimeout::new(self.began.elapsed());
         loop {
             self.check()?;
             self.renew_holds(held).await;
             let gate = ask().await;
-            if let Some(why) = patience.ends(&gate, self.began.elapsed()) {
+            if let Some(why) = timeout.ends(&gate, self.began.elapsed()) {
                 return Err(Stop::Failed(why));
             }
             match gate {

@@ -263,8 +263,8 @@ struct Console {
 impl Console {
     fn start(endpoints: &[String]) -> Self {
         let (sender, messages) = mpsc::channel(64);
-        let client = crate::fixture::client(&[]);
-        let link = driver::spawn(endpoints, &client, Instant::now(), sender);
+        let client = crate::fixture::client(endpoints);
+        let link = driver::spawn(&client, Instant::now(), sender);
         Self {
             messages,
             view: LinkView::default(),

@@ -8,7 +8,8 @@ use ringmaster_shared::{
 
 use super::Plan;
 use crate::{
-    procedure::{Gate, is_progressing, not_serving},
+    cluster::restart::is_progressing,
+    procedure::{Gate, not_serving},
     snapshot::{Snapshot, describe_state},
 };
 
@@ -45,12 +46,12 @@ pub fn all_serve(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate 
 pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     let mut standing = Vec::new();
     let mut waiting = Vec::new();
-    let mut at_work = false;
+    let mut working = false;
     for (id, status) in statuses {
         match status {
             Ok(s) if s.node.lifecycle == Lifecycle::Standby => standing.push(id.to_string()),
             Ok(s) => {
-                at_work |= is_progressing(s);
+                working |= is_progressing(s);
                 waiting.push(format!("{id} is {}", describe_state(s)));
             }
             // the port is closed for a moment while the process restarts
@@ -60,7 +61,7 @@ pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     if waiting.is_empty() {
         Gate::Met(format!("{} in standby", standing.join(", ")))
     } else {
-        Gate::unmet(at_work, waiting.join("; "))
+        Gate::unmet(working, waiting.join("; "))
     }
 }
 
@@ -164,11 +165,11 @@ pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, Stri
 /// every partition has a quorum.
 pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     // checked first: while a node recovers its data, the others may have no quorum
-    let at_work = statuses.iter().find_map(|(id, status)| {
+    let working = statuses.iter().find_map(|(id, status)| {
         let status = status.as_ref().ok()?;
         is_progressing(status).then(|| Gate::not_yet(id, status))
     });
-    if let Some(gate) = at_work {
+    if let Some(gate) = working {
         return gate;
     }
     let mut epochs = Vec::new();

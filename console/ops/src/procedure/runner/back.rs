@@ -15,12 +15,12 @@ use ringmaster_shared::{
 
 use super::{POLL, Runner, Stop};
 use crate::{
+    cluster::restart::{DrainCause, is_progressing},
     format::with_node_id,
     procedure::{
         Gate,
         clean::gates,
         gate_timeout::GateTimeout,
-        is_progressing,
         lease::{LEASE_SECONDS, is_taken_over},
     },
     progress::{Procedure, StepState},
@@ -43,13 +43,11 @@ impl Runner {
         self.open(1).await?;
         // again, because the other console gave orders until now
         let snapshot = Snapshot::take(&self.client).await?;
-        let held = snapshot.members();
-        let held = held.filter(|(_, view)| match view.as_ref().map(|v| &v.status) {
-            Ok(status) => match status.node.lifecycle {
-                Lifecycle::Standby => true,
-                Lifecycle::Draining => is_progressing(status),
-                _ => false,
-            },
+        let held = snapshot.members().filter(|(_, view)| match view {
+            Ok(view) => {
+                view.status.node.lifecycle == Lifecycle::Standby
+                    || DrainCause::of(&view.status) == Some(DrainCause::Stopping)
+            }
             // the port is closed while the process restarts
             Err(_) => true,
         });
@@ -118,7 +116,7 @@ async fn start_node(
     others: Vec<String>,
 ) -> String {
     let began = Instant::now();
-    let mut patience = GateTimeout::new(Duration::ZERO);
+    let mut timeout = GateTimeout::new(Duration::ZERO);
     let mut silent_since = None;
     let id = &target.id;
     loop {
@@ -153,17 +151,17 @@ async fn start_node(
         if seen.is_some() {
             silent_since = None;
         } else if silent.elapsed() > SILENT_MAX {
-            return format!("{id}: does not answer; {}", left_to_itself(None));
+            return format!("{id}: does not answer; {}", no_order_advice(None));
         }
-        if let Some(why) = patience.ends(&gate, began.elapsed()) {
-            return format!("{id}: {why}; {}", left_to_itself(seen));
+        if let Some(why) = timeout.ends(&gate, began.elapsed()) {
+            return format!("{id}: {why}; {}", no_order_advice(seen));
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
 /// What happens to a node that did not get the order to start.
-pub(super) fn left_to_itself(seen: Option<Lifecycle>) -> String {
+pub(super) fn no_order_advice(seen: Option<Lifecycle>) -> String {
     let own = format!("it starts by itself {LEASE_SECONDS} s after this procedure ends");
     match seen {
         Some(Lifecycle::Serving) => {

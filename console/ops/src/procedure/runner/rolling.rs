@@ -82,7 +82,7 @@ impl Runner {
     }
 
     async fn roll(&mut self, target: &Target, everyone: &Client) -> Result<(), Stop> {
-        self.snapshot_gate(everyone, |now| rolling::may_go(now, &target.id))
+        self.snapshot_gate(everyone, |now| rolling::may_restart(now, &target.id))
             .await?;
         let before = self.client.node(&target.address).status().await?;
         let order = RestartOrder {
