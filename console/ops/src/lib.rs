@@ -9,6 +9,7 @@ pub mod bulk;
 pub mod bundle;
 pub mod certificate;
 pub mod change;
+pub mod check;
 pub mod cluster;
 pub mod connect;
 pub mod diagnosis;

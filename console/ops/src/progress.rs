@@ -7,8 +7,7 @@ use jiff::Timestamp;
 pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
-use crate::merge::Plan;
-pub use crate::snapshot::Target;
+use crate::{merge::Plan, snapshot::Target};
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.
 pub const WAIT_SECONDS: u64 = 600;

@@ -10,7 +10,8 @@ use ringmaster_ops::{
     link::{LinkView, driver::Update},
     merge::{Plan, Sides},
     order::NodeOrder,
-    progress::{ProcedureCommand, Progress, Target},
+    progress::{ProcedureCommand, Progress},
+    snapshot::Target,
 };
 use ringmaster_shared::{
     api::{

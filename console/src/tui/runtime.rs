@@ -21,7 +21,8 @@ use ringmaster_ops::{
     merge::{self, Sides},
     order::NodeOrder,
     procedure::{lease::LEASE_SECONDS, runner::Runner},
-    progress::{ProcedureCommand, Progress, Target},
+    progress::{ProcedureCommand, Progress},
+    snapshot::Target,
 };
 use tokio::{
     sync::{mpsc, watch},

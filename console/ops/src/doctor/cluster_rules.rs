@@ -16,7 +16,7 @@ use super::{
     fix::Operation,
     ring_rules::fork_finding,
 };
-use crate::{cluster::restart::awaits_restart, format};
+use crate::{cluster::restart::awaits_restart, format, snapshot::clusters::by_cluster};
 
 /// Nodes of the remaining cluster in the command that merges another one into it.
 const SEEDS_NAMED: usize = 3;
@@ -38,13 +38,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 /// Problem 1 of the guide.
 fn split_brain(case: &Case) -> Option<Finding> {
     let mut all: Vec<_> = case.answering().collect();
-    let mut clusters = Clusters::new();
-    for (id, status) in &all {
-        let cluster = &status.cluster.cluster_id;
-        if !cluster.is_empty() {
-            clusters.entry(cluster).or_default().push(id);
-        }
-    }
+    let clusters = by_cluster(all.iter().map(|&(id, s)| (&*s.cluster.cluster_id, id)));
     let finding = if clusters.len() > 1 {
         several_clusters(case, &clusters)
     } else {

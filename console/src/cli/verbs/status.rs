@@ -1,10 +1,9 @@
 //! `ringmaster status`: the health of the cluster, and the node that knows most about it.
 
 use ringmaster_client::Client;
-use ringmaster_ops::{diagnosis::Diagnosis, doctor::verdict::Verdict, format::printable};
+use ringmaster_ops::{check, diagnosis::Diagnosis, doctor::verdict::Verdict, format::printable};
 use ringmaster_shared::event::Severity;
 
-use super::check;
 use crate::{
     cli::{args::OutputArgs, error::Result},
     exit::{self, Exit},

@@ -3,7 +3,7 @@
 use ringmaster_ops::{
     format,
     order::{NodeOrder, effect_on_clients},
-    progress::Target,
+    snapshot::Target,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 

@@ -1,11 +1,7 @@
 //! What lies over a screen: the prompt, a notification and a confirmation.
 
 use ringmaster_client::admin::Condition;
-use ringmaster_ops::{
-    merge::Plan,
-    order::NodeOrder,
-    progress::{Job, Target},
-};
+use ringmaster_ops::{merge::Plan, order::NodeOrder, progress::Job, snapshot::Target};
 use ringmaster_shared::{api::ring::Change, id::Epoch};
 use tui_input::Input;
 

@@ -2,7 +2,8 @@
 
 use ringmaster_ops::{
     procedure,
-    progress::{Job, Preview, ProcedureCommand, ProcedureKind, Target},
+    progress::{Job, Preview, ProcedureCommand, ProcedureKind},
+    snapshot::Target,
 };
 use ringmaster_shared::id::NodeId;
 

@@ -2,7 +2,8 @@
 
 use ringmaster_ops::{
     procedure::takeover,
-    progress::{Job, Procedure, Target},
+    progress::{Job, Procedure},
+    snapshot::Target,
 };
 
 use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
