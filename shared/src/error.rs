@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 /// Stable code of an error, for programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+#[non_exhaustive]
 pub enum ErrorCode {
     /// 400: the request is invalid.
     BadRequest,
