@@ -33,7 +33,9 @@ async fn a_stored_write_is_not_refused_for_the_size_of_its_response() {
     cluster.write(0, "large", &large, GENEROUS).await;
     let _unread = [leave_unread(&address).await, leave_unread(&address).await];
 
-    let batch = json!({"entries": [{"key": "in a batch", "value": large}]});
+    // its response repeats the long keys
+    let entries = (0..256).map(|n| json!({"key": format!("{n:01000}"), "value": n}));
+    let batch = json!({"entries": entries.collect::<Vec<_>>()});
     let batch = api.send(Method::POST, "/api/v1/batch/put", Some(&batch));
     let batch = batch.await.expect("a response");
     api.order("drain", Lifecycle::Draining).await;

@@ -60,7 +60,7 @@ fn counted(parts: Parts, bytes: Bytes, share: impl Send + 'static) -> Response {
     Response::from_parts(parts, Body::from(counted))
 }
 
-/// The response to a write, which repeats its values and keeps `share`, that of the request's body.
+/// The response to a write, which repeats its keys or its value. It keeps `share`, that of the request's body.
 ///
 /// It needs no room of its own: a 429 would tell the client that a stored write was not stored.
 pub async fn answer_write(response: Response, share: impl Send + 'static) -> ApiResult<Response> {

@@ -114,20 +114,21 @@ fn another_version(context: &str) -> ApiError {
 }
 
 fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
-    let mut details = json!({
+    let details = json!({
         "key": key,
         "read_result": value::read_result(outcome),
         // Also of a key that was never written: clients that write it at the same moment with this context
         // leave siblings, and none replaces what the other has written.
         "context": service.token(key, &outcome.record.clock),
     });
-    // a delete won over a concurrent write, which must stay visible
-    let mut why = "key not found";
-    if !outcome.record.is_deleted() {
-        details["siblings"] = json!(value::siblings(&outcome.record));
-        why = "the key was deleted, but a concurrent write is still there: see details.siblings";
+    if outcome.record.is_deleted() {
+        return ApiError::new(ErrorCode::KeyNotFound, "key not found").details(details);
     }
-    ApiError::new(ErrorCode::KeyNotFound, why).details(details)
+    // a delete won over a concurrent write, which must stay visible
+    let why = "the key was deleted, but a concurrent write is still there: see details.siblings";
+    ApiError::new(ErrorCode::KeyNotFound, why)
+        .details(details)
+        .siblings(&value::siblings(&outcome.record))
 }
 
 /// Writes one key; the response is sent when a quorum has it on disk.

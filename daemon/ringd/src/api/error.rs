@@ -11,8 +11,12 @@ use axum::{
 use ringd_base::lifecycle::LifecycleState;
 use ringd_node::{Node, stage::Running};
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
-use ringmaster_shared::error::{ErrorBody, ErrorCode};
-use serde_json::{Value, json};
+use ringmaster_shared::error::ErrorCode;
+use serde::Serialize;
+use serde_json::{
+    Value, json,
+    value::{RawValue, to_raw_value},
+};
 
 /// What handlers return.
 pub type ApiResult<T> = Result<T, ApiError>;
@@ -26,6 +30,8 @@ struct Inner {
     code: ErrorCode,
     message: String,
     details: Value,
+    /// `details.siblings` as text: a [`Value`] would round the numbers of users.
+    siblings: Option<Box<RawValue>>,
     retry_after_s: Option<u32>,
     headers: Vec<(HeaderName, HeaderValue)>,
     /// The request's body was not read to its end, so the connection cannot be used again.
@@ -40,6 +46,7 @@ impl ApiError {
             code,
             message: message.into(),
             details: json!({}),
+            siblings: None,
             retry_after_s: None,
             headers: Vec::new(),
             close: false,
@@ -95,22 +102,52 @@ impl ApiError {
         self
     }
 
-    #[cfg(test)]
+    #[must_use]
+    pub fn siblings(mut self, siblings: &impl Serialize) -> Self {
+        self.0.siblings = to_raw_value(siblings).ok();
+        self
+    }
+
     pub fn code(&self) -> ErrorCode {
         self.0.code
     }
 
-    pub fn body(&self, request_id: &str) -> ErrorBody {
-        ErrorBody {
-            error: self.0.message.clone(),
-            code: self.0.code,
-            details: self.0.details.clone(),
-            request_id: request_id.to_owned(),
+    /// An `ErrorBody`.
+    pub fn text(&self, request_id: &str) -> Box<RawValue> {
+        #[derive(Serialize)]
+        struct Text<'a> {
+            error: &'a str,
+            code: ErrorCode,
+            details: Details<'a>,
+            request_id: &'a str,
         }
+        #[derive(Serialize)]
+        struct Details<'a> {
+            #[serde(flatten)]
+            others: &'a Value,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            siblings: Option<&'a RawValue>,
+        }
+        let details = Details {
+            others: &self.0.details,
+            siblings: self.0.siblings.as_deref(),
+        };
+        let text = Text {
+            error: &self.0.message,
+            code: self.0.code,
+            details,
+            request_id,
+        };
+        to_raw_value(&text).unwrap_or_else(|_| RawValue::NULL.to_owned())
+    }
+
+    #[cfg(test)]
+    pub fn body(&self, request_id: &str) -> ringmaster_shared::error::ErrorBody {
+        serde_json::from_str(self.text(request_id).get()).expect("the one format")
     }
 
     pub fn render(self, request_id: &str) -> Response {
-        let body = self.body(request_id);
+        let body = self.text(request_id);
         let inner = *self.0;
         let status = StatusCode::from_u16(inner.code.http_status())
             .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

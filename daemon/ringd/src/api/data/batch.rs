@@ -278,11 +278,7 @@ impl<'a> Batch<'a> {
     fn result(&self, key: String, answer: ApiResult<Box<RawValue>>) -> KeyResult {
         let (status, answer) = match answer {
             Ok(answer) => (200, answer),
-            Err(error) => {
-                let body = error.body(self.request_id);
-                let text = to_raw_value(&body).unwrap_or_else(|_| RawValue::NULL.to_owned());
-                (body.code.http_status(), text)
-            }
+            Err(error) => (error.code().http_status(), error.text(self.request_id)),
         };
         KeyResult {
             key,
