@@ -7,20 +7,18 @@ use ringmaster_client::{Client, Entry, ErrorCode, Outcome};
 use serde_json::{Value, json};
 use test_support::{
     access::AccessFiles,
-    binaries::{binaries, workspace},
+    binaries::{Binaries, binaries, workspace},
     cluster::Cluster,
+    command::endpoints,
+    released::Release,
     wait::GENEROUS,
+    with_each_release,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
     process::{Child, ChildStdout, Command},
     time::timeout,
 };
-
-fn endpoints(cluster: &Cluster) -> Vec<String> {
-    let addresses = cluster.nodes.iter().map(test_support::node::Node::address);
-    addresses.collect()
-}
 
 /// The program of an example, after a check that the first page shows exactly its source.
 fn example(name: &str) -> PathBuf {
@@ -143,8 +141,20 @@ async fn the_counter_of_the_first_page_counts_on_while_each_node_is_killed() {
 
 #[tokio::test]
 async fn the_tour_of_the_first_page_runs_and_leaves_no_key() {
-    let cluster = Cluster::start(3).await;
-    let endpoints = endpoints(&cluster);
+    run_tour(&Cluster::start(3).await).await;
+}
+
+with_each_release!(the_tour_runs_with_a_node_of);
+
+async fn the_tour_runs_with_a_node_of(_: Release, programs: &Binaries) {
+    let mut cluster = Cluster::empty().await;
+    cluster.set_program(&programs.ringd);
+    cluster.add(&[]).await;
+    run_tour(&cluster).await;
+}
+
+async fn run_tour(cluster: &Cluster) {
+    let endpoints = endpoints(cluster);
     let ran = Command::new(example("tour"))
         .args(&endpoints)
         .kill_on_drop(true)
@@ -230,12 +240,20 @@ async fn values_return_as_they_were_written() {
         .await
         .expect("written");
     client.delete("big").context(&seen).await.expect("deleted");
+    assert_eq!(
+        client.get::<u128>("big").await,
+        Ok(None),
+        "the delete is newer"
+    );
+    let hidden = client.get_siblings::<u128>("big").await.expect("read");
+    assert_eq!(hidden.values, [u128::MAX - 1]);
+    client.put("big", &7).context(&seen).await.expect("written");
     let entry = client
         .get::<u128>("big")
         .await
         .expect("read")
-        .expect("the value outlives the delete");
-    assert_eq!((entry.value, entry.siblings), (u128::MAX - 1, vec![None]));
+        .expect("a value");
+    assert_eq!((entry.value, entry.siblings), (7, hidden.values));
 }
 
 #[tokio::test]

@@ -32,21 +32,16 @@ async fn main() -> Result<()> {
     assert!(lost.is_err_and(|error| error.is(ErrorCode::PreconditionFailed)));
 
     // With a context instead of a condition, both are kept, as siblings.
-    let empty = client.put("tour/cart", &[""; 0]).await?;
-    client.put("tour/cart", &["tea"]).context(&empty).await?;
-    client.put("tour/cart", &["milk"]).context(&empty).await?;
-    let cart = client
-        .get::<Vec<String>>("tour/cart")
-        .await?
-        .expect("it was written");
-    let mut items = cart.value;
-    items.extend(cart.siblings.into_iter().flatten().flatten());
-    items.sort();
+    let empty = client.get_siblings::<Vec<String>>("tour/cart").await?;
+    for item in ["tea", "milk"] {
+        let write = client.put("tour/cart", &[item]);
+        write.context(&empty.context).await?;
+    }
+    let cart = client.get_siblings::<Vec<String>>("tour/cart").await?;
+    let items = cart.values.concat();
     assert_eq!(items, ["milk", "tea"]);
-    client
-        .put("tour/cart", &items)
-        .context(&cart.context)
-        .await?;
+    let merged = client.put("tour/cart", &items);
+    merged.context(&cart.context).await?;
 
     // A batch has any size, and a result for each key.
     let squares = (0..300).map(|n| (format!("tour/square/{n}"), n * n));

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use ringmaster_shared::error::{ErrorBody, ErrorCode};
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 /// Why a node that did not refuse the connection is unreachable.
@@ -14,10 +15,10 @@ const NO_ENDPOINT: &str = "(none)";
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// A failed request. After a write, look at its [`outcome`](Self::outcome).
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 pub struct Error(Box<Inner>);
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone, PartialEq)]
 struct Inner {
     kind: ErrorKind,
     outcome: Outcome,
@@ -25,6 +26,8 @@ struct Inner {
     why: String,
     status: Option<u16>,
     body: Option<ErrorBody>,
+    /// The body as it came, in which values keep all their digits.
+    text: Box<str>,
     is_timeout: bool,
 }
 
@@ -117,6 +120,7 @@ impl Error {
             why: why.into(),
             status: None,
             body: None,
+            text: Box::default(),
             is_timeout: false,
         }))
     }
@@ -154,6 +158,7 @@ impl Error {
             error = Self::new(ErrorKind::Refused, outcome, endpoint, &body.error);
             (error.0.status, error.0.body) = (Some(status), Some(body));
         }
+        error.0.text = String::from_utf8_lossy(body).into();
         // also beside a code that only a later release knows
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         error.0.outcome = match body["details"]["outcome"].as_str() {
@@ -163,6 +168,17 @@ impl Error {
             Some(_) => Outcome::Unknown,
         };
         error
+    }
+
+    pub(crate) fn exact_details<T: DeserializeOwned + Default>(&self) -> Result<T> {
+        #[derive(Deserialize)]
+        struct Body<T> {
+            details: Option<T>,
+        }
+        let body: Body<T> = serde_json::from_str(&self.0.text).map_err(|why| {
+            Self::invalid_response(self.endpoint(), 200, format!("unexpected answer: {why}"))
+        })?;
+        Ok(body.details.unwrap_or_default())
     }
 
     /// Adds advice that only the client can give.
@@ -257,6 +273,13 @@ impl fmt::Display for Error {
             ErrorKind::Refused | ErrorKind::Unsupported => write!(f, "{endpoint}: {why}"),
             ErrorKind::InvalidInput | ErrorKind::WrongType => f.write_str(why),
         }
+    }
+}
+
+/// One readable line, because `main` and `expect` print this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self} ({:?}, {:?})", self.kind(), self.outcome())
     }
 }
 

@@ -6,9 +6,9 @@ use futures_util::future::BoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Client, Context, Entry, ErrorCode, Outcome, Result,
+    Client, Context, Entry, Error, ErrorCode, Outcome, Result, Siblings,
     node::{Condition, Mutation},
-    value::{Content, Versions, Written, to_json},
+    value::{Content, Versions, Written, from_json, to_json},
 };
 
 /// After a lost race for a key. They are short, because the winner is done already.
@@ -21,6 +21,23 @@ impl Client {
         versions
             .map(|versions| versions.into_typed(key))
             .transpose()
+    }
+
+    /// Reads all values of a key, for a program that merges them and writes the result [with the context](Write::context).
+    ///
+    /// Unlike [`Self::get`], it returns a context for a key without a value, and the values that a concurrent delete
+    /// hides. So such a program loses no write, not even the first ones of a key.
+    pub async fn get_siblings<T: DeserializeOwned>(&self, key: &str) -> Result<Siblings<T>> {
+        let read = self.read(|node| node.versions(key)).await;
+        let (versions, context) = read.map_err(Error::without_effect)?;
+        let values = versions.iter().filter_map(|version| version.value.as_ref());
+        let values = values
+            .map(|value| from_json(key, value))
+            .collect::<Result<_>>()?;
+        Ok(Siblings {
+            values,
+            context: context.into(),
+        })
     }
 
     /// Reads a value as bytes; of a JSON value, its text.
@@ -98,7 +115,7 @@ pub(crate) fn found(response: Result<Versions>) -> Result<Option<Versions>> {
 
 /// A put or a delete. Await it to send it; it returns the context of the new version.
 ///
-/// If it fails, [`Error::outcome`](crate::Error::outcome) says whether it may be stored. So may a write whose future
+/// If it fails, [`Error::outcome`] says whether it may be stored. So may a write whose future
 /// is dropped.
 #[derive(Debug)]
 #[must_use = "a write is sent only when it is awaited"]

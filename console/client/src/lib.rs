@@ -24,7 +24,7 @@ pub use error::{Error, ErrorKind, Outcome, Result};
 pub use keys::Write;
 pub use list::Keys;
 pub use ringmaster_shared::{api::data::Consistency, error::ErrorCode};
-pub use value::{Context, Entry};
+pub use value::{Context, Entry, Siblings};
 
 /// What the console needs beyond keys and values: each route of each node, and the parts of failover.
 ///

@@ -20,9 +20,19 @@ use crate::{Error, ErrorKind, Outcome, Result};
 pub struct Entry<T> {
     /// The newest value.
     pub value: T,
-    /// The other versions that were written concurrently; usually none. `None` is a concurrent delete.
-    pub siblings: Vec<Option<T>>,
+    /// The other values that were written concurrently; usually none.
+    pub siblings: Vec<T>,
     /// Names these versions for a later write.
+    pub context: Context,
+}
+
+/// All values of a key; see [`Client::get_siblings`](crate::Client::get_siblings).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Siblings<T> {
+    /// The newest first. Several were written concurrently.
+    pub values: Vec<T>,
+    /// Names these versions for a later write, also if there are none.
     pub context: Context,
 }
 
@@ -143,8 +153,7 @@ impl Versions {
         decode: impl Fn(JsonText, Option<bool>) -> Result<T>,
     ) -> Result<Entry<T>> {
         let others = self.siblings.into_iter().flatten().skip(1);
-        let siblings =
-            others.map(|Version { value, raw }| value.map(|value| decode(value, raw)).transpose());
+        let siblings = others.filter_map(|Version { value, raw }| Some(decode(value?, raw)));
         Ok(Entry {
             value: decode(self.value, self.raw)?,
             siblings: siblings.collect::<Result<_>>()?,
@@ -153,16 +162,28 @@ impl Versions {
     }
 
     pub(crate) fn into_typed<T: DeserializeOwned>(self, key: &str) -> Result<Entry<T>> {
-        self.into_entry(|value, _| {
-            serde_json::from_str(value.as_str()).map_err(|why| {
-                let why = format!(
-                    "the value of {key:?} is no {}: {why}",
-                    std::any::type_name::<T>()
-                );
-                Error::new(ErrorKind::WrongType, Outcome::NotStored, "", why)
-            })
-        })
+        self.into_entry(|value, _| from_json(key, &value))
     }
+}
+
+/// The `details` of the response for a key without a value.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Absent {
+    /// Nodes of 0.1.0 have none for a key that was never written.
+    pub context: Option<String>,
+    /// If a delete has won over concurrent writes.
+    pub siblings: Vec<Version>,
+}
+
+pub fn from_json<T: DeserializeOwned>(key: &str, value: &JsonText) -> Result<T> {
+    serde_json::from_str(value.as_str()).map_err(|why| {
+        let why = format!(
+            "the value of {key:?} is no {}: {why}",
+            std::any::type_name::<T>()
+        );
+        Error::new(ErrorKind::WrongType, Outcome::NotStored, "", why)
+    })
 }
 
 /// The part of a `WriteResponse` that a program needs.

@@ -14,15 +14,16 @@ use ringmaster_shared::{
         },
         feature::Feature,
     },
+    id::ClusterId,
     json_text::JsonText,
 };
 use serde::de::DeserializeOwned;
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, json};
 use crate::{
-    Consistency, Error, Result,
+    Consistency, Error, ErrorCode, Result,
     http::Request,
-    value::{Content, Versions},
+    value::{Absent, Content, Version, Versions, blank_context},
 };
 
 /// The most keys that a node lists in one page.
@@ -75,6 +76,21 @@ impl Node<'_> {
     /// The response is a `ReadResponse`.
     pub async fn get<T: DeserializeOwned>(self, key: &str) -> Result<T> {
         self.call(get(key_path(key) + self.query())).await
+    }
+
+    /// All versions of a key and their context, whether or not it has a value.
+    pub(crate) async fn versions(self, key: &str) -> Result<(Vec<Version>, String)> {
+        let absent: Absent = match self.get::<Versions>(key).await {
+            Err(error) if error.is(ErrorCode::KeyNotFound) => error.exact_details()?,
+            found => return found.map(Versions::into_parts),
+        };
+        if let Some(context) = absent.context {
+            return Ok((absent.siblings, context));
+        }
+        let cluster = ClusterId::new(&self.status().await?.cluster.cluster_id);
+        let cluster = cluster
+            .map_err(|_| Error::invalid_response(self.address, 200, "it is in no cluster"))?;
+        Ok((Vec::new(), blank_context(&cluster, key)))
     }
 
     /// The newest value as it is stored, and the number of siblings.
