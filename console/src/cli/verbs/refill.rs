@@ -7,7 +7,10 @@
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_ops::snapshot::Snapshot;
 use ringmaster_shared::{
-    api::{admin::RefillOrder, health::StatusResponse},
+    api::{
+        admin::RefillOrder,
+        health::{ProblemCode, StatusResponse},
+    },
     id::NodeId,
 };
 
@@ -20,7 +23,7 @@ use crate::{
 };
 
 /// The problems that this order solves, the more severe one first.
-const CODES: [&str; 2] = ["REFILL_BLOCKED", "VOTES_FORGOTTEN"];
+const CODES: [ProblemCode; 2] = [ProblemCode::RefillBlocked, ProblemCode::VotesForgotten];
 
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     let (node, output) = (&args.node, args.output.output);
@@ -37,7 +40,7 @@ pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
         return Err(CliError::refused(format!("{why}; no order was sent")));
     }
     let problems = &status.cluster.problems;
-    let reported = |code: &&str| problems.iter().find(|p| p.code == *code);
+    let reported = |code: &ProblemCode| problems.iter().find(|p| p.known_code() == Some(*code));
     let Some(problem) = CODES.iter().find_map(reported) else {
         return Err(CliError::failed(format!(
             "{node} reports no loss that has to be accepted"
@@ -104,7 +107,7 @@ mod tests {
             .expect("known")
             .value;
         status.cluster.problems.push(Problem {
-            code: CODES[0].to_owned(),
+            code: CODES[0].as_str().to_owned(),
             severity: Severity::Error,
             message: "waits".to_owned(),
             since: fixture::before(9),

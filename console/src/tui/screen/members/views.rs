@@ -1,7 +1,7 @@
 //! Selects the rows, columns and messages of the matrix of membership views.
 //!
 //! Pure: depends only on the observations. In a large cluster the matrix shows only members and
-//! observers with problems, and a message counts the hidden ones. `screen/matrix.rs` draws it.
+//! observers with problems, and a message counts the hidden ones. `matrix.rs` draws it.
 
 use std::collections::BTreeSet;
 
