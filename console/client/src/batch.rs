@@ -21,7 +21,7 @@ use crate::{
 /// A quarter of the largest body that a node accepts, so that a request ends well before its deadline.
 const REQUEST_BYTES: usize = 4 * 1024 * 1024;
 
-/// What became of one key of a batch.
+/// The outcome of one key of a batch.
 #[derive(Debug, Clone)]
 pub enum KeyAnswer {
     /// The response that a request for this key alone would have had.
@@ -67,7 +67,8 @@ impl Client {
 
     /// Writes any number of keys and values. The results are in their order, each as from [`Self::put`].
     ///
-    /// A batch is no transaction: each write succeeds or fails by itself.
+    /// A batch is no transaction: each write succeeds or fails by itself. If a node dies with one of the requests, the
+    /// outcome of its keys is unknown, and the keys after them are not sent.
     pub async fn put_many(
         &self,
         entries: impl IntoIterator<Item = (impl AsRef<str>, impl Serialize)>,

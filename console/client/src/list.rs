@@ -14,7 +14,7 @@ impl Client {
     /// The keys that begin with `prefix`, in byte order.
     ///
     /// Pages are read as the stream needs them, each from any node. The listing is no snapshot: a key that is written
-    /// or deleted meanwhile may or may not appear.
+    /// or deleted while it runs may or may not appear.
     pub fn list(&self, prefix: &str) -> Keys {
         let pages = self.pages(prefix, None).map_err(Error::without_effect);
         let keys = pages.map_ok(|keys| stream::iter(keys).map(Ok));
