@@ -236,10 +236,14 @@ async fn values_return_as_they_were_written() {
     let seen = client.put("big", &u128::MAX).await.expect("written");
     client
         .put("big", &(u128::MAX - 1))
-        .context(&seen)
+        .superseding(&seen)
         .await
         .expect("written");
-    client.delete("big").context(&seen).await.expect("deleted");
+    client
+        .delete("big")
+        .superseding(&seen)
+        .await
+        .expect("deleted");
     assert_eq!(
         client.get::<u128>("big").await,
         Ok(None),
@@ -247,7 +251,11 @@ async fn values_return_as_they_were_written() {
     );
     let hidden = client.get_siblings::<u128>("big").await.expect("read");
     assert_eq!(hidden.values, [u128::MAX - 1]);
-    client.put("big", &7).context(&seen).await.expect("written");
+    client
+        .put("big", &7)
+        .superseding(&seen)
+        .await
+        .expect("written");
     let entry = client
         .get::<u128>("big")
         .await

@@ -35,13 +35,13 @@ async fn main() -> Result<()> {
     let empty = client.get_siblings::<Vec<String>>("tour/cart").await?;
     for item in ["tea", "milk"] {
         let write = client.put("tour/cart", &[item]);
-        write.context(&empty.context).await?;
+        write.superseding(&empty.context).await?;
     }
     let cart = client.get_siblings::<Vec<String>>("tour/cart").await?;
     let items = cart.values.concat();
     assert_eq!(items, ["milk", "tea"]);
     let merged = client.put("tour/cart", &items);
-    merged.context(&cart.context).await?;
+    merged.superseding(&cart.context).await?;
 
     // A batch has any size, and a result for each key.
     let squares = (0..300).map(|n| (format!("tour/square/{n}"), n * n));

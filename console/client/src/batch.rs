@@ -39,7 +39,7 @@ impl KeyAnswer {
                 Error::invalid_response("a node", 200, format!("unexpected answer: {why}"))
             }),
             Self::RequestFailed(error) => Err(error),
-            Self::NotSent(error) => Err(error.without_effect()),
+            Self::NotSent(error) => Err(error.of_later_keys()),
         }
     }
 }
@@ -68,7 +68,7 @@ impl Client {
     /// Writes any number of keys and values. The results are in their order, each as from [`Self::put`].
     ///
     /// A batch is no transaction: each write succeeds or fails by itself. If a node dies with one of the requests, the
-    /// outcome of its keys is unknown, and the keys after them are not sent.
+    /// outcome of its keys is unknown, and the keys after them are [not sent](crate::ErrorKind::NotSent).
     pub async fn put_many(
         &self,
         entries: impl IntoIterator<Item = (impl AsRef<str>, impl Serialize)>,
@@ -179,6 +179,10 @@ impl Client {
             for part in split(&left, &sizes) {
                 let results = match send(part.clone()).await {
                     Ok(results) => results,
+                    // `split` gives a large value a request of its own
+                    Err(error) if part.len() == 1 && error.is(ErrorCode::TooLarge) => {
+                        vec![Err(error)]
+                    }
                     Err(error) => {
                         for at in part {
                             answers[at] = Some(KeyAnswer::RequestFailed(error.clone()));
@@ -192,6 +196,8 @@ impl Client {
                 for (at, result) in part.into_iter().zip(results) {
                     if let Some(error) = result.as_ref().err().filter(|error| may_repeat(at, error))
                     {
+                        // the node may be cut off from the replicas
+                        self.endpoints.failed(error.endpoint());
                         again.push(at);
                         error.why().clone_into(&mut why);
                     }

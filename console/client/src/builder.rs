@@ -81,7 +81,7 @@ impl ClientBuilder {
 
     /// How long the client repeats a request that may succeed later; by default 10 seconds.
     ///
-    /// With zero, it asks each node at most once.
+    /// An attempt that has begun runs to its end. With zero, the client asks each node at most once.
     pub fn retry_for(mut self, time: Duration) -> Self {
         self.retry_for = time;
         self
@@ -91,7 +91,11 @@ impl ClientBuilder {
     pub fn build(mut self) -> Result<Client> {
         let mut addresses = Vec::new();
         for text in &self.endpoints {
-            let parsed = endpoint::parse(text);
+            let parsed = if text.contains([',', ';']) {
+                Err("name each endpoint separately".to_owned())
+            } else {
+                endpoint::parse(text)
+            };
             let (address, https) =
                 parsed.map_err(|why| Error::invalid(format!("endpoint {text:?}: {why}")))?;
             self.access.https |= https;

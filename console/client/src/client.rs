@@ -11,6 +11,9 @@ use crate::{
     retry::Retry,
 };
 
+/// A node that has been silent for longer gets a health check before a write.
+const CHECK_AFTER: Duration = Duration::from_secs(1);
+
 /// Reads and writes the keys of one cluster, through whichever node responds.
 ///
 /// Clones are cheap, and share their connections. Requests need a tokio runtime.
@@ -20,6 +23,7 @@ pub struct Client {
     pub(crate) endpoints: Arc<Endpoints>,
     pub(crate) timeout: Duration,
     pub(crate) hedge_ms: u64,
+    pub(crate) check_after: Duration,
     pub(crate) retry: Retry,
     consistency: Consistency,
     procedure: Option<Arc<str>>,
@@ -32,6 +36,7 @@ impl Client {
             endpoints: Arc::new(Endpoints::new(endpoints)),
             timeout,
             hedge_ms: HEDGE_MS,
+            check_after: CHECK_AFTER,
             retry: Retry::new(Duration::ZERO),
             consistency: Consistency::Quorum,
             procedure: None,
@@ -114,6 +119,15 @@ impl Client {
     pub fn without_hedging(&self) -> Self {
         Self {
             hedge_ms: u64::MAX,
+            ..self.clone()
+        }
+    }
+
+    /// A clone that sends a health check before a write to a node that has been silent for this time.
+    #[must_use]
+    pub fn checking_after(&self, check_after: Duration) -> Self {
+        Self {
+            check_after,
             ..self.clone()
         }
     }

@@ -47,6 +47,8 @@ pub enum ErrorKind {
     Unsupported,
     /// The stored value does not have the requested type.
     WrongType,
+    /// The key of a batch was not sent, because an earlier request of that batch failed.
+    NotSent,
 }
 
 /// What a failed request has done.
@@ -91,7 +93,7 @@ impl Error {
         self.body().map_or(&Value::Null, |body| &body.details)
     }
 
-    /// Whether a node accepted the connection, or may have, and did not respond in time.
+    /// Whether no response came in time. A node's own timeout is [`ErrorCode::DeadlineExceeded`] instead.
     pub fn is_timeout(&self) -> bool {
         self.0.is_timeout
     }
@@ -101,7 +103,8 @@ impl Error {
     /// That does not make it safe to repeat a write; [`Self::outcome`] decides that.
     pub fn is_temporary(&self) -> bool {
         match (self.kind(), self.status()) {
-            (ErrorKind::Unreachable, _) | (ErrorKind::InvalidResponse, Some(500..)) => true,
+            (ErrorKind::Unreachable | ErrorKind::NotSent, _)
+            | (ErrorKind::InvalidResponse, Some(500..)) => true,
             (ErrorKind::Refused, Some(408 | 429 | 500..)) => !self.is(ErrorCode::ReadOnly),
             _ => false,
         }
@@ -190,6 +193,17 @@ impl Error {
         self
     }
 
+    /// No response came from a node, but at most the error of a proxy before it.
+    pub(crate) fn reached_no_node(&self) -> bool {
+        self.is_temporary() && self.code().is_none()
+    }
+
+    /// For the keys of a batch that come after a request that failed with this error.
+    pub(crate) fn of_later_keys(&self) -> Self {
+        let why = format!("not sent, because an earlier request failed: {self}");
+        Self::new(ErrorKind::NotSent, Outcome::NotStored, "", why)
+    }
+
     /// The same error, where it failed a read or came before the write was sent.
     pub(crate) fn without_effect(mut self) -> Self {
         self.0.outcome = Outcome::NotStored;
@@ -271,7 +285,7 @@ impl fmt::Display for Error {
                 write!(f, "{endpoint} answers, but not as a ringd node: {why}")
             }
             ErrorKind::Refused | ErrorKind::Unsupported => write!(f, "{endpoint}: {why}"),
-            ErrorKind::InvalidInput | ErrorKind::WrongType => f.write_str(why),
+            ErrorKind::InvalidInput | ErrorKind::WrongType | ErrorKind::NotSent => f.write_str(why),
         }
     }
 }

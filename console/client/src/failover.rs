@@ -19,8 +19,6 @@ use crate::{
     retry::Effect,
 };
 
-/// A node that has been silent for longer gets a health check before a write.
-const FRESH: Duration = Duration::from_secs(1);
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// See [`crate::admin`].
@@ -65,7 +63,10 @@ impl Client {
     {
         let mut last = Error::no_endpoint();
         let accept = |address, response: Result<T>| match self.note(address, response) {
-            Err(error) if error.is_unreachable() || error.may_try_next_node() => {
+            Err(error) if error.reached_no_node() || error.may_try_next_node() => {
+                if error.is_timeout() {
+                    self.retry.report(&error.to_string());
+                }
                 last.keep_more_informative(error);
                 ControlFlow::Continue(())
             }
@@ -101,12 +102,15 @@ impl Client {
 
     /// The first endpoint that responds. A write to a silent one would have an unknown outcome.
     async fn responding<'a>(&'a self, order: &[&'a str]) -> Result<&'a str> {
-        if self.endpoints.has_responded_within(order[0], FRESH) {
+        if self
+            .endpoints
+            .has_responded_within(order[0], self.check_after)
+        {
             return Ok(order[0]);
         }
         let mut last = Error::no_endpoint();
         let accept = |address, response: Result<()>| match response {
-            Err(error) if error.is_unreachable() => {
+            Err(error) if error.reached_no_node() => {
                 last.keep_more_informative(error);
                 ControlFlow::Continue(())
             }

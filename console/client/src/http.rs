@@ -8,7 +8,8 @@ use hyper::{
     body::{Body, Bytes},
     header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
 };
-use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode};
+use reqwest::redirect::{Action, Attempt, Policy};
+use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode, key::KEY_MAX_BYTES};
 use tokio::time::timeout;
 
 use crate::{
@@ -21,6 +22,9 @@ use crate::{
 
 /// Far more than a batch or a key with all its siblings.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// What a URL can hold; far more than any key needs.
+const PATH_BYTES_MAX: usize = 60_000;
+const REDIRECTS_MAX: usize = 10;
 /// Idle connections kept for each node.
 const IDLE_MAX: usize = 64;
 /// Less than the 15 s after which a node may close them: a request must not meet a closing connection.
@@ -102,6 +106,7 @@ impl Transport {
             .no_proxy()
             // `retry.rs` alone decides what is sent again
             .retry(reqwest::retry::never())
+            .redirect(Policy::custom(redirect))
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
             .pool_max_idle_per_host(IDLE_MAX)
@@ -184,6 +189,11 @@ impl Transport {
         request: &Request,
         headers: HeaderMap,
     ) -> Result<Response> {
+        if request.path.len() > PATH_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "a key has at most {KEY_MAX_BYTES} bytes"
+            )));
+        }
         let scheme = if self.tls.is_some() { "https" } else { "http" };
         let agent = format!("{}/{}", self.names.program, env!("CARGO_PKG_VERSION"));
         let mut built = hyper::Request::builder()
@@ -221,6 +231,16 @@ impl Transport {
             }
         })?;
         collect(address, hyper::Response::<reqwest::Body>::from(response)).await
+    }
+}
+
+/// Other redirects would turn a write into a read, whose response looks like a success.
+fn redirect(attempt: Attempt<'_>) -> Action {
+    let keeps_method = matches!(attempt.status().as_u16(), 307 | 308);
+    if keeps_method && attempt.previous().len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
     }
 }
 

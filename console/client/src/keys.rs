@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
 
 use crate::{
     Client, Context, Entry, Error, ErrorCode, Outcome, Result, Siblings,
     node::{Condition, Mutation},
-    value::{Content, Versions, Written, from_json, to_json},
+    value::{Content, Version, Versions, Written, from_json, to_json},
 };
 
 /// After a lost race for a key. They are short, because the winner is done already.
 const UPDATE_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(50));
 
 impl Client {
-    /// Reads a JSON value; `None` if the key has none.
+    /// Reads a JSON value; `None` if the key has none. Bytes need [`Self::get_bytes`].
     pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<Entry<T>>> {
         let versions = found(self.read(|node| node.get(key)).await)?;
         versions
@@ -23,17 +24,17 @@ impl Client {
             .transpose()
     }
 
-    /// Reads all values of a key, for a program that merges them and writes the result [with the context](Write::context).
+    /// Reads all values of a key, for a program that merges them and writes the result [with the context](Write::superseding).
     ///
     /// Unlike [`Self::get`], it returns a context for a key without a value, and the values that a concurrent delete
     /// hides. So such a program loses no write, not even the first ones of a key.
     pub async fn get_siblings<T: DeserializeOwned>(&self, key: &str) -> Result<Siblings<T>> {
         let read = self.read(|node| node.versions(key)).await;
         let (versions, context) = read.map_err(Error::without_effect)?;
-        let values = versions.iter().filter_map(|version| version.value.as_ref());
-        let values = values
-            .map(|value| from_json(key, value))
-            .collect::<Result<_>>()?;
+        let values = versions
+            .into_iter()
+            .filter_map(|Version { value, raw }| Some(from_json(key, &value?, raw)));
+        let values = values.collect::<Result<_>>()?;
         Ok(Siblings {
             values,
             context: context.into(),
@@ -50,7 +51,7 @@ impl Client {
             .transpose()
     }
 
-    /// Writes a value as JSON. Unless the [`Write`] gets a context, it supersedes all versions of the key.
+    /// Writes a value as JSON. It supersedes all versions of the key, unless the [`Write`] names some.
     pub fn put(&self, key: &str, value: &(impl Serialize + ?Sized)) -> Write<'_> {
         Write::new(self, key, to_json(key, value).map(Mutation::put))
     }
@@ -68,8 +69,8 @@ impl Client {
     /// Replaces the value of a key by `change` of it, atomically, and returns the new value.
     ///
     /// The client reads the key, and writes it on the condition that it is unchanged. If another write came first, it
-    /// begins again, so `change` may run several times. After [`retry_for`](crate::ClientBuilder::retry_for) it fails
-    /// with [`ErrorCode::PreconditionFailed`].
+    /// pauses and begins again, so `change` may run several times. When the pauses add up to
+    /// [`retry_for`](crate::ClientBuilder::retry_for), it fails with [`ErrorCode::PreconditionFailed`].
     ///
     /// The change is stored at most once. If the key has siblings, `change` gets the newest value, and its result
     /// supersedes them all.
@@ -77,29 +78,44 @@ impl Client {
     where
         T: Serialize + DeserializeOwned,
     {
+        self.try_update(key, |old| Ok(change(old))).await
+    }
+
+    /// Like [`Self::update`], but `change` may decline: its error is returned, and nothing is written.
+    pub async fn try_update<T, E>(
+        &self,
+        key: &str,
+        mut change: impl FnMut(Option<T>) -> Result<T, E>,
+    ) -> Result<T, E>
+    where
+        T: Serialize + DeserializeOwned,
+        E: From<Error>,
+    {
         let (first, longest) = UPDATE_PAUSES;
         let mut backoff = self.retry.clone().pausing(first, longest).begin();
         loop {
+            let began = Instant::now();
             let (old, context) = self
                 .get(key)
                 .await?
                 .map(|entry| (entry.value, entry.context))
                 .unzip();
-            let new = change(old);
+            let new = change(old)?;
             let write = match &context {
                 Some(context) => self.put(key, &new).if_match(context),
                 None => self.put(key, &new).if_absent(),
             };
-            match write.await {
-                Err(error)
-                    if error.is(ErrorCode::PreconditionFailed)
-                        && error.outcome() == Outcome::NotStored
-                        && !backoff.is_exhausted() =>
-                {
-                    backoff.pause().await;
-                }
-                written => return written.map(|_| new),
+            let Err(error) = write.await else {
+                return Ok(new);
+            };
+            // a node that was slow is no sign of contention
+            backoff.exclude(began.elapsed());
+            let has_lost =
+                error.is(ErrorCode::PreconditionFailed) && error.outcome() == Outcome::NotStored;
+            if !has_lost || backoff.is_exhausted() {
+                return Err(error.into());
             }
+            backoff.pause().await;
         }
     }
 }
@@ -117,6 +133,9 @@ pub(crate) fn found(response: Result<Versions>) -> Result<Option<Versions>> {
 ///
 /// If it fails, [`Error::outcome`] says whether it may be stored. So may a write whose future
 /// is dropped.
+///
+/// A write has at most one condition; the last call sets it. Nodes refuse a condition with
+/// [`Consistency::One`](crate::Consistency::One), and `if_absent` for a delete.
 #[derive(Debug)]
 #[must_use = "a write is sent only when it is awaited"]
 pub struct Write<'a> {
@@ -147,7 +166,7 @@ impl<'a> Write<'a> {
     }
 
     /// Supersedes only the versions that `context` has seen. Versions written since then stay as siblings.
-    pub fn context(self, context: &Context) -> Self {
+    pub fn superseding(self, context: &Context) -> Self {
         self.map(|write| write.with_context(Some(context.to_string())))
     }
 

@@ -13,7 +13,7 @@ use crate::{Client, Error, Result, node::PAGE_MAX};
 impl Client {
     /// The keys that begin with `prefix`, in byte order.
     ///
-    /// Pages are read as the stream needs them, each from any node. The listing is no snapshot: a key that is written
+    /// Pages are read as the stream needs them, each from any node and always from a quorum. The listing is no snapshot: a key that is written
     /// or deleted while it runs may or may not appear.
     pub fn list(&self, prefix: &str) -> Keys {
         let pages = self.pages(prefix, None).map_err(Error::without_effect);

@@ -90,6 +90,15 @@ impl Retry {
         }
     }
 
+    pub(crate) fn report(&self, why: &str) {
+        if let Some(report) = self.report {
+            report(&format!(
+                "trying again for {} s: {why}",
+                self.patience.as_secs()
+            ));
+        }
+    }
+
     pub(crate) async fn run<T, F>(&self, effect: Effect, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
@@ -132,14 +141,16 @@ impl Backoff {
         is_exhausted
     }
 
+    /// That time does not count against the patience.
+    pub(crate) fn exclude(&mut self, time: Duration) {
+        self.began += time;
+    }
+
     /// Like [`Self::pause`]; reports `why` if the wait gets long.
     pub async fn pause_after(&mut self, why: &str) {
-        let is_long = self.began.elapsed() >= REPORT_AFTER;
-        if let Some(report) = self.retry.report.take_if(|_| is_long) {
-            report(&format!(
-                "trying again for {} s: {why}",
-                self.retry.patience.as_secs()
-            ));
+        if self.began.elapsed() >= REPORT_AFTER {
+            self.retry.report(why);
+            self.retry.report = None;
         }
         self.pause().await;
     }

@@ -162,7 +162,7 @@ impl Versions {
     }
 
     pub(crate) fn into_typed<T: DeserializeOwned>(self, key: &str) -> Result<Entry<T>> {
-        self.into_entry(|value, _| from_json(key, &value))
+        self.into_entry(|value, raw| from_json(key, &value, raw))
     }
 }
 
@@ -176,8 +176,12 @@ pub struct Absent {
     pub siblings: Vec<Version>,
 }
 
-pub fn from_json<T: DeserializeOwned>(key: &str, value: &JsonText) -> Result<T> {
-    serde_json::from_str(value.as_str()).map_err(|why| {
+pub fn from_json<T: DeserializeOwned>(key: &str, value: &JsonText, raw: Option<bool>) -> Result<T> {
+    let parsed = match raw {
+        Some(true) => Err("it is bytes".to_owned()),
+        _ => serde_json::from_str(value.as_str()).map_err(|why| why.to_string()),
+    };
+    parsed.map_err(|why| {
         let why = format!(
             "the value of {key:?} is no {}: {why}",
             std::any::type_name::<T>()

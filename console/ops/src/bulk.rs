@@ -40,7 +40,10 @@ pub struct Cluster {
 impl Cluster {
     /// `report` gets the reason for a long wait.
     pub fn new(client: &Client, report: fn(&str)) -> Self {
-        let client = client.with_timeout(PATIENT_TIMEOUT);
+        // a restore reads a key again after an unknown outcome, so it saves the health checks
+        let client = client
+            .with_timeout(PATIENT_TIMEOUT)
+            .checking_after(Duration::MAX);
         let retry = Retry::new(PATIENCE)
             .pausing(PAUSE_MIN, PAUSE_MAX)
             .once_exhausted(PATIENCE_AFTERWARDS)

@@ -17,5 +17,6 @@ const NAMES: Names = Names {
 
 /// Reads the files of `access`. An error is a mistake of the operator.
 pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
-    Client::with_access(endpoints, access, NAMES, TIMEOUT)
+    // for a command, one more request costs less than an unknown outcome
+    Ok(Client::with_access(endpoints, access, NAMES, TIMEOUT)?.checking_after(Duration::ZERO))
 }

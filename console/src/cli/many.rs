@@ -3,7 +3,7 @@
 //! Each key succeeds or fails by itself; the exit code is 0 only if all succeeded. If a request fails, the results
 //! of those before it are still shown.
 
-use std::pin::pin;
+use std::cell::OnceCell;
 
 use futures_util::{StreamExt, stream};
 use ringmaster_client::{
@@ -64,24 +64,22 @@ pub async fn put(client: &Client, entries: &[BatchPut], output: Output) -> Resul
 /// Deletes all keys, each with a request of its own; shows the replicas or the error of each, in order.
 pub async fn delete(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
     let delete = &Mutation::delete();
-    let requests = keys
-        .iter()
-        .map(|key| client.write(move |node| node.write(key, delete)));
-    let mut responses = pin!(stream::iter(requests).buffered(DELETES));
-    let mut answers = Vec::new();
-    while let Some(answer) = responses.next().await {
-        match answer {
-            Err(error) if error.code().is_none() => {
-                answers.resize(
-                    answers.len() + DELETES,
-                    KeyAnswer::RequestFailed(error.clone()),
-                );
-                answers.resize(keys.len(), KeyAnswer::NotSent(error));
-                break;
-            }
-            answer => answers.push(KeyAnswer::Answered(answer)),
+    // after a request has failed, those in flight end, and no other begins
+    let cut = &OnceCell::new();
+    let send = |key| async move {
+        if let Some(error) = cut.get() {
+            return KeyAnswer::NotSent(ClientError::clone(error));
         }
-    }
+        match client.write(|node| node.write(key, delete)).await {
+            Err(error) if error.code().is_none() => {
+                cut.get_or_init(|| error.clone());
+                KeyAnswer::RequestFailed(error)
+            }
+            answer => KeyAnswer::Answered(answer),
+        }
+    };
+    let requests = stream::iter(keys).map(String::as_str).map(send);
+    let answers: Vec<KeyAnswer> = requests.buffered(DELETES).collect().await;
     let answers = keys.iter().zip(answers);
     show(&Gathered::of(answers, may_be_stored)?, output, synced)
 }
@@ -98,7 +96,7 @@ fn synced(result: &BatchResult) -> String {
 }
 
 impl Gathered {
-    /// An error if the first request failed and did nothing.
+    /// An error if all requests failed and did nothing.
     fn of<'a>(
         answers: impl Iterator<Item = (&'a String, KeyAnswer)>,
         may_have_effect: fn(&ClientError) -> bool,
@@ -110,7 +108,13 @@ impl Gathered {
                 json!({"error": text, "details": {"outcome": outcome}}).into(),
             )
         };
+        let mut did_something = false;
         for (key, answer) in answers {
+            did_something |= match &answer {
+                KeyAnswer::Answered(_) => true,
+                KeyAnswer::RequestFailed(error) => may_have_effect(error),
+                KeyAnswer::NotSent(_) => false,
+            };
             let (status, answer) = match answer {
                 KeyAnswer::Answered(Ok(answer)) => (200, answer),
                 KeyAnswer::Answered(Err(error)) => (
@@ -120,9 +124,6 @@ impl Gathered {
                 KeyAnswer::RequestFailed(error) if may_have_effect(&error) => {
                     let why = gathered.cut.insert(error).why();
                     mark(&format!("unknown whether it was stored: {why}"), "unknown")
-                }
-                KeyAnswer::RequestFailed(error) if gathered.answer.results.is_empty() => {
-                    return Err(error);
                 }
                 KeyAnswer::RequestFailed(error) => mark(
                     &format!("not done: {}", gathered.cut.insert(error).why()),
@@ -140,7 +141,10 @@ impl Gathered {
                 answer,
             });
         }
-        Ok(gathered)
+        gathered
+            .cut
+            .take_if(|_| !did_something)
+            .map_or(Ok(gathered), Err)
     }
 }
 
@@ -291,5 +295,18 @@ mod tests {
         let only = FakeNode::prepared(vec![not_serving()]).await;
         let error = sent(&[only.address.clone(), nobody()], 3).await;
         assert!(error.expect_err("refused").may_try_next_node());
+    }
+
+    #[tokio::test]
+    async fn each_delete_in_flight_has_its_own_result() {
+        let node = FakeNode::start(|request, _| match request {
+            "DELETE /api/v1/data/d0" => Reply::text(429, "<html>"),
+            _ => Reply::text(200, "{}"),
+        })
+        .await;
+        let client = client(std::slice::from_ref(&node.address));
+        let keys = ["d0", "d1", "d2"].map(str::to_owned);
+        let exit = crate::cli::error::exit_of(delete(&client, &keys, Output::Table).await);
+        assert_eq!(exit, exit::FAILED, "two were deleted");
     }
 }

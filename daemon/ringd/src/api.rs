@@ -1,6 +1,6 @@
 //! The REST API and the live feed, one file per resource.
 //!
-//! Every response passes [`framing`], which adds the request id and the epoch, renders [`ApiError`]s and
+//! Every response passes [`framing`], which adds the request id and the epoch, renders [errors](error::ApiError) and
 //! counts it. [`server`] owns connections and their limits.
 
 mod accept;

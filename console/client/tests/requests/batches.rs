@@ -1,7 +1,7 @@
 use std::sync::{Arc, Mutex};
 
-use fake_node::{FakeNode, Reply, ok};
-use ringmaster_client::{ErrorCode, Outcome};
+use fake_node::{FakeNode, Reply, ok, refused};
+use ringmaster_client::{Error, ErrorCode, ErrorKind, Outcome};
 use serde_json::{Value, json};
 
 use crate::{client, patient, read};
@@ -138,6 +138,10 @@ async fn after_a_lost_response_each_key_has_its_own_outcome() {
     let (node, requests) = node(|request, _, key| (request == 0).then(|| good(key))).await;
     let entries = (0..600).map(|n| (format!("k{n}"), n));
     let written = patient(&[&node.address]).put_many(entries).await;
+    assert_eq!(
+        written[512].as_ref().err().map(Error::kind),
+        Some(ErrorKind::NotSent)
+    );
     let outcomes: Vec<_> = written
         .into_iter()
         .map(|w| w.err().map(|error| error.outcome()))
@@ -149,4 +153,38 @@ async fn after_a_lost_response_each_key_has_its_own_outcome() {
     ];
     assert_eq!(outcomes, want.concat());
     assert_eq!(sizes(&requests), [256, 256]);
+}
+
+#[tokio::test]
+async fn keys_without_a_quorum_are_repeated_at_the_next_node() {
+    let (cut_off, _) =
+        node(|request, _, _| (request < 2).then(|| bad(ErrorCode::QuorumNotMet, "none"))).await;
+    let (other, _) = node(|_, _, key| Some(good(key))).await;
+    let client = patient(&[&cut_off.address, &other.address]);
+    assert_eq!(
+        client
+            .put_many([("k", 1)])
+            .await
+            .remove(0)
+            .expect("written")
+            .as_str(),
+        "k"
+    );
+}
+
+#[tokio::test]
+async fn a_value_that_fits_into_no_request_fails_alone() {
+    let node = FakeNode::start(|_, body| match body["entries"][0]["key"].as_str() {
+        Some("huge") => refused(ErrorCode::TooLarge, "the body is too large"),
+        key => ok(&json!({"results": [{"key": key, "status": 200, "answer": {"context": "c"}}], "succeeded": 1, "failed": 0})),
+    })
+    .await;
+    let entries = [("huge", "x".repeat(4_200_000)), ("small", String::new())];
+    let written = client(&[&node.address]).put_many(entries).await;
+    assert!(
+        written[0]
+            .as_ref()
+            .is_err_and(|error| error.is(ErrorCode::TooLarge))
+    );
+    assert!(written[1].is_ok(), "{written:?}");
 }

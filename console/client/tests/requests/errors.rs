@@ -155,6 +155,12 @@ async fn input_that_cannot_be_used_is_refused_before_anything_is_sent() {
     let client = client(&[&node.address]);
     let no_json = std::collections::HashMap::from([((1, 2), 3)]);
     errors.push(client.put("k", &no_json).await.expect_err("invalid"));
+    errors.push(
+        client
+            .get::<u8>(&"k".repeat(70_000))
+            .await
+            .expect_err("invalid"),
+    );
     let context = Context::from("a\nb".to_owned());
     errors.push(
         client

@@ -1,5 +1,7 @@
+use std::time::Duration;
+
 use fake_node::{FakeNode, Reply, ok, refused};
-use ringmaster_client::{Consistency, ErrorCode, ErrorKind, Outcome};
+use ringmaster_client::{Client, Consistency, ErrorCode, ErrorKind, Outcome};
 use serde_json::{Value, json};
 
 use crate::{client, patient, read, written};
@@ -144,4 +146,50 @@ async fn requests_can_be_spawned() {
     for error in requests.await.expect("no panic") {
         assert!(error.is_some_and(|error| error.is(ErrorCode::BadKey)));
     }
+}
+
+#[tokio::test]
+async fn a_slow_request_does_not_use_up_the_time_for_lost_races() {
+    let mut replies = vec![
+        absent(),
+        refused(ErrorCode::PreconditionFailed, "changed"),
+        absent(),
+        written(),
+    ]
+    .into_iter();
+    let node = FakeNode::start(move |_, _| {
+        // the node's delay, which is longer than the time for retries
+        std::thread::sleep(Duration::from_millis(60));
+        replies.next().expect("a reply")
+    })
+    .await;
+    let client = Client::builder([&node.address]).retry_for(Duration::from_millis(50));
+    assert_eq!(
+        client.build().expect("a client").update("k", |_| 1).await,
+        Ok(1)
+    );
+}
+
+#[tokio::test]
+async fn bytes_are_no_json_value() {
+    let bytes = ok(&json!({"value": {"base64": "AP8="}, "raw": true, "context": "c"}));
+    let node = FakeNode::prepared(vec![bytes]).await;
+    let error = client(&[&node.address])
+        .get::<Value>("k")
+        .await
+        .expect_err("bytes");
+    assert_eq!(error.kind(), ErrorKind::WrongType);
+}
+
+#[tokio::test]
+async fn a_declined_update_writes_nothing() {
+    let node = FakeNode::prepared(vec![read(&json!(3))]).await;
+    let debit = |balance: Option<u64>| {
+        balance
+            .and_then(|n| n.checked_sub(5))
+            .ok_or("too little".into())
+    };
+    let debited: Result<u64, Box<dyn std::error::Error>> =
+        client(&[&node.address]).try_update("k", debit).await;
+    assert_eq!(debited.expect_err("declined").to_string(), "too little");
 }

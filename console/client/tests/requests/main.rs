@@ -5,6 +5,7 @@ mod errors;
 mod failover;
 mod features;
 mod keys;
+mod proxies;
 
 use std::time::Duration;
 
