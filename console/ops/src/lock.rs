@@ -148,7 +148,7 @@ pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
         match left {
             Ok(true) => break,
             Ok(false) => {}
-            Err(error) if is_retryable(&error) || error.is_unreachable() => {
+            Err(error) if is_retryable(&error) || error.is_temporary() => {
                 failures += 1;
                 if failures == FAILURES_BEFORE_NOTICE {
                     let name = shell_word(key.name());
