@@ -20,3 +20,29 @@ pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
     // for a command, one more request costs less than an unknown outcome
     Ok(Client::with_access(endpoints, access, NAMES, TIMEOUT)?.checking_after(Duration::ZERO))
 }
+
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, ok};
+    use serde_json::json;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_that_freezes_right_after_a_response_gets_no_write() {
+        let response = || ok(&json!({"value": 1, "context": "c"}));
+        let first = FakeNode::prepared(vec![response()]).await;
+        let second = FakeNode::prepared(vec![response()]).await;
+        let endpoints = [first.address.clone(), second.address.clone()];
+        let client = client(&endpoints, &Access::default()).expect("a client");
+        client.without_hedging().get::<u8>("k").await.expect("read");
+        first.asked().await;
+        // the system takes its connections, and nothing answers
+        let _frozen = TcpListener::bind(&endpoints[0]).await.expect("its port");
+        client
+            .put("k", &2)
+            .await
+            .expect("written by the second node");
+    }
+}
