@@ -136,7 +136,7 @@ impl NodeOrder {
 }
 
 /// What a node does after an order, or why it does not follow it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NodeResult {
     pub node_id: NodeId,
     pub ok: bool,

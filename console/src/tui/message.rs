@@ -9,7 +9,7 @@ use ringmaster_ops::{
     cluster::Report,
     link::{LinkView, driver::Update},
     merge::{Plan, Sides},
-    order::NodeOrder,
+    order::{NodeOrder, NodeResult},
     progress::{ProcedureCommand, Progress},
     snapshot::Target,
 };
@@ -46,7 +46,7 @@ pub enum Msg {
     /// The text that the operator saved in the editor, `None` without saving, or why it failed.
     Edited(Result<Option<String>, String>),
     /// What each node answered to an order.
-    Ordered(Vec<(NodeId, Result<String, String>)>),
+    Ordered(Vec<NodeResult>),
     /// The plan to merge these clusters, or why there is none.
     MergePlanned(Sides, Result<Plan, String>),
 }

@@ -468,10 +468,7 @@ async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mp
     let results = order
         .send_to(&client, targets.into_iter().map(|t| (t.id, Ok(t.address))))
         .await;
-    let answers = results
-        .into_iter()
-        .map(|r| (r.node_id, if r.ok { Ok(r.message) } else { Err(r.message) }));
-    let _ = sender.send(Msg::Ordered(answers.collect())).await;
+    let _ = sender.send(Msg::Ordered(results)).await;
 }
 
 /// Plans or applies a ring change.

@@ -2,7 +2,7 @@
 
 use ringmaster_ops::{
     format,
-    order::{NodeOrder, effect_on_clients},
+    order::{NodeOrder, NodeResult, effect_on_clients},
     snapshot::Target,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
@@ -91,12 +91,11 @@ fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
     })
 }
 
-pub(super) fn answered(ctx: &mut Context, answers: Vec<(NodeId, Result<String, String>)>) {
-    let all_well = answers.iter().all(|(_, answer)| answer.is_ok());
-    let each = answers.into_iter().map(|(id, answer)| {
-        let text = answer.unwrap_or_else(|why| why);
-        format!("{id} {text}")
-    });
+pub(super) fn answered(ctx: &mut Context, results: &[NodeResult]) {
+    let all_well = results.iter().all(|result| result.ok);
+    let each = results
+        .iter()
+        .map(|r| format!("{} {}", r.node_id, r.message));
     let text = each.collect::<Vec<_>>().join("; ");
     ctx.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
 }

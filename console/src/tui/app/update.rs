@@ -67,7 +67,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Keys(id, page) => key_list::page(data, ctx, id, page),
         Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),
         Msg::Progress(progress) => progressed(ctx, *progress),
-        Msg::Ordered(answers) => orders::answered(ctx, answers),
+        Msg::Ordered(answers) => orders::answered(ctx, &answers),
         Msg::MergePlanned(sides, plan) => merging::planned(ctx, sides, plan),
     }
 }

@@ -343,7 +343,12 @@ fn the_doctor_does_what_it_proposes() {
         panic!("{sent:?}");
     };
     assert_eq!(targets.len(), 3);
-    let answer = |name| (id(name), Ok("starts".to_owned()));
+    let answer = |name| ringmaster_ops::order::NodeResult {
+        node_id: id(name),
+        ok: true,
+        message: "starts".to_owned(),
+        had_no_effect: false,
+    };
     update(
         &mut app,
         Msg::Ordered(vec![answer("node-1"), answer("node-2")]),
@@ -396,4 +401,22 @@ fn an_order_that_interrupts_a_node_is_typed_and_shows_the_quorum() {
         effect.starts_with("256 partitions would take no writes"),
         "{effect}"
     );
+}
+
+#[test]
+fn a_standby_is_refused_if_another_node_fails_while_its_dialog_is_open() {
+    let mut app = app();
+    typed(&mut app, ":standby node-2\n");
+    app.cluster = fixture::one_dead().ctx.cluster;
+    assert_eq!(
+        typed(&mut app, "standby node-2\n"),
+        [],
+        "the effect has changed"
+    );
+    assert_eq!(typed(&mut app, "\n"), [], "and knowing it does not help");
+    let why = app
+        .confirm
+        .as_ref()
+        .and_then(|confirm| confirm.error.clone());
+    assert!(why.is_some_and(|why| why.starts_with("without node-2, 256 partitions")));
 }
