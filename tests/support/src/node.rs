@@ -263,6 +263,13 @@ impl Node {
     /// SIGSTOP.
     pub fn pause(&mut self) {
         self.signal(Signal::STOP);
+        // the other threads run on until one has taken the signal, which lasts long enough for a write
+        let tasks = format!("/proc/{}/task", self.pid().expect("the node runs"));
+        let deadline = Instant::now() + STOP_LIMIT;
+        while has_running_thread(&tasks) {
+            assert!(Instant::now() < deadline, "{} does not pause", self.id);
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     pub fn resume(&mut self) {
@@ -273,6 +280,13 @@ impl Node {
         let child = self.child.as_ref().expect("the node runs");
         kill_process(Pid::from_child(child), signal).expect("the signal is sent");
     }
+}
+
+/// Whether a thread runs, or would at its next event. One that waits for the disk stops before it returns.
+fn has_running_thread(tasks: &str) -> bool {
+    let tasks = std::fs::read_dir(tasks).into_iter().flatten().flatten();
+    let mut statuses = tasks.flat_map(|task| std::fs::read_to_string(task.path().join("status")));
+    statuses.any(|status| status.contains("\nState:\tR") || status.contains("\nState:\tS"))
 }
 
 impl Drop for Node {
