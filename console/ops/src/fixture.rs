@@ -185,6 +185,8 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
             restart_missed: false,
             program_replaced: false,
             procedure: None,
+            pauses: None,
+            uniform: BTreeMap::new(),
         },
         storage: StorageStatus {
             engine: "sled".to_owned(),
@@ -199,12 +201,14 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
             sync_us: None,
             dirty_partitions: std::collections::BTreeMap::new(),
             tombstones_wait_for: vec![],
+            stalled: vec![],
         },
         replication: ReplicationStatus {
             copying: None,
             replica_latency_us: BTreeMap::new(),
             replica_fastest_us: BTreeMap::new(),
             refused_per_s: 0,
+            failures: None,
             replication_factor: 3,
             quorum_size: quorum_size(3, members.total_members),
             total_nodes: members.total_members,
@@ -350,6 +354,8 @@ pub fn cut(cluster: &mut Cluster, from: &str, to: &str, seconds: i64) {
         udp: true,
         since: before(seconds),
         error: "no answer within 2000 ms".to_owned(),
+        cause: None,
+        connected: false,
     });
 }
 

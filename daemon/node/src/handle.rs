@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
+    time::Instant,
 };
 
 use arc_swap::ArcSwap;
@@ -44,6 +45,8 @@ use crate::{
     status::{
         health::history::HealthHistory,
         metrics::{Metrics, rates::Summary},
+        paths::{FailedPath, Paths},
+        pauses::PauseLog,
         view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
     },
 };
@@ -74,6 +77,8 @@ pub struct Node {
     pub published_views: watch::Sender<Arc<Views>>,
     history: Mutex<HealthHistory>,
     load_history: Mutex<LoadHistory>,
+    pub(crate) paths: Mutex<Paths>,
+    pub(crate) pauses: Mutex<PauseLog>,
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
     program: Program,
@@ -133,7 +138,8 @@ impl Node {
             copying: None,
             votes_forgotten: None,
             procedure: None,
-            unreached: HashMap::new(),
+            failed_paths: HashMap::new(),
+            pauses: None,
             processes: Arc::default(),
             refused_per_s: 0,
             program_replaced: false,
@@ -162,6 +168,8 @@ impl Node {
             published_views: watch::Sender::new(Arc::new(first)),
             history: Mutex::new(history),
             load_history: Mutex::default(),
+            paths: Mutex::default(),
+            pauses: Mutex::default(),
             processes: watch::Sender::new(processes),
             program,
             stop: CancellationToken::new(),
@@ -200,12 +208,14 @@ impl Node {
         let running = stage.running();
         let repair = running.map(|r| r.coordinator.repair_status());
         let repair = repair.unwrap_or_default();
+        let members = running.map(|r| r.gossip.members());
+        let failed_paths = members.as_ref().map(|m| self.paths.lock().failed(m));
         NodeSnapshot {
             now: Timestamp::now(),
             cluster_id: cluster.or_else(|| self.identity.cluster_id()),
             lifecycle: self.lifecycle.state(),
             topology,
-            members: running.map(|r| r.gossip.members()),
+            members,
             store: stage.store().map(|s| StoreSnapshot {
                 stats: s.stats(),
                 pending_hints: s.pending_hints(),
@@ -219,7 +229,8 @@ impl Node {
             overloaded: self.admission.pressure().overloaded,
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
-            unreached: running.map(|r| r.peers.unreached()).unwrap_or_default(),
+            failed_paths: failed_paths.unwrap_or_default(),
+            pauses: self.pauses.lock().recent(),
             processes: self.processes.borrow().clone(),
             refused_per_s: self.metrics.rates.summary(unix_ms() / 1000).refused_per_s,
             program_replaced: self.program.is_replaced(),
@@ -234,13 +245,22 @@ impl Node {
         view::build(&self.facts, &look, &mut history)
     }
 
-    /// Whether this node is cut off from the quorums of all keys. Suspected members may still answer.
+    /// An operator looks at this node, so it keeps its knowledge of the paths to the members current.
+    pub fn watch_paths(&self) {
+        self.paths.lock().watch(Instant::now());
+    }
+
+    /// Whether this node is cut off from the quorums of all keys. Suspected members may still answer, and so may those
+    /// that only some requests miss: a load balancer must not turn a partial outage into a total one.
     pub fn lacks_all_quorums(&self) -> bool {
         let (Some(topology), Some(running)) = (self.topology.current(), self.running()) else {
             return false;
         };
         let members = running.gossip.members();
-        let reachable = members.iter().filter(|m| is_reachable(m));
+        let failed = self.paths.lock().failed(&members);
+        let is_cut = |id| failed.get(id).is_some_and(FailedPath::stops_all_requests);
+        let reachable = members.iter();
+        let reachable = reachable.filter(|m| is_reachable(m) && !is_cut(&m.state.id));
         let reachable: BTreeSet<NodeId> = reachable.map(|m| m.state.id.clone()).collect();
         partition_counts(&topology, &reachable).quorum == 0
     }

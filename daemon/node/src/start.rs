@@ -35,14 +35,14 @@ use crate::{
         entry::{self, Entered, addresses, ring_members},
         merge,
         next_step::{Known, StartRefusal, Step, next_step},
-        processes, remembered,
+        remembered,
         seed_contact::contact_seeds,
         seed_refresh,
     },
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
-    status::{announce, poller},
+    status::{announce, paths::prober, poller},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -310,7 +310,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     node.spawn_until_stopped(duplicates::keep_introducing(node.clone(), running.clone()));
     node.spawn_until_stopped(duplicates::resolve_contests(node.clone(), running.clone()));
     node.spawn_until_stopped(remembered::persist(node.clone(), running.clone()));
-    node.spawn_until_stopped(processes::track(node.clone(), running.clone()));
+    node.spawn_until_stopped(prober::run(node.clone(), running.clone()));
     node.spawn_until_stopped(auto_merge::watch_foreign(node.clone(), running.clone()));
     let message = format!(
         "{} runs at {} (version {}, generation {})",

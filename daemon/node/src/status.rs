@@ -3,6 +3,8 @@
 pub(crate) mod announce;
 pub mod health;
 pub mod metrics;
+pub mod paths;
+pub(crate) mod pauses;
 pub(crate) mod poller;
 pub mod view;
 pub(crate) mod wrong_clock;

@@ -194,6 +194,10 @@ pub enum Request {
         proposal: Proposal,
         issued: Hlc,
     },
+    /// Probes a path with a large message in both directions. Only for nodes whose handshake offers it.
+    Echo {
+        padding: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -312,6 +316,10 @@ pub enum Response {
     /// Refused: the receiver has promised a later ballot.
     Outbid {
         promised: WriteBallot,
+    },
+    /// The padding of [`Request::Echo`].
+    Echo {
+        padding: String,
     },
 }
 

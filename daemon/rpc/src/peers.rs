@@ -9,11 +9,12 @@ mod connection;
 mod error;
 pub mod handshake;
 mod pool;
+mod probe;
 #[cfg(test)]
 mod tests;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -25,7 +26,7 @@ use parking_lot::{Mutex, RwLock};
 use rand::Rng;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::{
-    api::health::ProcessInfo,
+    api::health::{PathFault, ProcessInfo},
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
 };
 use tokio::{
@@ -43,6 +44,7 @@ use super::{
 pub use self::{
     connection::{Fault, Pending},
     error::{PeerError, SetBack},
+    probe::ProbeFailure,
 };
 
 /// Attempts of one call when each connection closes before the request is queued.
@@ -91,15 +93,8 @@ pub struct RemotePeer {
     pub unix_ms: Option<u64>,
     pub written: Option<Written>,
     pub process: Option<Box<ProcessInfo>>,
-}
-
-/// A member to which no connection can be opened.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unreached {
-    /// The first failure in a row, Unix ms.
-    pub since_ms: u64,
-    /// The latest error.
-    pub why: String,
+    /// Whether it answers [`Request::Echo`].
+    pub echoes: bool,
 }
 
 /// Tells how far this node's log is on disk.
@@ -153,7 +148,8 @@ struct Inner {
     slots: Mutex<HashMap<(NodeId, Class), Arc<Slot>>>,
     /// What each member said in its last handshake, and when.
     greetings: Mutex<HashMap<NodeId, (RemotePeer, Instant)>>,
-    unreached: Mutex<HashMap<NodeId, Unreached>>,
+    /// Members to which the pool could not connect, until [`Peers::take_troubled`].
+    not_connected: Mutex<HashSet<NodeId>>,
     written: RwLock<Option<OwnWritten>>,
     marks: Arc<WrittenMarks>,
     /// Another node refused this one because its store was set back.
@@ -176,7 +172,7 @@ impl Peers {
                 book: RwLock::new(None),
                 slots: Mutex::new(HashMap::new()),
                 greetings: Mutex::default(),
-                unreached: Mutex::default(),
+                not_connected: Mutex::default(),
                 written: RwLock::default(),
                 marks: Arc::default(),
                 set_back: watch::Sender::new(None),
@@ -239,9 +235,13 @@ impl Peers {
 
     /// Tells a member how far this node's log is on disk, by a handshake alone.
     pub async fn introduce(&self, node: &NodeId) -> Result<(), PeerError> {
+        self.open_unpooled(node).await.map(drop)
+    }
+
+    async fn open_unpooled(&self, node: &NodeId) -> Result<Connection, PeerError> {
         let (address, limits) = (self.address_of(node)?, self.inner.limits);
         let opened = open(address, self.hello(Some(node)), limits, limits.connect).await;
-        self.check_handshake(node, opened).map(drop)
+        self.check_handshake(node, opened)
     }
 
     /// Takes what a handshake tells about both stores.
@@ -251,46 +251,18 @@ impl Peers {
         opened: Result<Connection, PeerError>,
     ) -> Result<Connection, PeerError> {
         self.note_set_back(opened.as_ref().err());
-        self.note_path(node, opened.as_ref().err());
         let connection = opened?;
         let peer = connection.peer().clone();
         if !self.inner.marks.accept(node, peer.written) {
-            return Err(PeerError::Unreachable {
-                address: connection.address().to_owned(),
-                why: format!("the data of {node} was set back to an earlier state"),
-            });
+            let why = format!("the data of {node} was set back to an earlier state");
+            let address = connection.address();
+            return Err(PeerError::unreachable(address, PathFault::Rejected, why));
         }
         self.inner
             .greetings
             .lock()
             .insert(node.clone(), (peer, Instant::now()));
         Ok(connection)
-    }
-
-    /// Records whether a connection to the member could be opened.
-    fn note_path(&self, node: &NodeId, error: Option<&PeerError>) {
-        let mut unreached = self.inner.unreached.lock();
-        match error.filter(|error| error.is_unreachable()) {
-            Some(error) => {
-                let known = unreached.entry(node.clone()).or_insert(Unreached {
-                    since_ms: unix_ms(),
-                    why: String::new(),
-                });
-                known.why = error.to_string();
-            }
-            // any other error is an answer
-            None => drop(unreached.remove(node)),
-        }
-    }
-
-    /// Drops what is known about the path to a member, because the member has changed.
-    pub fn forget_path(&self, node: &NodeId) {
-        self.inner.unreached.lock().remove(node);
-    }
-
-    /// The members to which the latest attempt to connect failed.
-    pub fn unreached(&self) -> HashMap<NodeId, Unreached> {
-        self.inner.unreached.lock().clone()
     }
 
     /// How the process of a member was started, as it said in its latest handshake.
@@ -445,7 +417,11 @@ impl Peers {
         let (node, to) = (node.clone(), address.to_owned());
         let connect = || async move {
             let opened = open(to, hello, limits, limits.connect).await;
-            this.check_handshake(&node, opened)
+            let checked = this.check_handshake(&node, opened);
+            if checked.is_err() {
+                this.inner.not_connected.lock().insert(node);
+            }
+            checked
         };
         let backoff = limits.backoff.mul_f64(rand::rng().random_range(1.0..2.0));
         slot.connection(address, connect, backoff).await
@@ -505,13 +481,11 @@ async fn open(
     match timeout(limits.attempt.max(each), connecting).await {
         Ok(Ok((stream, peer))) => Ok(Connection::start(stream, address, peer, limits)),
         Ok(Err(error)) => Err(error),
-        Err(_) => Err(PeerError::Unreachable {
-            address,
-            why: format!(
-                "none of its addresses answered within {} ms",
-                limits.attempt.as_millis()
-            ),
-        }),
+        Err(_) => {
+            let ms = limits.attempt.as_millis();
+            let why = format!("none of its addresses answered within {ms} ms");
+            Err(PeerError::unreachable(&address, PathFault::Blocked, why))
+        }
     }
 }
 

@@ -115,7 +115,7 @@ pub struct EventsResponse {
 /// `POST /api/v1/admin/paths`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PathsResponse {
-    /// Members that should accept connections, and do not accept one from this node now.
+    /// Members that should accept connections, and fail a probe of this node now.
     pub unreached: Vec<UnreachedMember>,
 }
 

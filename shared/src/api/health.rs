@@ -111,6 +111,37 @@ pub struct UnreachedMember {
     pub since: Timestamp,
     /// The latest error.
     pub error: String,
+    /// Why the probes of this path fail. Absent if only gossip misses the member, and from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<PathFault>,
+    /// Only new connections fail: one that was opened earlier still carries requests.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub connected: bool,
+}
+
+/// Why the requests of one node do not reach another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PathFault {
+    /// The certificates do not match, or only one side has any.
+    Tls,
+    /// Small messages pass and large ones do not, as with a wrong MTU.
+    LargeMessages,
+    /// Another node or program answers at the address, or rejects this node.
+    Rejected,
+    /// The name of the member has no address.
+    Name,
+    /// Attempts to connect get no answer, or there is no route.
+    Blocked,
+    /// Nothing listens at the port, or the member accepts no connections.
+    Refused,
+    /// A connection opens, but the member does not answer in time.
+    Silent,
+    /// Probes fail again and again, with successes between them.
+    Intermittent,
+    /// A cause that only a later release knows.
+    #[serde(other)]
+    Unknown,
 }
 
 /// How the process of a node was started. Members remember it of each other, for when it is down.
@@ -168,6 +199,20 @@ pub struct NodeStatus {
     /// The running restart procedure that includes this node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<ProcedureStatus>,
+    /// How often the process stood still in the last ten seconds. Absent if it never did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pauses: Option<Pauses>,
+    /// What must be equal on all nodes, by name: a setting's value, or a digest that reveals no secret.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub uniform: BTreeMap<String, String>,
+}
+
+/// Times in which a process did not run: it was stopped, swapped out, or got no processor.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Pauses {
+    pub count: u32,
+    /// Their sum, at least.
+    pub ms: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -203,6 +248,33 @@ pub struct StorageStatus {
     #[serde(default)]
     #[schema(value_type = Vec<String>)]
     pub tombstones_wait_for: Vec<NodeId>,
+    /// Background work that could proceed, and has not shrunk for some time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stalled: Vec<StalledBacklog>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StalledBacklog {
+    pub kind: BacklogKind,
+    /// The member that it is for; absent for tombstones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub node_id: Option<NodeId>,
+    pub count: u64,
+    /// The count `seconds` ago.
+    pub was: u64,
+    pub seconds: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BacklogKind {
+    Hints,
+    DirtyPartitions,
+    Tombstones,
+    /// A kind that only a later release knows.
+    #[serde(other)]
+    Unknown,
 }
 
 /// The greatest value in [`ReplicationStatus::replica_latency_us`]: answers did not come in time.
@@ -228,6 +300,9 @@ pub struct ReplicationStatus {
     /// replicas, no answer in time, too many requests.
     #[serde(default)]
     pub refused_per_s: u32,
+    /// The same requests as counts. Absent without any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failures: Option<FailedRequests>,
     /// Mean time in which each replica answers the reads of this node, microseconds. 200000 if its last
     /// answers did not come in time. Has only replicas that were asked in the last seconds, and is absent
     /// without any. Not in `/ws` and `/api/v1/cluster`.
@@ -238,6 +313,19 @@ pub struct ReplicationStatus {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = BTreeMap<String, u32>)]
     pub replica_fastest_us: BTreeMap<NodeId, u32>,
+}
+
+/// The client requests of the last `seconds` that a node could not carry out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FailedRequests {
+    /// By error code, such as `TIMEOUT`.
+    pub by_code: BTreeMap<String, u64>,
+    /// Requests that it carried out in the same time.
+    pub served: u64,
+    pub seconds: u64,
+    /// When the latest one failed.
+    #[schema(value_type = String, format = DateTime)]
+    pub last: Timestamp,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -291,6 +379,8 @@ pub enum ProblemCode {
     MemberDraining,
     /// The node has not heard of a ring member since it started.
     MemberUnseen,
+    /// Gossip considers a member alive, but the requests of this node do not reach it.
+    PathCut,
     /// A member is at another epoch, or has another topology for the same epoch.
     EpochDisagrees,
     RingChange,

@@ -28,8 +28,8 @@ use serde_json::json;
 use super::{Node, PATIENT_TIMEOUT, encode, get};
 use crate::Result;
 
-/// Longer than a node tries to connect.
-const PATHS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than the probes of a node take.
+const PATHS_TIMEOUT: Duration = Duration::from_secs(8);
 /// Events per request.
 const EVENTS_PAGE: usize = 200;
 /// Log lines per request: the most that a node sends.
@@ -139,7 +139,7 @@ impl Node<'_> {
         self.events(generation, mark).await
     }
 
-    /// Has the node connect to all other members.
+    /// Has the node probe the paths to all other members.
     pub async fn try_paths(self) -> Result<PathsResponse> {
         let node = self.with_timeout(PATHS_TIMEOUT);
         let response = node.post("/api/v1/admin/paths", &json!({})).await;

@@ -40,6 +40,7 @@ fn is_covered(case: &Case, found: &[Finding], problem: &Problem) -> bool {
             | P::MemberSuspected
             | P::NodeDraining
             | P::OpenToNetwork
+            | P::PathCut
             | P::QuorumLost
             | P::RingChange,
         ) => true,

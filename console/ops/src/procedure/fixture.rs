@@ -57,6 +57,8 @@ pub fn cut(snapshot: &mut Snapshot, from: &str, to: &str) {
         udp: true,
         since: jiff::Timestamp::UNIX_EPOCH,
         error: "no answer".to_owned(),
+        cause: None,
+        connected: false,
     }];
 }
 

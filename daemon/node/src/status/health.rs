@@ -8,7 +8,7 @@ pub mod history;
 mod quorum_summary;
 mod quorum_watch;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use jiff::Timestamp;
 use ringd_base::{lifecycle::LifecycleState, list};
@@ -21,7 +21,7 @@ use ringmaster_shared::{
     topology::{Step, Topology},
 };
 
-use crate::access::AccessSnapshot;
+use crate::{access::AccessSnapshot, status::paths::FailedPath};
 
 pub use quorum_summary::QuorumSummary;
 pub use quorum_watch::{QuorumChange, QuorumWatch, SETTLE_MS};
@@ -34,6 +34,7 @@ pub struct HealthInput<'a> {
     pub topology_digest: u64,
     /// This node included.
     pub members: &'a [MemberView],
+    pub failed_paths: &'a HashMap<NodeId, FailedPath>,
     pub quorum: &'a QuorumSummary,
     pub pending_hints: &'a BTreeMap<NodeId, u64>,
     pub poisoned: Option<&'a str>,
@@ -62,7 +63,7 @@ pub struct Finding {
     pub after_ms: u64,
 }
 
-/// Nodes that can contribute to a quorum: alive, serving replica requests, with all their data. Suspected
+/// Nodes that contribute to a quorum if requests reach them: alive, serving replica requests, with all their data. Suspected
 /// nodes are still sent requests, but do not count.
 pub fn available(members: &[MemberView]) -> BTreeSet<NodeId> {
     members
@@ -78,6 +79,7 @@ pub fn findings(input: &HealthInput) -> Vec<Finding> {
     found.extend(of_quorum(input));
     for member in input.members {
         found.extend(of_member(input, member));
+        found.extend(of_path(input, member));
         found.extend(of_epoch(input, member));
     }
     found.extend(of_ring(input));
@@ -209,6 +211,24 @@ fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     })
 }
 
+/// Gossip needs a moment to notice that a process has ended.
+fn of_path(input: &HealthInput, member: &MemberView) -> Option<Finding> {
+    let id = &member.state.id;
+    let failed = input.failed_paths.get(id)?;
+    let what = if failed.stops_requests() {
+        "requests"
+    } else {
+        "new connections"
+    };
+    let message = format!("{what} do not reach {id}: {}", failed.failure.why);
+    (member.state.status == MemberStatus::Alive).then(|| Finding {
+        subject: Some(id.clone()),
+        since: Some(failed.since),
+        after_ms: 3_000,
+        ..finding(ProblemCode::PathCut, Severity::Warning, message)
+    })
+}
+
 /// Different epochs are normal for a moment; two topologies of one epoch are always an error.
 fn of_epoch(input: &HealthInput, member: &MemberView) -> Option<Finding> {
     let mine = input.topology?;
@@ -319,6 +339,7 @@ mod tests {
             topology,
             topology_digest: topology.map_or(0, Topology::digest),
             members,
+            failed_paths: &HashMap::new(),
             quorum: &topology
                 .map(|t| QuorumSummary::new(t, &available, partition_counts(t, &available)))
                 .unwrap_or_default(),

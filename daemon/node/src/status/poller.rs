@@ -60,7 +60,10 @@ pub async fn run(node: SharedNode) {
         restart: None,
     };
     loop {
-        sleep(poller.poll()).await;
+        let pause = poller.poll();
+        let due = Instant::now() + pause;
+        sleep(pause).await;
+        poller.node.pauses.lock().woke(due, Instant::now());
     }
 }
 
@@ -76,6 +79,9 @@ impl Poller {
             self.report_disk_space(store);
         }
         self.report_abandoned_restart();
+        if read {
+            self.node.watch_paths();
+        }
         if stage.running().is_some() {
             // nothing else notifies of the end of a bootstrap
             update_place(&self.node);

@@ -4,20 +4,20 @@
 mod compare;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
 };
 
 use jiff::Timestamp;
-use ringd_base::{lifecycle::LifecycleState, time};
+use ringd_base::lifecycle::LifecycleState;
 use ringd_gossip::{Evidence, MemberView, Members};
-use ringd_rpc::{frames::MemberState, peers::Unreached};
+use ringd_rpc::frames::MemberState;
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
         health::{
-            ClusterStatus, CopyProgress, GossipHealth, NodeStatus, ProcessInfo, ReplicationStatus,
-            StatusResponse, StorageStatus, UnreachedMember,
+            ClusterStatus, CopyProgress, GossipHealth, NodeStatus, Pauses, ProcessInfo,
+            ReplicationStatus, StatusResponse, StorageStatus, UnreachedMember,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -33,9 +33,12 @@ use ringmaster_shared::{
 use crate::{
     Build,
     access::AccessSnapshot,
-    status::health::{
-        HealthInput, QuorumSummary, available, findings,
-        history::{HealthHistory, KnownRing},
+    status::{
+        health::{
+            HealthInput, QuorumSummary, available, findings,
+            history::{HealthHistory, KnownRing},
+        },
+        paths::FailedPath,
     },
 };
 
@@ -107,8 +110,9 @@ pub struct NodeSnapshot {
     /// Why this node does not vote on changes of the ring, if so.
     pub votes_forgotten: Option<String>,
     pub procedure: Option<ProcedureStatus>,
-    /// Members to which this node cannot connect.
-    pub unreached: HashMap<NodeId, Unreached>,
+    /// Members whose probes fail.
+    pub failed_paths: HashMap<NodeId, FailedPath>,
+    pub pauses: Option<Pauses>,
     /// The last known processes of the other members.
     pub processes: Arc<BTreeMap<NodeId, ProcessInfo>>,
     pub refused_per_s: u32,
@@ -132,6 +136,17 @@ pub struct Views {
 impl NodeSnapshot {
     fn now_ms(&self) -> u64 {
         u64::try_from(self.now.as_millisecond()).unwrap_or(0)
+    }
+
+    /// Those of `members` that the requests of this node reach.
+    fn reached(&self, mut members: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let is_cut = |id: &NodeId| {
+            self.failed_paths
+                .get(id)
+                .is_some_and(FailedPath::stops_requests)
+        };
+        members.retain(|id| !is_cut(id));
+        members
     }
 
     /// All members, this node at least.
@@ -183,7 +198,7 @@ pub fn build(facts: &NodeFacts, look: &NodeSnapshot, history: &mut HealthHistory
         .topology
         .as_ref()
         .map(|t| {
-            let there = history.available(&members);
+            let there = look.reached(history.available(&members));
             QuorumSummary::new(t, &there, history.counts(t, &there))
         })
         .unwrap_or_default();
@@ -216,6 +231,8 @@ fn status(
     history: &mut HealthHistory,
 ) -> StatusResponse {
     let counts = quorum.counts;
+    let others = members.iter().filter(|m| m.state.id != facts.id);
+    let missed = others.filter_map(|m| unreached(m, look.failed_paths.get(&m.state.id)));
     let none = StoreSnapshot::default();
     let store = look.store.as_ref().unwrap_or(&none);
     let found = findings(&HealthInput {
@@ -224,6 +241,7 @@ fn status(
         topology: look.topology.as_deref(),
         topology_digest: ring.map_or(0, |r| r.digest),
         members,
+        failed_paths: &look.failed_paths,
         quorum,
         pending_hints: &store.pending_hints,
         poisoned: store.poisoned.as_deref(),
@@ -259,7 +277,7 @@ fn status(
             problems: history.problems(found, look.now_ms()),
         },
         gossip: look.gossip.clone().map(|gossip| GossipHealth {
-            unreached: unreached(facts, look, members),
+            unreached: missed.take(UNREACHED_MAX).collect(),
             ..gossip
         }),
         access: Some(look.access.status.clone()),
@@ -267,37 +285,31 @@ fn status(
     }
 }
 
-/// The members that this node does not reach directly.
-fn unreached(
-    facts: &NodeFacts,
-    look: &NodeSnapshot,
-    members: &[MemberView],
-) -> Vec<UnreachedMember> {
-    let of = |m: &MemberView| {
-        let (id, evidence) = (&m.state.id, &m.evidence);
-        let failed = look.unreached.get(id);
-        let is_gone = matches!(m.state.status, MemberStatus::Dead | MemberStatus::Suspected);
-        let tcp = is_gone || failed.is_some();
+/// Set if this node does not reach `member` directly.
+pub(super) fn unreached(
+    member: &MemberView,
+    failed: Option<&FailedPath>,
+) -> Option<UnreachedMember> {
+    let (state, evidence) = (&member.state, &member.evidence);
+    let is_gone = matches!(state.status, MemberStatus::Dead | MemberStatus::Suspected);
+    let should_answer = state.status == MemberStatus::Alive && state.lifecycle.replicates();
+    if !(is_gone || (should_answer && failed.is_some())) {
+        return None;
+    }
+    let failure = failed.map(|failed| &failed.failure);
+    let why = failure.map(|failure| failure.why.clone());
+    Some(UnreachedMember {
+        node_id: state.id.clone(),
+        address: state.address.clone(),
+        tcp: true,
         // without TCP neither side can tell a blocked path from lost packets
-        let udp = is_gone || evidence.only_relayed || evidence.udp_blocked;
-        if *id == facts.id || !tcp || !(is_gone || m.state.lifecycle.replicates()) {
-            return None;
-        }
+        udp: is_gone || evidence.only_relayed || evidence.udp_blocked,
         // a failure before the member came back says nothing about the path
-        let failed_since = failed.map(|f| time::timestamp_of_ms(f.since_ms));
-        let since = failed_since.map_or(m.status_since, |since| since.max(m.status_since));
-        let why = failed.map(|f| f.why.clone());
-        Some(UnreachedMember {
-            node_id: id.clone(),
-            address: m.state.address.clone(),
-            tcp,
-            udp,
-            since,
-            error: why.or_else(|| m.reason()).unwrap_or_default(),
-        })
-    };
-    let found = members.iter().filter_map(of);
-    found.take(UNREACHED_MAX).collect()
+        since: failed.map_or(member.status_since, |f| f.since.max(member.status_since)),
+        error: why.or_else(|| member.reason()).unwrap_or_default(),
+        cause: failure.map(|failure| failure.cause),
+        connected: !is_gone && failure.is_some_and(|failure| failure.connected),
+    })
 }
 
 fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -> NodeStatus {
@@ -322,6 +334,8 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         program_replaced: look.program_replaced,
         restart_missed: look.restart_missed,
         procedure: look.procedure.clone(),
+        pauses: look.pauses,
+        uniform: BTreeMap::new(),
     }
 }
 
@@ -339,6 +353,7 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         sync_us: store.stats.recent_sync_us,
         dirty_partitions: store.dirty.clone(),
         tombstones_wait_for: store.tombstones_wait_for.clone(),
+        stalled: Vec::new(),
     }
 }
 
@@ -360,6 +375,7 @@ fn replication(facts: &NodeFacts, look: &NodeSnapshot) -> ReplicationStatus {
         partitions: PartitionCounts::default(),
         copying: look.copying,
         refused_per_s: look.refused_per_s,
+        failures: None,
         replica_latency_us: BTreeMap::new(),
         replica_fastest_us: BTreeMap::new(),
     }
@@ -453,7 +469,12 @@ pub fn without_table(ring: &RingResponse) -> RingResponse {
 }
 
 /// The replicas of a key, and which of them answer.
-pub fn locate(topology: &Topology, members: &[MemberView], key: &Key) -> LocateResponse {
+pub fn locate(
+    look: &NodeSnapshot,
+    topology: &Topology,
+    members: &[MemberView],
+    key: &Key,
+) -> LocateResponse {
     let partition = topology.partition_of(key);
     let current = topology.replicas(partition);
     let replica = |id: NodeId| {
@@ -467,7 +488,7 @@ pub fn locate(topology: &Topology, members: &[MemberView], key: &Key) -> LocateR
             node_id: id,
         }
     };
-    let health = partition_health(topology, partition, &available(members));
+    let health = partition_health(topology, partition, &look.reached(available(members)));
     LocateResponse {
         key: key.to_string(),
         hash: format!("{:016x}", key.hash()),
@@ -485,7 +506,8 @@ pub fn locate(topology: &Topology, members: &[MemberView], key: &Key) -> LocateR
 #[cfg(test)]
 mod tests {
     use ringd_gossip::testing::{member_view, topology};
-    use ringmaster_shared::quorum::ClusterHealth;
+    use ringd_rpc::peers::ProbeFailure;
+    use ringmaster_shared::{api::health::PathFault, quorum::ClusterHealth};
 
     use super::*;
     use crate::testing::{facts, look};
@@ -514,14 +536,37 @@ mod tests {
     fn a_path_is_not_cut_while_its_member_was_away() {
         let mut back = member_view("b", MemberStatus::Alive, Lifecycle::Serving);
         back.status_since = Timestamp::from_second(99).expect("valid");
-        let mut look = look(None, None);
-        let failed = Unreached {
-            since_ms: 1_000,
-            why: "connection refused".into(),
-        };
-        look.unreached.insert(back.state.id.clone(), failed);
-        let found = unreached(&facts(), &look, &[back]);
-        assert_eq!(found[0].since.as_second(), 99);
+        let found = unreached(&back, Some(&failed(PathFault::Refused, false)));
+        assert_eq!(found.expect("it fails").since.as_second(), 99);
+    }
+
+    fn failed(cause: PathFault, connected: bool) -> FailedPath {
+        let why = "no answer".to_owned();
+        FailedPath {
+            since: Timestamp::UNIX_EPOCH,
+            failure: ProbeFailure {
+                cause,
+                why,
+                connected,
+            },
+        }
+    }
+
+    #[test]
+    fn a_member_that_requests_do_not_reach_does_not_count() {
+        use MemberStatus::{Alive, Stopped};
+        let members = [("a", Alive), ("b", Alive), ("c", Stopped)];
+        let members = members.map(|(name, status)| member_view(name, status, Lifecycle::Serving));
+        let ring = topology(&["a", "b", "c"]);
+        let mut look = look(Some(ring.clone()), Some(members.to_vec()));
+        for (connected, has_quorum) in [(false, false), (true, true)] {
+            let path = failed(PathFault::Tls, connected);
+            look.failed_paths.insert(members[1].state.id.clone(), path);
+            let status = build(&facts(), &look, &mut HealthHistory::default()).status;
+            assert_eq!(status.replication.quorum_available, has_quorum);
+            let located = locate(&look, &ring, &members, &Key::new("k").expect("valid"));
+            assert_eq!(located.quorum_available, has_quorum);
+        }
     }
 
     #[test]
@@ -545,7 +590,7 @@ mod tests {
 
         assert_eq!(views.status.node.waiting_for, None);
 
-        let located = locate(&t, &members, &Key::new("k").expect("valid"));
+        let located = locate(&look, &t, &members, &Key::new("k").expect("valid"));
         assert!(located.quorum_available);
         let statuses: Vec<_> = located.replicas.iter().map(|r| r.status).collect();
         assert_eq!(statuses, [Alive, Alive, Dead]);

@@ -22,6 +22,7 @@ use ringd_storage::{Store, StoreConfig};
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::{
     api::data::Consistency,
+    api::health::PathFault,
     id::{ClusterId, Epoch, NodeId},
     member::{Lifecycle, Load, MemberStatus, RingStamp},
     placement,
@@ -109,6 +110,7 @@ impl Wires {
     ) -> Result<Response, PeerError> {
         let address = format!("{node}:1");
         let unreachable = |why: &str| PeerError::Unreachable {
+            cause: PathFault::Blocked,
             address: address.clone(),
             why: why.to_owned(),
         };

@@ -61,7 +61,7 @@ pub async fn locate(
         return Err(not_serving(&node));
     };
     let members = look.members(&node.facts, RingStamp::default());
-    Ok(Json(view::locate(&topology, &members, &key)))
+    Ok(Json(view::locate(&look, &topology, &members, &key)))
 }
 
 /// A snapshot of what a plan depends on.

@@ -86,6 +86,7 @@ pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQu
 #[utoipa::path(get, path = "/api/v1/status", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, body = StatusResponse)))]
 pub async fn status(State(node): State<SharedNode>, _: NoQuery) -> Json<StatusResponse> {
+    node.watch_paths();
     let mut status = node.views().status;
     if let Some(running) = node.running() {
         status.replication.replica_latency_us = running.coordinator.replica_latency_us();
@@ -114,6 +115,7 @@ pub async fn history(State(node): State<SharedNode>, _: NoQuery) -> Json<History
 #[utoipa::path(get, path = "/api/v1/cluster", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, body = ClusterResponse)))]
 pub async fn cluster(State(node): State<SharedNode>, _: NoQuery) -> Json<ClusterResponse> {
+    node.watch_paths();
     let views = node.views();
     Json(ClusterResponse {
         status: views.status,

@@ -159,6 +159,10 @@ impl<H: Handler> Session<H> {
                 Ok(frame) => frame,
                 Err(error) => return self.warn_invalid(&error.to_string()),
             };
+            if let Request::Echo { padding } = frame.request {
+                self.send(frame.id, Response::Echo { padding }).await;
+                continue;
+            }
             let at_once = self
                 .handler
                 .at_once(&self.caller, frame.epoch, &frame.request);

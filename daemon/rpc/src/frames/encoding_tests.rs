@@ -218,6 +218,9 @@ fn requests() -> Vec<Request> {
         Request::Formation(support),
         Request::Formation(merge),
         Request::Formation(FormationRequest::Heard { number: 1 }),
+        Request::Echo {
+            padding: "p".to_owned(),
+        },
     ]
 }
 
@@ -369,6 +372,9 @@ fn responses() -> Vec<Response> {
     ];
     all.extend(register_replies());
     all.extend(refusals());
+    all.push(Response::Echo {
+        padding: "p".to_owned(),
+    });
     all
 }
 

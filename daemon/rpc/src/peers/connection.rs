@@ -138,6 +138,12 @@ impl Connection {
         self.shared.closed.cancelled().await;
     }
 
+    /// For how long requests have waited without any response.
+    pub fn unanswered_for(&self) -> Duration {
+        let since = self.shared.waiters().unanswered_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Whether the connection closed, other than idle, without a single response.
     pub fn never_answered(&self) -> bool {
         let waiters = self.shared.waiters();

@@ -1,6 +1,6 @@
 //! Why a call to another node failed.
 
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::health::PathFault, id::NodeId};
 use thiserror::Error;
 
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -8,7 +8,11 @@ pub enum PeerError {
     #[error("{node}: unknown address")]
     UnknownAddress { node: NodeId },
     #[error("{address}: {why}")]
-    Unreachable { address: String, why: String },
+    Unreachable {
+        address: String,
+        cause: PathFault,
+        why: String,
+    },
     /// The host responds, but no process listens on the port.
     #[error("{address}: connection refused")]
     Refused { address: String },
@@ -51,6 +55,29 @@ pub struct SetBack {
 }
 
 impl PeerError {
+    pub fn unreachable(address: &str, cause: PathFault, why: impl Into<String>) -> Self {
+        Self::Unreachable {
+            address: address.to_owned(),
+            cause,
+            why: why.into(),
+        }
+    }
+
+    /// What this error says about the path to the node.
+    pub fn cause(&self) -> PathFault {
+        match self {
+            Self::Unreachable { cause, .. } => *cause,
+            Self::UnknownAddress { .. } => PathFault::Name,
+            Self::Refused { .. } | Self::Lost { .. } => PathFault::Refused,
+            Self::Tls { .. } => PathFault::Tls,
+            Self::Timeout { .. } | Self::Full { .. } => PathFault::Silent,
+            Self::WrongCluster { .. }
+            | Self::WrongNode { .. }
+            | Self::Protocol { .. }
+            | Self::SetBack { .. } => PathFault::Rejected,
+        }
+    }
+
     /// Whether no connection could be opened, so that nothing was sent.
     pub fn is_unreachable(&self) -> bool {
         matches!(

@@ -19,7 +19,10 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::{
-    api::{HEADER_REQUEST_ID, health::ProcessInfo},
+    api::{
+        HEADER_REQUEST_ID,
+        health::{PathFault, ProcessInfo},
+    },
     error::ErrorBody,
     id::{ClusterId, DirectoryId, NodeId},
 };
@@ -48,6 +51,8 @@ pub const HEADER_TIME: &str = "x-ring-time";
 pub const HEADER_WRITTEN: &str = "x-ring-written";
 /// How the process of the responder was started, in JSON; 0.1.0 sends none.
 pub const HEADER_PROCESS: &str = "x-ring-process";
+/// The responder answers `Request::Echo`; 0.3.0 and earlier would close the connection.
+pub const HEADER_ECHO: &str = "x-ring-echo";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -83,10 +88,7 @@ pub async fn connect(
     each: Duration,
 ) -> Result<(Stream, RemotePeer), PeerError> {
     let resolved = names::lookup(address, each).await;
-    let resolved = resolved.map_err(|why| PeerError::Unreachable {
-        address: address.to_owned(),
-        why,
-    })?;
+    let resolved = resolved.map_err(|why| PeerError::unreachable(address, PathFault::Name, why))?;
     connect_any(address, resolved, hello, each).await
 }
 
@@ -98,15 +100,17 @@ pub(super) async fn connect_any(
     hello: &Hello,
     each: Duration,
 ) -> Result<(Stream, RemotePeer), PeerError> {
-    let unreachable = |why: String| PeerError::Unreachable {
-        address: address.to_owned(),
-        why,
-    };
-    let mut failure = unreachable("the name has no address".into());
+    let mut failure = PeerError::unreachable(address, PathFault::Name, "the name has no address");
     let mut own_connection = None;
     let mut all_refused = !resolved.is_empty();
     for socket_address in resolved {
-        let attempt = connect_one(address, socket_address, hello);
+        // until TCP has connected
+        let mut cause = PathFault::Blocked;
+        let attempt = async {
+            let tcp = tcp(address, socket_address).await?;
+            cause = PathFault::Silent;
+            connect_one(address, tcp, socket_address, hello).await
+        };
         let error = match timeout(each, attempt).await {
             Ok(Ok(connected)) if hello.is_self(&connected.1) => {
                 own_connection = own_connection.or(Some(connected));
@@ -114,7 +118,10 @@ pub(super) async fn connect_any(
             }
             Ok(Ok(connected)) => return Ok(connected),
             Ok(Err(error)) => error,
-            Err(_) => unreachable(format!("no answer within {} ms", each.as_millis())),
+            Err(_) => {
+                let why = format!("no answer within {} ms", each.as_millis());
+                PeerError::unreachable(address, cause, why)
+            }
         };
         all_refused &= matches!(error, PeerError::Refused { .. });
         // a wrong answer is more informative than an unreachable address
@@ -123,7 +130,7 @@ pub(super) async fn connect_any(
         }
     }
     if matches!(failure, PeerError::Refused { .. }) && !all_refused {
-        failure = unreachable("connection refused".into());
+        failure = PeerError::unreachable(address, PathFault::Refused, "connection refused");
     }
     own_connection.ok_or(failure)
 }
@@ -131,6 +138,7 @@ pub(super) async fn connect_any(
 /// Uses TLS if this node has certificates. Falls back to plain TCP while TLS is not enforced.
 async fn connect_one(
     address: &str,
+    first: TcpStream,
     socket_address: SocketAddr,
     hello: &Hello,
 ) -> Result<(Stream, RemotePeer), PeerError> {
@@ -140,8 +148,7 @@ async fn connect_one(
         .as_ref()
         .filter(|tls| tls.should_use_tls(address))
     else {
-        let tcp = tcp(address, socket_address).await?;
-        let connected = introduce(address, tcp, hello).await;
+        let connected = introduce(address, first, hello).await;
         if let (Some(tls), Err(_)) = (&hello.local.tls, &connected) {
             // it may require TLS by now
             tls.forget_plain(address);
@@ -149,7 +156,7 @@ async fn connect_one(
         return connected;
     };
     let encrypted = async {
-        let stream = tls.connect(tcp(address, socket_address).await?).await;
+        let stream = tls.connect(first).await;
         let stream = stream.map_err(|error| io_error(address, &error))?;
         introduce(address, stream, hello).await
     };
@@ -207,9 +214,17 @@ async fn introduce(
             };
             Err(PeerError::Protocol { address, why })
         }
-        Err(PeerError::Unreachable { address, why }) => {
+        Err(PeerError::Unreachable {
+            address,
+            cause,
+            why,
+        }) => {
             let why = error_message(response).await.unwrap_or(why);
-            Err(PeerError::Unreachable { address, why })
+            Err(PeerError::Unreachable {
+                address,
+                cause,
+                why,
+            })
         }
         Err(error) => Err(error),
     }
@@ -238,10 +253,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
     }
     builder
         .body(Empty::new())
-        .map_err(|_| PeerError::Unreachable {
-            address: address.to_owned(),
-            why: "invalid address".into(),
-        })
+        .map_err(|_| PeerError::unreachable(address, PathFault::Name, "invalid address"))
 }
 
 /// Checks the status and headers of the response; returns the other node's identity.
@@ -258,17 +270,13 @@ fn check_response(
     let Some(peer) = peer_of(headers) else {
         // the connection limit refuses requests before the router adds the node's ID
         if status == StatusCode::SERVICE_UNAVAILABLE && headers.contains_key(HEADER_REQUEST_ID) {
-            return Err(PeerError::Unreachable {
-                address: address.to_owned(),
-                why: format!("not accepting connections ({status})"),
-            });
+            let why = format!("not accepting connections ({status})");
+            return Err(PeerError::unreachable(address, PathFault::Refused, why));
         }
         // of a node that requires TLS; the message says so
         if status == StatusCode::FORBIDDEN {
-            return Err(PeerError::Unreachable {
-                address: address.to_owned(),
-                why: format!("refuses nodes ({status})"),
-            });
+            let why = format!("refuses nodes ({status})");
+            return Err(PeerError::unreachable(address, PathFault::Tls, why));
         }
         return Err(protocol(format!(
             "not a ringd node: HTTP {status} without the header {HEADER_NODE}"
@@ -308,10 +316,8 @@ fn check_response(
         ))),
         // the node is starting, in standby or stopping; its error message gives the details
         (status @ (StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS), _) => {
-            Err(PeerError::Unreachable {
-                address: address.to_owned(),
-                why: format!("{} is not accepting connections ({status})", peer.node_id),
-            })
+            let why = format!("{} is not accepting connections ({status})", peer.node_id);
+            Err(PeerError::unreachable(address, PathFault::Refused, why))
         }
         (status, _) => Err(protocol(format!("upgrade refused with HTTP {status}"))),
     }
@@ -329,6 +335,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         unix_ms: text(HEADER_TIME).and_then(|ms| ms.parse().ok()),
         written: text(HEADER_WRITTEN).and_then(|written| written.parse().ok()),
         process: process_of(headers),
+        echoes: headers.contains_key(HEADER_ECHO),
     })
 }
 
@@ -368,6 +375,7 @@ pub(crate) fn add_state_headers(
         insert_id(headers, HEADER_WRITTEN, &written.to_string());
     }
     headers.insert(HeaderName::from_static(HEADER_TIME), unix_ms().into());
+    headers.insert(HeaderName::from_static(HEADER_ECHO), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {
@@ -395,8 +403,8 @@ fn handshake_error(address: &str, error: &hyper::Error) -> PeerError {
         let why = "not a ringd node: the response is not HTTP".into();
         return PeerError::Protocol { address, why };
     }
-    let why = "connection closed during the handshake".into();
-    PeerError::Unreachable { address, why }
+    let why = "connection closed during the handshake";
+    PeerError::unreachable(&address, PathFault::Refused, why)
 }
 
 fn io_error(address: &str, error: &std::io::Error) -> PeerError {
@@ -406,10 +414,7 @@ fn io_error(address: &str, error: &std::io::Error) -> PeerError {
     }
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => PeerError::Refused { address },
-        _ => PeerError::Unreachable {
-            address,
-            why: error.to_string(),
-        },
+        _ => PeerError::unreachable(&address, PathFault::Blocked, error.to_string()),
     }
 }
 

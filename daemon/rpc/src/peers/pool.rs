@@ -6,6 +6,7 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use ringmaster_shared::api::health::PathFault;
 use tokio::{sync::watch, time::Instant};
 
 use super::{PeerError, connection::Connection};
@@ -56,10 +57,10 @@ impl Slot {
         let settled = outcome.wait_for(Option::is_some).await;
         match settled.ok().and_then(|outcome| outcome.clone()) {
             Some(outcome) => outcome,
-            None => Err(PeerError::Unreachable {
-                address: address.to_owned(),
-                why: "the connection attempt was aborted".into(),
-            }),
+            None => {
+                let why = "the connection attempt was aborted";
+                Err(PeerError::unreachable(address, PathFault::Silent, why))
+            }
         }
     }
 
@@ -90,10 +91,8 @@ impl Slot {
             SlotState::Ready(connection)
                 if connection.address() == address && connection.never_answered() =>
             {
-                let error = PeerError::Unreachable {
-                    address: address.to_owned(),
-                    why: "closes connections without answering".into(),
-                };
+                let why = "closes connections without answering";
+                let error = PeerError::unreachable(address, PathFault::Refused, why);
                 *state = failed(address.to_owned(), &error, backoff);
                 return Lookup::Settled(Err(error));
             }

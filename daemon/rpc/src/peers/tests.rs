@@ -458,29 +458,47 @@ async fn other_nodes_behind_a_name_are_preferred_to_this_node() {
 }
 
 #[tokio::test]
-async fn a_member_tells_how_it_was_started_and_is_unreached_once_it_is_gone() {
+async fn a_member_tells_how_it_was_started_and_fails_probes_once_it_is_gone() {
     let b = start("b", Some(OURS)).await;
-    let peers = peers(quick(), &[("b", b.address.to_string())]);
+    let peers = peers(PeerLimits::default(), &[("b", b.address.to_string())]);
     assert_eq!(peers.process_of(&id("b")), None);
-    peers.introduce(&id("b")).await.expect("it answers");
+    assert_eq!(peers.probe(&id("b")).await, Ok(()));
     assert_eq!(peers.process_of(&id("b")), Some(process("b")));
-    assert!(peers.unreached().is_empty());
     let address = b.address.to_string();
     drop(b);
     while TcpStream::connect(&address).await.is_ok() {
         tokio::task::yield_now().await;
     }
-    assert!(peers.introduce(&id("b")).await.is_err());
-    let first = peers.unreached().remove(&id("b")).expect("it is gone");
-    assert!(first.why.contains("connection refused"), "{first:?}");
-    assert!(peers.introduce(&id("b")).await.is_err());
-    assert_eq!(peers.unreached()[&id("b")].since_ms, first.since_ms);
+    let failure = peers.probe(&id("b")).await.expect_err("it is gone");
+    assert_eq!(
+        (failure.cause, failure.connected),
+        (PathFault::Refused, false)
+    );
     assert_eq!(
         peers.process_of(&id("b")),
         Some(process("b")),
         "still known"
     );
+    assert!(peers.take_troubled().is_empty(), "no request has failed");
+    ask(&peers, "k", GENEROUS).await.expect_err("it is gone");
+    assert_eq!(peers.take_troubled(), [id("b")].into());
+    assert!(peers.take_troubled().is_empty());
     let _b = start_at("b", Some(OURS), &address).await;
-    peers.introduce(&id("b")).await.expect("it is back");
-    assert!(peers.unreached().is_empty());
+    assert_eq!(peers.probe(&id("b")).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_probe_tells_when_only_new_connections_fail() {
+    let b = start("b", Some(OURS)).await;
+    let peers = peers(PeerLimits::default(), &[("b", b.address.to_string())]);
+    ask(&peers, "k", GENEROUS).await.expect("it answers");
+    b.accepting.abort();
+    while TcpStream::connect(b.address).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    let failure = peers.probe(&id("b")).await.expect_err("it does not listen");
+    assert_eq!(
+        (failure.cause, failure.connected),
+        (PathFault::Refused, true)
+    );
 }

@@ -12,6 +12,7 @@ pub fn same_status(a: &StatusResponse, b: &StatusResponse) -> bool {
         s.timestamp = 0;
         s.node.uptime_seconds = 0;
         s.replication.copying = None;
+        s.node.pauses = None;
         // they change with each request
         s.storage.sync_us = None;
         s.replication.refused_per_s = 0;

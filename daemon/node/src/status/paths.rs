@@ -1,0 +1,192 @@
+//! Whether the requests of this node reach each member. A replica counts for a quorum only if they do.
+//!
+//! Gossip cannot tell: it passes over UDP and through other members, in small packets. So the node probes a path when
+//! the member is new or returns, when a request meets a problem, and in turns while an operator watches. An idle node
+//! that no console watches sends nothing.
+//!
+//! This file decides and is pure; [`prober`] sends the probes.
+
+pub mod prober;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{HashMap, HashSet},
+    time::{Duration, Instant},
+};
+
+use jiff::Timestamp;
+use ringd_gossip::MemberView;
+use ringd_replication::is_reachable;
+use ringd_rpc::peers::ProbeFailure;
+use ringmaster_shared::{
+    api::health::PathFault,
+    id::{Generation, NodeId},
+};
+
+/// Between the probes of a path that fails, or whose requests are in trouble.
+const AGAIN_AFTER: Duration = Duration::from_millis(900);
+/// Between the probes of a path that works, while the node is watched. One such probe begins in a round.
+const ROUTINE_AFTER: Duration = Duration::from_secs(5);
+/// The node is watched for this long after a request for its status.
+const WATCHED_FOR: Duration = Duration::from_secs(10);
+/// A path that begins to fail so often within [`RELAPSE_WINDOW`] must work for [`PROBATION`] before it counts again.
+const RELAPSES: usize = 3;
+const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
+const PROBATION: Duration = Duration::from_secs(10);
+/// Probes in flight.
+const AT_ONCE: usize = 32;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedPath {
+    pub since: Timestamp,
+    pub failure: ProbeFailure,
+}
+
+impl FailedPath {
+    pub fn stops_requests(&self) -> bool {
+        !self.failure.connected
+    }
+
+    /// Whether even small requests fail, every time.
+    pub fn stops_all_requests(&self) -> bool {
+        use PathFault::{Intermittent, LargeMessages};
+        self.stops_requests() && !matches!(self.failure.cause, Intermittent | LargeMessages)
+    }
+}
+
+#[derive(Default)]
+pub struct Paths {
+    paths: HashMap<NodeId, Path>,
+    watched: Option<Instant>,
+}
+
+/// The path to one process of a member.
+#[derive(Default)]
+struct Path {
+    generation: Generation,
+    is_in_flight: bool,
+    /// When its latest probe ended; `None` if one is due.
+    probed: Option<Instant>,
+    failed: Option<FailedPath>,
+    /// When a probe last failed.
+    failed_at: Option<Instant>,
+    /// When it began to fail, recently.
+    relapses: Vec<Instant>,
+}
+
+impl Path {
+    fn record(&mut self, result: Result<(), ProbeFailure>, now: Instant, utc: Timestamp) {
+        self.probed = Some(now);
+        self.relapses.retain(|at| now - *at < RELAPSE_WINDOW);
+        let Err(failure) = result else {
+            let is_recent = self.failed_at.is_some_and(|at| now - at < PROBATION);
+            match &mut self.failed {
+                Some(failed) if is_recent && self.relapses.len() >= RELAPSES => {
+                    failed.failure.cause = PathFault::Intermittent;
+                }
+                _ => self.failed = None,
+            }
+            return;
+        };
+        let before = self.failed.take();
+        let cause = before.as_ref().map(|failed| failed.failure.cause);
+        if cause.is_none_or(|cause| cause == PathFault::Intermittent) {
+            self.relapses.push(now);
+        }
+        let since = before.map_or(utc, |failed| failed.since);
+        (self.failed, self.failed_at) = (Some(FailedPath { since, failure }), Some(now));
+    }
+}
+
+impl Paths {
+    pub fn watch(&mut self, now: Instant) {
+        self.watched = Some(now);
+    }
+
+    /// The members to probe now. Each is in flight until [`Self::landed`].
+    pub fn take_due(
+        &mut self,
+        others: &[&MemberView],
+        troubled: &HashSet<NodeId>,
+        now: Instant,
+    ) -> Vec<(NodeId, Generation)> {
+        let listed: HashSet<&NodeId> = others.iter().map(|m| &m.state.id).collect();
+        self.paths.retain(|id, _| listed.contains(id));
+        let is_watched = self.watched.is_some_and(|at| now - at < WATCHED_FOR);
+        let (mut due, mut routine) = (Vec::new(), Vec::new());
+        for member in others {
+            let id = &member.state.id;
+            let path = self.path_to(id, member.state.generation);
+            if !is_reachable(member) {
+                // it is probed as soon as it returns
+                path.probed = None;
+            } else if !path.is_in_flight {
+                let age = path.probed.map_or(Duration::MAX, |at| now - at);
+                let is_in_doubt = path.failed.is_some() || troubled.contains(id);
+                if path.probed.is_none() || (is_in_doubt && age >= AGAIN_AFTER) {
+                    due.push((path.probed, id));
+                } else if is_watched && age >= ROUTINE_AFTER {
+                    routine.push((path.probed, id));
+                }
+            }
+        }
+        due.sort();
+        due.extend(routine.into_iter().min());
+        let in_flight = self.paths.values().filter(|path| path.is_in_flight);
+        due.truncate(AT_ONCE.saturating_sub(in_flight.count()));
+        let begin = |(_, id): (_, &NodeId)| {
+            let path = self.paths.get_mut(id)?;
+            path.is_in_flight = true;
+            Some((id.clone(), path.generation))
+        };
+        due.into_iter().filter_map(begin).collect()
+    }
+
+    /// Ends a probe of [`Self::take_due`], with or without a result.
+    pub fn landed(&mut self, id: &NodeId, generation: Generation) {
+        let path = self.paths.get_mut(id);
+        if let Some(path) = path.filter(|path| path.generation == generation) {
+            path.is_in_flight = false;
+        }
+    }
+
+    pub fn record(
+        &mut self,
+        (id, generation): (&NodeId, Generation),
+        result: Result<(), ProbeFailure>,
+        (now, utc): (Instant, Timestamp),
+    ) {
+        let path = self.path_to(id, generation);
+        // the result for an earlier process says nothing
+        if path.generation == generation {
+            path.record(result, now, utc);
+        }
+    }
+
+    pub fn was_probed_since(&self, id: &NodeId, then: Instant) -> bool {
+        let probed = self.paths.get(id).and_then(|path| path.probed);
+        probed.is_some_and(|at| at >= then)
+    }
+
+    /// The paths to the present processes of `members` that fail.
+    pub fn failed(&self, members: &[MemberView]) -> HashMap<NodeId, FailedPath> {
+        let failed = members.iter().filter_map(|member| {
+            let path = self.paths.get(&member.state.id)?;
+            let failed = path.failed.clone()?;
+            (path.generation == member.state.generation).then(|| (member.state.id.clone(), failed))
+        });
+        failed.collect()
+    }
+
+    fn path_to(&mut self, id: &NodeId, generation: Generation) -> &mut Path {
+        let path = self.paths.entry(id.clone()).or_default();
+        if path.generation < generation {
+            *path = Path {
+                generation,
+                ..Path::default()
+            };
+        }
+        path
+    }
+}

@@ -1,0 +1,100 @@
+//! Finds out whether requests reach a member, small and large, and why not.
+//!
+//! A probe opens a connection of its own. So it never waits behind requests, and leaves nothing open on an idle node.
+
+use std::{collections::HashSet, time::Duration};
+
+use ringmaster_shared::{api::health::PathFault, id::NodeId};
+use tokio::time::timeout;
+
+use super::{Class, Connection, Fault, PeerError, Peers, Pending, fault, millis};
+use crate::frames::Request;
+
+/// More than a jumbo frame, so that it needs full-sized packets at any MTU.
+const LARGE_BYTES: usize = 10 * 1024;
+/// A connection of the pool whose requests wait this long is a reason for a probe.
+const OVERDUE: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProbeFailure {
+    pub cause: PathFault,
+    pub why: String,
+    /// Only new connections fail: the pool has one for data that works.
+    pub connected: bool,
+}
+
+impl From<PeerError> for ProbeFailure {
+    fn from(error: PeerError) -> Self {
+        Self {
+            cause: error.cause(),
+            why: error.to_string(),
+            connected: false,
+        }
+    }
+}
+
+impl Peers {
+    /// A handshake, and a large message in both directions. Nodes of earlier releases get a small one.
+    pub async fn probe(&self, node: &NodeId) -> Result<(), ProbeFailure> {
+        let connection = match self.open_unpooled(node).await {
+            Ok(connection) => connection,
+            Err(error) => {
+                return Err(ProbeFailure {
+                    connected: self.echoes_in_pool(node).await,
+                    ..error.into()
+                });
+            }
+        };
+        let (address, patience) = (connection.address(), self.inner.limits.connect);
+        let failure = |why| ProbeFailure::from(fault(why, address, patience));
+        let mut echo = self.send_echo(&connection).map_err(failure)?;
+        if let Ok(answer) = timeout(patience, &mut echo).await {
+            return answer.map(drop).map_err(failure);
+        }
+        // The member may have paused after the handshake. Then it answers the echo along with the next handshake.
+        self.introduce(node).await?;
+        let is_late = timeout(patience / 4, echo)
+            .await
+            .is_ok_and(|echo| echo.is_ok());
+        if is_late || !connection.peer().echoes {
+            return Err(failure(Fault::Timeout));
+        }
+        let kib = LARGE_BYTES / 1024;
+        Err(ProbeFailure {
+            cause: PathFault::LargeMessages,
+            why: format!("{address}: small messages pass, but one of {kib} KiB gets no answer"),
+            connected: false,
+        })
+    }
+
+    /// The members whose requests have met a problem since the last call, or are overdue.
+    pub fn take_troubled(&self) -> HashSet<NodeId> {
+        let mut troubled = std::mem::take(&mut *self.inner.not_connected.lock());
+        for ((node, _), slot) in &*self.inner.slots.lock() {
+            if slot.ready().is_some_and(|c| c.unanswered_for() >= OVERDUE) {
+                troubled.insert(node.clone());
+            }
+        }
+        troubled
+    }
+
+    async fn echoes_in_pool(&self, node: &NodeId) -> bool {
+        let pooled = self.slot(node, Class::Data).ready();
+        let pooled = pooled.filter(|connection| connection.unanswered_for() < OVERDUE);
+        let Some(Ok(echo)) = pooled.map(|connection| self.send_echo(&connection)) else {
+            return false;
+        };
+        timeout(OVERDUE, echo).await.is_ok_and(|echo| echo.is_ok())
+    }
+
+    fn send_echo(&self, connection: &Connection) -> Result<Pending, Fault> {
+        let request = if connection.peer().echoes {
+            let padding = " ".repeat(LARGE_BYTES);
+            Request::Echo { padding }
+        } else {
+            Request::Ping
+        };
+        let patience = millis(self.inner.limits.connect);
+        connection.send(self.next_id(), 0, patience, &request)
+    }
+}
