@@ -55,13 +55,9 @@ impl Slot {
             Lookup::Wait(outcome) => outcome,
         };
         let settled = outcome.wait_for(Option::is_some).await;
-        match settled.ok().and_then(|outcome| outcome.clone()) {
-            Some(outcome) => outcome,
-            None => {
-                let why = "the connection attempt was aborted";
-                Err(PeerError::unreachable(address, PathFault::Silent, why))
-            }
-        }
+        let settled = settled.ok().and_then(|outcome| outcome.clone());
+        let why = "the connection attempt was aborted";
+        settled.unwrap_or_else(|| Err(PeerError::unreachable(address, PathFault::Silent, why)))
     }
 
     pub fn ready(&self) -> Option<Connection> {

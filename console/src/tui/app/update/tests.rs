@@ -305,7 +305,8 @@ fn no_key_on_any_screen_panics_or_writes() {
             KeyCode::F(1),
         ])
         .collect();
-    for start in [app(), fixture::never_connected(), fixture::disconnected()] {
+    for start in [app, fixture::never_connected, fixture::disconnected] {
+        let start = start();
         for screen in ScreenId::ALL {
             for first in &codes {
                 for second in "gjhG /:x"
