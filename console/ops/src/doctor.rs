@@ -6,6 +6,7 @@
 
 mod access_rules;
 mod case;
+mod catalogue;
 mod cluster_rules;
 pub mod code;
 mod commands;

@@ -1,9 +1,9 @@
-//! The stable codes of findings, and the checks that they fail.
+//! The stable codes of findings, and the checks that they fail. `catalogue.rs` explains each code.
 
 use serde::Serialize;
 use strum::{Display, EnumIter, IntoStaticStr};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Display, IntoStaticStr)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Display, EnumIter, IntoStaticStr)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum Code {
