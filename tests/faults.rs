@@ -27,4 +27,5 @@ mod slow;
 mod synced;
 mod unread_log;
 mod unseen;
+mod verdict;
 mod wrong_clock;

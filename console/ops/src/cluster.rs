@@ -38,13 +38,15 @@ use ringmaster_shared::{
     },
     event::Event,
     feed::Frame,
-    id::{NodeId, PartitionId},
+    id::NodeId,
     load_history::LoadHistory,
     member::{Lifecycle, Load, MemberStatus},
-    quorum::{PartitionCounts, PartitionHealth, Serving, partition_counts, partition_health},
+    quorum::PartitionCounts,
     topology::Topology,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::reach::Reach;
 
 /// A value is stale after this many intervals without a confirmation.
 pub const STALE_INTERVALS: u64 = 3;
@@ -281,7 +283,8 @@ impl Cluster {
         })
     }
 
-    /// The nodes that gossip reports as available.
+    /// The nodes that run and have their data, according to gossip. Whether their replicas count is up to
+    /// [`Self::reach`].
     pub fn available(&self) -> BTreeSet<NodeId> {
         self.members
             .as_ref()
@@ -295,15 +298,19 @@ impl Cluster {
         status.is_some_and(|status| status.value.storage.read_only)
     }
 
-    /// The nodes that gossip reports as available, and which of them take writes.
-    pub fn serving(&self) -> Serving {
-        Serving::new(self.available(), |id| self.is_read_only(id))
+    /// Which replicas count; `None` without a ring.
+    pub fn reach(&self) -> Option<Reach<'_>> {
+        let (topology, members) = (self.topology.as_ref()?, self.members.as_ref()?);
+        // as of the member list, so that stale data keeps the picture that it had
+        let answers = self.nodes.values();
+        let answers = answers.filter_map(|node| node.answer(members.received_ms));
+        let is_read_only = |id: &NodeId| self.is_read_only(id);
+        Some(Reach::new(topology, &members.value, answers, is_read_only))
     }
 
     /// How many partitions can be read, but not written.
     pub fn read_only_partitions(&self) -> u16 {
-        let ring = self.topology.as_ref();
-        ring.map_or(0, |ring| self.serving().read_only_partitions(ring))
+        self.reach().map_or(0, |reach| reach.read_only_partitions())
     }
 
     /// Set if the ring has fewer members than each key should have replicas.
@@ -316,19 +323,8 @@ impl Cluster {
         (copies.members < copies.wanted).then_some(copies)
     }
 
-    /// Health of one partition for the given available nodes; `None` without a ring.
-    pub fn partition_health(
-        &self,
-        partition: PartitionId,
-        available: &BTreeSet<NodeId>,
-    ) -> Option<PartitionHealth> {
-        let topology = self.topology.as_ref()?;
-        (partition < topology.partition_count())
-            .then(|| partition_health(topology, partition, available))
-    }
-
     pub fn partition_counts(&self) -> Option<PartitionCounts> {
-        Some(partition_counts(self.topology.as_ref()?, &self.available()))
+        self.reach().map(|reach| reach.counts())
     }
 
     /// How many other observers answered and consider `id` alive, and how many answered.

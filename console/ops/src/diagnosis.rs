@@ -1,6 +1,9 @@
 //! Runs the doctor without a dashboard. The rules are the same, so commands, gates and screens judge a state alike.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::{join, join_all};
 use jiff::Timestamp;
@@ -15,7 +18,7 @@ use crate::{
     cluster::{Arrival, Cluster, NodeReport, Report},
     doctor::{Finding, code::Code, diagnose, verdict::Verdict},
     link::LinkView,
-    snapshot::{Snapshot, members_of, state_at, visibility::newest_of},
+    snapshot::{Snapshot, members_of, probe_paths_as_observer, state_at, visibility::newest_of},
 };
 
 /// For one node to answer. A slower node has a problem.
@@ -61,7 +64,8 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
-    /// One round: the endpoints, and then the members of their cluster. An error only if no endpoint answers.
+    /// Asks the endpoints, and then the members of their cluster, which also probe their paths. An error only if no
+    /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
         let (snapshot, newest) = ask_endpoints(client).await?;
         let viewer = newest.status.node.address.clone();
@@ -77,7 +81,26 @@ impl Diagnosis {
             client: client.with_timeout(ANSWER_TIMEOUT),
             began: Instant::now(),
         };
-        diagnosis.round(&snapshot).await;
+        diagnosis.round(&snapshot, Vec::new()).await;
+        let now_ms = elapsed_ms(diagnosis.began);
+        let nodes = diagnosis.cluster.nodes.values();
+        let nodes = nodes.filter_map(|node| Some((node.address.as_str(), node.answer(now_ms)?)));
+        let failed = probe_paths_as_observer(&diagnosis.client, nodes.clone()).await;
+        let known = nodes.flat_map(|(_, status)| {
+            let unreached = status.gossip.iter().flat_map(|gossip| &gossip.unreached);
+            let probed = unreached.filter(|path| path.cause.is_some());
+            probed.map(|path| (status.node.id.clone(), path.node_id.clone()))
+        });
+        let known: BTreeSet<_> = known.collect();
+        let failed: BTreeSet<_> = failed
+            .into_iter()
+            .map(|path| (path.from, path.to))
+            .collect();
+        // members that are down are not probed, so only their paths may be known and not have failed
+        let has_healed = |(_, to): &(_, _)| diagnosis.cluster.available().contains(to);
+        if !failed.is_subset(&known) || known.difference(&failed).any(has_healed) {
+            diagnosis.another_round().await;
+        }
         Ok(diagnosis)
     }
 
@@ -90,17 +113,26 @@ impl Diagnosis {
             if !diagnosis.is_well() && !diagnosis.findings.iter().any(is_undecided) {
                 break;
             }
-            sleep(ROUND_PAUSE).await;
-            // without an answer, the last round counts
-            if let Ok((snapshot, newest)) = ask_endpoints(&diagnosis.client).await {
-                diagnosis.newest = newest;
-                diagnosis.round(&snapshot).await;
-            }
+            // a fixed pause would meet a node that pauses regularly at the same point each time
+            sleep(ROUND_PAUSE.mul_f64(rand::random_range(0.5..1.5))).await;
+            diagnosis.another_round().await;
         }
         Ok(diagnosis)
     }
 
-    async fn round(&mut self, snapshot: &Snapshot) {
+    /// Without an answer, the last round counts.
+    async fn another_round(&mut self) {
+        // not after the view: a node that has just answered is not paused
+        let timed = self.cluster.nodes.values();
+        let timed = join_all(timed.map(|node| probe(&self.client, &node.address)));
+        if let (Ok((snapshot, newest)), timed) = join(ask_endpoints(&self.client), timed).await {
+            self.newest = newest;
+            self.round(&snapshot, timed).await;
+        }
+    }
+
+    /// `timed` are the status requests that were made already.
+    async fn round(&mut self, snapshot: &Snapshot, timed: Vec<NodeReport>) {
         let addresses = addresses_to_probe(snapshot);
         // the next round must not depend on the endpoints alone: they may be what fails
         let mut endpoints = self.client.endpoints().to_vec();
@@ -111,8 +143,9 @@ impl Diagnosis {
         }
         self.client = self.client.with_endpoints(&endpoints);
         let nodes = addresses.iter();
-        let nodes =
-            join_all(nodes.map(|address| status_and_events(&self.client, snapshot, address)));
+        let nodes = join_all(
+            nodes.map(|address| status_and_events(&self.client, snapshot, &timed, address)),
+        );
         let viewer = self.client.node(&self.newest.status.node.address);
         let (nodes, observations) = join(nodes, viewer.observations(ObservationScope::All)).await;
         let (nodes, events): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
@@ -216,11 +249,17 @@ pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
 async fn status_and_events(
     client: &Client,
     snapshot: &Snapshot,
+    timed: &[NodeReport],
     address: &str,
 ) -> (NodeReport, Vec<Event>) {
-    let report = match snapshot.answer_at(address).map(|answer| &answer.view) {
+    let timed = timed.iter().find(|report| report.address == address);
+    let report = match (
+        timed,
+        snapshot.answer_at(address).map(|answer| &answer.view),
+    ) {
+        (Some(report), _) => report.clone(),
         // a second timeout would add nothing
-        Some(Err(error)) => NodeReport {
+        (None, Some(Err(error))) => NodeReport {
             address: address.to_owned(),
             result: Err(error.reason().to_owned()),
             rtt_ms: 0,

@@ -26,6 +26,7 @@ pub mod order;
 pub mod procedure;
 pub mod progress;
 pub mod quorum;
+pub mod reach;
 pub mod repair;
 pub mod reports;
 pub mod snapshot;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringmaster_shared::{
     id::NodeId,
-    quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
+    quorum::{LostQuorums, PartitionCounts, PartitionHealth},
 };
 use serde::Serialize;
 
@@ -19,6 +19,8 @@ pub struct Report {
     pub read_only: u16,
     /// Partitions with missing replicas.
     pub short: Vec<ShortPartition>,
+    /// By node: partitions that other nodes serve, but of which it reaches no quorum.
+    pub cut_off: BTreeMap<NodeId, u16>,
     /// By node: partitions that could no longer be read or written if it stopped now.
     pub would_lose: Vec<WouldLose>,
     /// The same by zone, for all of its nodes together; empty with a single zone.
@@ -53,34 +55,25 @@ pub struct ZoneWouldLose {
 
 /// `None` without a ring.
 pub fn report(cluster: &Cluster) -> Option<Report> {
-    let topology = cluster.topology.as_ref()?;
-    let up = cluster.available();
-    let partitions = partition_counts(topology, &up);
-    let short = (0..topology.partition_count())
-        .filter_map(|p| {
-            let health = partition_health(topology, p, &up);
-            let missing = || {
-                topology
-                    .all_replicas(p)
-                    .into_iter()
-                    .filter(|id| !up.contains(id))
-                    .collect()
-            };
-            (health != PartitionHealth::AllReplicas).then(|| ShortPartition {
-                partition: p,
+    let reach = cluster.reach()?;
+    let (topology, partitions) = (reach.topology(), reach.counts());
+    let short = (0..partitions.total).filter_map(|partition| {
+        let (health, counted) = reach.partition(partition);
+        (health != PartitionHealth::AllReplicas).then(|| {
+            let mut missing = topology.all_replicas(partition);
+            missing.retain(|id| !counted.contains(id));
+            ShortPartition {
+                partition,
                 health,
-                missing: missing(),
-            })
+                missing,
+            }
         })
-        .collect();
-    let serving = cluster.serving();
-    let would_lose = up.iter().map(|id| {
-        let lost = serving.lost_without(topology, std::slice::from_ref(id));
-        let mut others = up.clone();
-        others.remove(id);
-        let then = partition_counts(topology, &others);
+    });
+    let would_lose = reach.running().into_iter().map(|node_id| {
+        let node = std::slice::from_ref(&node_id);
+        let (lost, then) = (reach.lost_without(node), reach.without(node).counts());
         WouldLose {
-            node_id: id.clone(),
+            node_id,
             partitions: lost.partitions(),
             lost,
             thinner: partitions.all_replicas.saturating_sub(then.all_replicas),
@@ -98,14 +91,15 @@ pub fn report(cluster: &Cluster) -> Option<Report> {
     }
     let zones_would_lose = zones.into_iter().map(|(zone, node_ids)| ZoneWouldLose {
         zone: zone.to_owned(),
-        partitions: serving.lost_without(topology, &node_ids).partitions(),
+        partitions: reach.lost_without(&node_ids).partitions(),
         node_ids,
     });
     Some(Report {
         epoch: topology.epoch,
         partitions,
-        read_only: serving.read_only_partitions(topology),
-        short,
+        read_only: reach.read_only_partitions(),
+        short: short.collect(),
+        cut_off: reach.cut_off(),
         would_lose: would_lose.collect(),
         zones_would_lose: zones_would_lose.collect(),
     })

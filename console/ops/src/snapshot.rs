@@ -19,12 +19,15 @@ use ringmaster_shared::{
     },
     id::{ClusterId, NodeId},
     member::Lifecycle,
-    quorum::{LostQuorums, Serving},
+    quorum::LostQuorums,
     topology::Topology,
 };
 
 use self::{clusters::several_clusters, visibility::newest_of};
-use crate::cluster::paths::{CutPath, Runs, cut_paths, refusal, takes_part, uptime_s};
+use crate::{
+    cluster::paths::{CutPath, Runs, cut_paths, refusal, takes_part, uptime_s},
+    reach::Reach,
+};
 
 #[derive(Debug, Clone, Default)]
 pub struct Snapshot {
@@ -88,19 +91,17 @@ impl Snapshot {
         Ok(snapshot)
     }
 
-    /// [`Self::take`], and has every member connect to the others: their status shows a cut path only after seconds.
+    /// [`Self::take`], and has every member probe its paths: an idle node does not notice a cut.
     pub async fn take_with_paths(client: &Client) -> Result<Self, ClientError> {
         let mut snapshot = Self::take(client).await?;
-        let running = snapshot.answering();
-        let running = running.filter(|(_, view)| takes_part(view.status.node.lifecycle));
-        let running: Vec<Target> = running.map(|(target, _)| target.clone()).collect();
-        for (from, tried) in ask_each(client, &running, Node::try_paths).await {
-            // versions without this route report cut paths in their status only
-            let unreached = tried.iter().flat_map(|tried| &tried.unreached);
-            let cut = unreached.filter(|path| running.iter().any(|to| to.id == path.node_id));
-            let cut = cut.map(|path| CutPath::new(&from, path));
-            snapshot.failed_paths.extend(cut);
-        }
+        let members = snapshot.answering();
+        let members = members.map(|(target, view)| (target.address.as_str(), &view.status));
+        let mut failed = probe_paths(client, members).await;
+        failed.retain(|path| {
+            let status = snapshot.status_of(&path.to);
+            status.is_some_and(|status| takes_part(status.node.lifecycle))
+        });
+        snapshot.failed_paths = failed;
         Ok(snapshot)
     }
 
@@ -201,16 +202,18 @@ impl Snapshot {
         topology_of(newest_of(self.answering().map(|(_, view)| view))?)
     }
 
-    /// What is lost while `nodes` serve nothing.
+    /// What is lost while `nodes` serve nothing. A member that did not answer may have ended a moment ago, so no
+    /// order relies on it.
     pub fn quorums_lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
-        let Some(topology) = self.topology() else {
+        let newest = newest_of(self.answering().map(|(_, view)| view));
+        let Some((newest, topology)) = newest.zip(self.topology()) else {
             return LostQuorums::default();
         };
-        let available = self.statuses().map(|status| &status.node);
-        let available = available.filter(|node| node.lifecycle.counts_for_quorum());
-        let available = available.map(|node| node.id.clone()).collect();
         let is_read_only = |id: &NodeId| self.status_of(id).is_some_and(|s| s.storage.read_only);
-        Serving::new(available, is_read_only).lost_without(&topology, nodes)
+        let reach = Reach::new(&topology, &newest.members, self.statuses(), is_read_only);
+        let silent = self.members().filter(|(_, view)| view.is_err());
+        let silent: Vec<NodeId> = silent.map(|(target, _)| target.id.clone()).collect();
+        reach.without(&silent).lost_without(nodes)
     }
 
     /// Names a cut path between the members, and what to do; `None` if all are open.
@@ -256,6 +259,35 @@ pub async fn find_targets(client: &Client) -> Result<Vec<Target>, ClientError> {
     let snapshot = Snapshot::of_endpoints(client).await;
     snapshot.newest()?;
     Ok(snapshot.targets)
+}
+
+/// Has the nodes at these addresses probe their paths; returns those that fail. Afterwards their statuses
+/// have all results. Nodes that cannot be asked are left out.
+async fn probe_paths<'a>(
+    client: &Client,
+    nodes: impl Iterator<Item = (&'a str, &'a StatusResponse)>,
+) -> Vec<CutPath> {
+    let nodes: Vec<_> = nodes
+        .filter(|(_, s)| takes_part(s.node.lifecycle))
+        .collect();
+    let probes = join_all(nodes.iter().map(|(at, _)| client.node(at).try_paths())).await;
+    let mut failed = Vec::new();
+    for ((_, from), probed) in nodes.iter().zip(&probes) {
+        let unreached = probed.iter().flat_map(|probed| &probed.unreached);
+        failed.extend(unreached.map(|path| CutPath::new(&from.node.id, path)));
+    }
+    failed
+}
+
+/// [`probe_paths`] for verbs that any token may use. Earlier releases require the right to operate for it; while access
+/// is introduced, they would report the token as insufficient.
+pub(crate) async fn probe_paths_as_observer<'a>(
+    client: &Client,
+    nodes: impl Iterator<Item = (&'a str, &'a StatusResponse)>,
+) -> Vec<CutPath> {
+    let is_introduced =
+        |s: &StatusResponse| s.access.as_ref().is_some_and(|a| a.login && !a.enforced);
+    probe_paths(client, nodes.filter(|(_, s)| !is_introduced(s))).await
 }
 
 async fn ask(client: &Client, address: String, is_endpoint: bool) -> Answer {

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use ringmaster_client::Client;
 use serde::Serialize;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use self::readiness::{Goal, Readiness, readiness};
-use crate::{link::backoff_ms, snapshot::Snapshot};
+use crate::{
+    link::backoff_ms,
+    snapshot::{Snapshot, probe_paths_as_observer},
+};
 
 /// A node that is slower than this is not ready.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -50,6 +53,9 @@ pub async fn wait(
             let snapshot = take_snapshot(&client).await;
             found = readiness(&snapshot, goal);
             if found.is_ready() {
+                found = with_paths(&client, &snapshot, goal, deadline).await;
+            }
+            if found.is_ready() {
                 return State::Ready;
             }
             if Instant::now() >= deadline {
@@ -70,6 +76,25 @@ pub async fn wait(
         () = interrupt => State::Interrupted,
     };
     (state, found)
+}
+
+/// The readiness after the nodes have probed their paths: an idle node does not notice a cut.
+async fn with_paths(
+    client: &Client,
+    snapshot: &Snapshot,
+    goal: Goal,
+    deadline: Instant,
+) -> Readiness {
+    let nodes = snapshot.views().map(|(at, view)| (at, &view.status));
+    let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
+    match timeout_at(deadline, probe_paths_as_observer(client, nodes)).await {
+        Ok(failed) if failed.is_empty() => readiness(snapshot, goal),
+        Ok(_) => readiness(&take_snapshot(client).await, goal),
+        Err(_) => Readiness {
+            missing: vec!["the probes between the nodes have not ended".to_owned()],
+            ..readiness(snapshot, goal)
+        },
+    }
 }
 
 /// Leaves out members that have answered at an endpoint: behind forwarded ports their own addresses would time out.

@@ -94,7 +94,11 @@ impl Api {
 
     /// With TLS.
     pub fn secure(http: Client, port: u16) -> Self {
-        let base = format!("https://localhost:{port}");
+        Self::secure_at(http, &format!("localhost:{port}"))
+    }
+
+    pub fn secure_at(http: Client, address: &str) -> Self {
+        let base = format!("https://{address}");
         Self { http, base }
     }
 

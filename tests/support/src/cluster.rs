@@ -103,9 +103,15 @@ impl Cluster {
 
     /// Like [`Self::start_with`], with links that can be cut. `None` skips the test.
     pub async fn in_namespaces(count: usize, environment: &[(&str, &str)]) -> Option<Self> {
+        let cluster = Self::empty_in_namespaces().await?;
+        Some(cluster.formed(count, environment).await)
+    }
+
+    /// Like [`Self::empty`], with links that can be cut. `None` skips the test.
+    pub async fn empty_in_namespaces() -> Option<Self> {
         let mut cluster = Self::empty().await;
         cluster.network = Some(Network::create().await?);
-        Some(cluster.formed(count, environment).await)
+        Some(cluster)
     }
 
     /// Like [`Self::in_namespaces`], with nodes that the scheduler prefers: no other test makes them late.
@@ -113,8 +119,7 @@ impl Cluster {
         count: usize,
         environment: &[(&str, &str)],
     ) -> Option<Self> {
-        let mut cluster = Self::empty().await;
-        cluster.network = Some(Network::create().await?);
+        let mut cluster = Self::empty_in_namespaces().await?;
         cluster.is_preferred = true;
         Some(cluster.formed(count, environment).await)
     }

@@ -1,4 +1,4 @@
-//! Network namespaces for nodes, connected by a bridge. Links can drop all packets or only UDP, in
+//! Network namespaces for nodes, connected by a bridge. Links can drop all packets or some kinds, in
 //! one direction or both.
 //!
 //! The test process is on the bridge and always reaches every node. Needs root, `ip` and `tc`;
@@ -33,6 +33,9 @@ static CREATED: AtomicUsize = AtomicUsize::new(0);
 pub enum Traffic {
     All,
     Udp,
+    Tcp,
+    /// Packets of 1280 bytes or more, as on a link whose MTU is smaller than the hosts assume.
+    Large,
     /// UDP, and TCP connections that the sender opens. Those that the receiver opens work.
     Unsolicited,
 }
@@ -46,6 +49,17 @@ impl Traffic {
         match self {
             Self::All => &[""],
             Self::Udp => &[UDP],
+            Self::Tcp => &[" match ip protocol 6 0xff"],
+            // bits of the total length, because `tc` cannot compare numbers
+            Self::Large => &[
+                " match u16 0x0500 0x0500 at 2",
+                " match u16 0x0600 0x0600 at 2",
+                " match u16 0x0800 0x0800 at 2",
+                " match u16 0x1000 0x1000 at 2",
+                " match u16 0x2000 0x2000 at 2",
+                " match u16 0x4000 0x4000 at 2",
+                " match u16 0x8000 0x8000 at 2",
+            ],
             Self::Unsolicited => &[UDP, OPENING],
         }
     }

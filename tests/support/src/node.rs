@@ -95,7 +95,7 @@ impl Node {
 
     pub fn api(&self) -> Api {
         if self.uses_tls {
-            Api::secure(self.http.clone(), self.port)
+            Api::secure_at(self.http.clone(), &self.address())
         } else {
             Api::at(self.http.clone(), &self.address())
         }

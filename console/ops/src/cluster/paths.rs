@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::health::{StatusResponse, UnreachedMember},
+    api::health::{PathFault, StatusResponse, UnreachedMember},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -28,6 +28,10 @@ pub struct CutPath {
     pub udp: bool,
     pub since: Timestamp,
     pub error: String,
+    /// `None` if only gossip misses `to`, or `from` is of an earlier release.
+    pub cause: Option<PathFault>,
+    /// Only new connections fail.
+    pub connected: bool,
 }
 
 impl CutPath {
@@ -39,6 +43,8 @@ impl CutPath {
             udp: path.udp,
             since: path.since,
             error: path.error.clone(),
+            cause: path.cause,
+            connected: path.connected,
         }
     }
 
@@ -48,14 +54,24 @@ impl CutPath {
 
     /// `node-1 does not reach node-2 at 10.0.0.2:8081 over TCP and UDP`
     pub fn sentence(&self) -> String {
-        format!(
-            "{} does not reach {} at {} over {}",
-            self.from,
-            self.to,
-            self.address,
-            self.protocols()
-        )
+        let how = match self.cause {
+            Some(PathFault::Tls) => "with TLS".to_owned(),
+            Some(PathFault::LargeMessages) => "with large messages".to_owned(),
+            _ => format!("over {}", self.protocols()),
+        };
+        let (from, to, address) = (&self.from, &self.to, &self.address);
+        format!("{from} does not reach {to} at {address} {how}")
     }
+}
+
+/// The paths on which the requests of a node fail. It still sends requests to a member that it has just begun to
+/// suspect, and on a busy machine they arrive.
+pub fn stopped_paths(status: &StatusResponse) -> impl Iterator<Item = &UnreachedMember> {
+    let unreached = status.gossip.iter().flat_map(|gossip| &gossip.unreached);
+    unreached.filter(|path| {
+        let has_lasted = status.timestamp - path.since.as_second() >= LASTS_S;
+        path.tcp && !path.connected && (path.cause.is_some() || has_lasted)
+    })
 }
 
 /// How it is known that a member runs.
@@ -74,7 +90,10 @@ pub fn cut_paths<'a>(
 ) -> Vec<CutPath> {
     let cut = |status: &StatusResponse, path: &UnreachedMember| {
         let lasts = status.timestamp - path.since.as_second();
+        // no restart and no pause fails like this
+        let is_certain = matches!(path.cause, Some(PathFault::Tls | PathFault::LargeMessages));
         let counts = match runs(&path.node_id)? {
+            _ if is_certain => true,
             Runs::Answers { for_s } => lasts >= LASTS_S && for_s >= RETURNS_S,
             Runs::Reported => lasts >= LASTS_UNHEARD_S,
         };
@@ -111,7 +130,7 @@ pub fn refusal(cuts: &[CutPath]) -> Option<String> {
         n => format!(" (and {})", format::plural(n, "more path")),
     };
     Some(format!(
-        "{}{more}. Open the path first; the nodes reunite by themselves within seconds",
+        "{}{more}. Open the path first, as `ringmaster doctor` says; the nodes reunite by themselves within seconds",
         first.sentence()
     ))
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use jiff::Timestamp;
 use ringmaster_shared::{
-    api::health::ReplicationStatus,
+    api::health::{Pauses, ReplicationStatus},
     event::EventCode,
     id::NodeId,
     member::{Lifecycle, Load, MemberStatus},
@@ -24,6 +24,11 @@ const RETURNED_S: i64 = 15;
 const REQUESTS_MIN: u32 = 100;
 /// A process that is paused now and then answers some requests later than this.
 const PAUSE_MS: u64 = 250;
+/// A node that stands still so often, for so long in all, within ten seconds, is slow.
+const PAUSES_MIN: Pauses = Pauses {
+    count: 3,
+    ms: 2_000,
+};
 /// Suspicions within this time that make a node unstable.
 const UNSTABLE_WINDOW_S: i64 = 60;
 const UNSTABLE_COUNT: usize = 3;
@@ -50,6 +55,8 @@ pub enum Latency {
     Peers,
     /// The answer to a request of this console.
     Console,
+    /// How long the process stands still each time, as it measures itself.
+    Pauses,
 }
 
 impl Trouble {
@@ -68,6 +75,7 @@ impl Cluster {
         let now_s = utc.as_second() + self.clock_skew_ms.unwrap_or(0) / 1_000;
         let mut found = self.outliers(Latency::Console, now_s);
         found.extend(self.outliers(Latency::Peers, now_s));
+        found.extend(self.stuttering());
         let unstable = self.suspicions(now_s).into_iter();
         let unstable =
             unstable.filter(|(id, times)| *times >= UNSTABLE_COUNT && !self.is_gone(id, now_s));
@@ -76,11 +84,35 @@ impl Cluster {
         let has_cause = !found.is_empty() || self.lacks_a_member();
         for (id, slow) in self.outliers(Latency::Requests, now_s) {
             let known = found.get(&id).copied();
-            if known.map_or(!has_cause, |known| matches!(known, Trouble::Slow { .. })) {
+            if known.map_or(
+                !has_cause,
+                |known| matches!(known, Trouble::Slow { what, .. } if what != Latency::Pauses),
+            ) {
                 found.insert(id, slow);
             }
         }
         self.troubles = found;
+    }
+
+    /// The nodes that stand still again and again. All that share a busy machine do so alike, and none is named.
+    fn stuttering(&self) -> BTreeMap<NodeId, Trouble> {
+        let nodes = self.nodes.iter().filter(|(_, node)| node.error.is_none());
+        let own =
+            nodes.filter_map(|(id, node)| Some((id, node.status.as_ref()?.value.node.pauses)));
+        let own: BTreeMap<&NodeId, Option<Pauses>> = own.collect();
+        let slow = |(id, pauses): (&&NodeId, &Option<Pauses>)| {
+            let pauses = pauses.filter(|p| p.count >= PAUSES_MIN.count && p.ms >= PAUSES_MIN.ms)?;
+            let others = own.iter().filter(|(other, _)| *other != id);
+            let others = others.map(|(_, pauses)| pauses.map_or(0, |p| p.ms.into()));
+            let usual = median(others.collect()).unwrap_or(0);
+            let slow = Trouble::Slow {
+                what: Latency::Pauses,
+                ms: (pauses.ms / pauses.count).into(),
+                others_ms: 0,
+            };
+            (u64::from(pauses.ms) >= usual * SLOW_FACTOR).then(|| ((*id).clone(), slow))
+        };
+        own.iter().filter_map(slow).collect()
     }
 
     /// The serving nodes that are much slower than the others.
@@ -112,9 +144,8 @@ impl Cluster {
 
     /// Whether some member of the ring cannot answer.
     fn lacks_a_member(&self) -> bool {
-        let available = self.available();
-        let mut ring = self.topology.iter().flat_map(|ring| &ring.members);
-        ring.any(|member| !available.contains(&member.id))
+        let counts = self.partition_counts();
+        counts.is_some_and(|counts| counts.all_replicas < counts.total)
     }
 
     /// How long each node takes to answer the others, as these report it.
@@ -214,6 +245,7 @@ impl NodeRecord {
             Latency::Requests => self.last_minute.samples.iter().map(requests).collect(),
             Latency::Peers => self.peer_us.iter().copied().collect(),
             Latency::Console => self.rtts.iter().map(|ms| ms.map(|ms| ms * 1_000)).collect(),
+            Latency::Pauses => return None,
         };
         let is_enough = |known: usize| known >= SAMPLES_MIN.min(samples.len());
         let latest = samples.iter().rev().take(SAMPLES).flatten();
@@ -224,7 +256,7 @@ impl NodeRecord {
 
     fn fastest_us(&self, what: Latency) -> u64 {
         let fastest = match what {
-            Latency::Requests => None,
+            Latency::Requests | Latency::Pauses => None,
             Latency::Peers => self.fastest_peer_us,
             Latency::Console => self.fastest_ms.map(|ms| ms * 1_000),
         };
@@ -393,6 +425,27 @@ mod tests {
             set_p99(c, "node-2", if once % 5 == 0 { 918_000 } else { 3_000 });
         });
         assert_eq!(hiccup.troubles, BTreeMap::new());
+    }
+
+    #[test]
+    fn a_node_that_stands_still_again_and_again_is_slow_without_any_request() {
+        let named = |pauses: [(u32, u32); 3]| {
+            let cluster = sampled(|c| {
+                for (node, (count, ms)) in c.nodes.values_mut().zip(pauses) {
+                    let status = &mut node.status.as_mut().expect("answered").value;
+                    status.node.pauses = (count > 0).then_some(Pauses { count, ms });
+                }
+            });
+            cluster.troubles.into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!(named([(0, 0), (8, 5_200), (1, 300)]), [id("node-2")]);
+        assert_eq!(named([(0, 0), (1, 9_000), (0, 0)]), [], "it was away once");
+        assert_eq!(named([(0, 0), (4, 900), (0, 0)]), [], "short delays");
+        assert_eq!(
+            named([(5, 1_500), (8, 2_600), (4, 1_200)]),
+            [],
+            "a busy machine"
+        );
     }
 
     #[test]

@@ -61,6 +61,10 @@ impl Code {
                 "A node cannot use a new certificate or tokens file, and keeps the old one.",
                 "Correct the file; the finding names the error.",
             ),
+            Self::HandshakeRefused => (
+                "Two nodes run, but one refuses the certificate of the other.",
+                "[Certificate refused](../operations/runbook.md#certificate-refused).",
+            ),
             Self::HintsPending => (
                 "Hints are pending for a node that runs.",
                 "Wait; the finding names what delays them.",
@@ -73,6 +77,10 @@ impl Code {
                 "The nodes have disagreed about the members for more than 30 seconds.",
                 "[Nodes disagree about the \
                  members](../operations/runbook.md#nodes-disagree-about-the-members).",
+            ),
+            Self::LargeMessagesLost => (
+                "Small messages pass between two nodes, and large ones do not.",
+                "[Large messages lost](../operations/runbook.md#large-messages-lost).",
             ),
             Self::LocalHealth => (
                 "A node reports that it answers probes late or loses packets.",

@@ -19,9 +19,11 @@ pub enum Code {
     EpochsDiffer,
     FewCopies,
     FileNotLoaded,
+    HandshakeRefused,
     HintsPending,
     HintsPilingUp,
     InconsistentViews,
+    LargeMessagesLost,
     LocalHealth,
     MemberDead,
     MemberStopped,
@@ -110,7 +112,11 @@ impl Code {
             | Self::PartitionsDirty
             | Self::TombstonesBlocked => Check::NoHintsOwed,
             Self::StoragePoisoned | Self::StorageReadOnly => Check::DisksWritable,
-            Self::OwnUdpBlocked | Self::PathCut | Self::UdpBlocked => Check::PathsOpen,
+            Self::HandshakeRefused
+            | Self::LargeMessagesLost
+            | Self::OwnUdpBlocked
+            | Self::PathCut
+            | Self::UdpBlocked => Check::PathsOpen,
             Self::DiskSlow
             | Self::LocalHealth
             | Self::NodeCrashes

@@ -1,86 +1,309 @@
-//! Paths between running members that are cut: the cause of many other findings, and no reason to restart.
+//! Paths between running members that fail: the cause of many other findings, and no reason to restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmaster_shared::{event::Severity, id::NodeId};
+use ringmaster_shared::{
+    api::health::PathFault, event::Severity, id::NodeId, member::MemberStatus,
+};
 
 use super::{
-    case::{Case, names_of},
+    case::Case,
     code::Code,
+    commands::{host_of, port_of},
     finding::Finding,
     fix::Fix,
 };
-use crate::{cluster::CutPath, format};
+use crate::{
+    cluster::{CutPath, paths::stopped_paths},
+    format,
+};
 
 /// Paths named in one finding.
 const NAMED_MAX: usize = 6;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let Some(first) = case.cuts.first() else {
-        return;
+    for code in [
+        Code::HandshakeRefused,
+        Code::LargeMessagesLost,
+        Code::PathCut,
+    ] {
+        let cuts = case.cuts.iter().filter(|cut| code_of(cut) == code);
+        found.extend(finding(case, code, &cuts.collect::<Vec<_>>()));
+    }
+    if case.cuts.is_empty() {
+        found.extend(recent_failure(case));
+    }
+}
+
+fn code_of(cut: &CutPath) -> Code {
+    match cut.cause {
+        Some(PathFault::Tls) => Code::HandshakeRefused,
+        Some(PathFault::LargeMessages) => Code::LargeMessagesLost,
+        _ => Code::PathCut,
+    }
+}
+
+fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
+    // the advice is for the most telling cause
+    let first = *cuts
+        .iter()
+        .min_by_key(|cut| cut.cause.unwrap_or(PathFault::Unknown))?;
+    let ends = Ends::of(cuts);
+    let (title, (cause, fix)) = match code {
+        Code::HandshakeRefused => (
+            format!("TLS fails between {}", ends.between()),
+            certificate_advice(case, ends.suspect().unwrap_or(&first.to)),
+        ),
+        Code::LargeMessagesLost => (
+            format!("Large messages are lost between {}", ends.between()),
+            (
+                "Small messages pass, and gossip with them. Probably the MTU of an interface is larger than \
+                 that of the network. Small values may still work, until they wait behind a large one.",
+                mtu_advice(case, first),
+            ),
+        ),
+        _ => (ends.cut_title(cuts), network_advice(case, first, cuts)),
     };
-    let without_quorum: Vec<_> = case
-        .answering()
-        .filter(|(id, status)| case.is_in_cut(id) && !status.replication.quorum_available)
-        .collect();
-    let (severity, effect) = if without_quorum.is_empty() {
-        let effect = "Every key can still be read and written.";
-        (Severity::Warning, effect.to_owned())
-    } else {
-        let nodes = names_of(&without_quorum);
-        let effect = format!("Reads and writes through {nodes} are refused for lack of a quorum.");
-        (Severity::Error, effect)
-    };
-    let named = || case.cuts.iter().take(NAMED_MAX);
-    let finding = Finding::new(severity, Code::PathCut, title(&case.cuts))
+    let (severity, effect) = effect(case, cuts);
+    let finding = Finding::new(severity, code, title)
         .explain(format!(
-            "They run, but the network between them drops their packets. {effect} They reunite by \
-             themselves within seconds after the path is open; a restart would not help."
+            "{cause} {effect} The nodes reunite by themselves within seconds after the repair; a restart \
+             would not help."
         ))
-        .evidence(named().map(|cut| {
+        .evidence(cuts.iter().take(NAMED_MAX).map(|cut| {
             let lasts = case.age_of(cut.since);
             format!("{}, for {lasts}: {}", cut.sentence(), cut.error)
         }))
-        .advise(
-            "Allow these connections in the firewalls, security groups and routes between the \
-             machines:",
-        )
-        .steps(named().map(|cut| {
-            let (from, to, protocols) = (&cut.from, &cut.address, cut.protocols());
-            Fix::Advice(format!("from the machine of {from} to {to}, {protocols}"))
-        }))
-        .advise(format!("Test it on the machine of {}:", first.from))
-        // `/healthz` needs neither TLS nor a token, and that machine may lack their files
-        .shell(format!("curl http://{}/healthz", first.address));
-    found.push(finding.since(case.cuts.iter().map(|cut| cut.since).min()));
+        .steps(fix);
+    Some(finding.since(cuts.iter().map(|cut| cut.since).min()))
 }
 
-/// Names the node that is cut off from several, if there is one.
-fn title(cuts: &[CutPath]) -> String {
-    let pairs: BTreeSet<(&NodeId, &NodeId)> = cuts
-        .iter()
-        .map(|cut| ((&cut.from).min(&cut.to), (&cut.from).max(&cut.to)))
-        .collect();
-    if let [(one, other)] = Vec::from_iter(&pairs)[..] {
-        return if cuts.len() > 1 {
-            format!("{one} and {other} do not reach each other")
-        } else {
-            format!("{} does not reach {}", cuts[0].from, cuts[0].to)
-        };
+/// What clients notice.
+fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
+    let reach = case.cluster.reach();
+    let counts = case.cluster.partition_counts().unwrap_or_default();
+    let cut_off = reach.map(|reach| reach.cut_off()).unwrap_or_default();
+    if counts.unavailable > 0 {
+        let (lost, total) = (counts.unavailable, counts.total);
+        let effect = format!(
+            "No node reaches a quorum for {lost} of {total} partitions, so reads and writes of their keys fail."
+        );
+        (Severity::Error, effect)
+    } else if !cut_off.is_empty() {
+        let nodes = format::names(&cut_off.keys().collect::<Vec<_>>());
+        let effect = format!(
+            "Reads and writes through {nodes} are refused or time out, for lack of a quorum."
+        );
+        (Severity::Error, effect)
+    } else if cuts.iter().all(|cut| cut.connected) {
+        let effect =
+            "Connections that are open still carry requests, until they close or a node restarts.";
+        (Severity::Warning, effect.to_owned())
+    } else if case.cluster.read_only_partitions() > 0 {
+        (
+            Severity::Error,
+            "Every key can still be read, but not all can be written.".to_owned(),
+        )
+    } else {
+        let effect = "Every key can still be read and written, with a replica fewer.";
+        (Severity::Warning, effect.to_owned())
     }
-    let mut partners: BTreeMap<&NodeId, Vec<&NodeId>> = BTreeMap::new();
-    for (one, other) in &pairs {
-        partners.entry(one).or_default().push(other);
-        partners.entry(other).or_default().push(one);
-    }
-    let common = partners
-        .iter()
-        .find(|(_, others)| others.len() == pairs.len());
-    match common {
-        Some((id, others)) => format!("{id} is cut off from {}", format::names(others)),
-        None => format!(
-            "{} of nodes do not reach each other",
-            format::plural(pairs.len(), "pair")
+}
+
+fn certificate_advice(case: &Case, suspect: &NodeId) -> (&'static str, Vec<Fix>) {
+    let cause = "The network works, but the handshake is refused. A certificate is from another CA, has \
+                 expired or is missing, or a clock is wrong.";
+    let host = host_of(case.address_of(suspect));
+    let fix = vec![
+        case.on_machine(
+            suspect,
+            " and on another one, compare these in the TLS directory:",
         ),
+        Fix::shell("openssl x509 -in tls.crt -noout -issuer -dates"),
+        Fix::shell("sha256sum ca.crt"),
+        Fix::Advice(format!(
+            "Issue a new one where the CA of the cluster is: `ringmaster cert create --dir CERTS {suspect}={host}`."
+        )),
+        Fix::advice("Copy the files to the node, which loads them within 20 seconds."),
+    ];
+    (cause, fix)
+}
+
+fn mtu_advice(case: &Case, cut: &CutPath) -> Vec<Fix> {
+    vec![
+        case.on_machine(&cut.from, ", find the largest packet that passes:"),
+        Fix::Shell(format!(
+            "tracepath {}",
+            format::shell_word(host_of(&cut.address))
+        )),
+        Fix::advice(
+            "Lower the MTU of the interfaces to that size, and let ICMP pass between the machines. Or let \
+             TCP find it, on every machine:",
+        ),
+        Fix::shell("sudo sysctl net.ipv4.tcp_mtu_probing=1"),
+    ]
+}
+
+fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static str, Vec<Fix>) {
+    let host = format::shell_word(host_of(&first.address));
+    let on_sender = |rest| case.on_machine(&first.from, rest);
+    // `/healthz` needs neither TLS nor a token, and that machine may lack their files
+    let curl = Fix::Shell(format!("curl http://{}/healthz", first.address));
+    let open_firewalls = || {
+        let allow = "Allow these connections in the firewalls, security groups and routes between the machines:";
+        let paths = cuts.iter().take(NAMED_MAX).map(|cut| {
+            let (from, to, protocols) = (&cut.from, &cut.address, cut.protocols());
+            Fix::Advice(format!("from the machine of {from} to {to}, {protocols}"))
+        });
+        let test = Fix::Advice(format!("Test it on the machine of {}:", first.from));
+        let steps = [Fix::advice(allow)].into_iter().chain(paths);
+        steps.chain([test, curl.clone()]).collect::<Vec<_>>()
+    };
+    match first.cause {
+        Some(PathFault::Rejected) => (
+            "Something else answers at that address, or rejects the node.",
+            vec![
+                on_sender(", see what answers:"),
+                curl.clone(),
+                Fix::Advice(format!(
+                    "Correct the DNS name or the route, or the --advertise of {}.",
+                    first.to
+                )),
+            ],
+        ),
+        Some(PathFault::Name) => (
+            "They run, but the name of one does not resolve on the machine of the other.",
+            vec![
+                on_sender(":"),
+                Fix::Shell(format!("getent hosts {host}")),
+                Fix::Advice(format!(
+                    "Add the name to DNS, or correct the --advertise of {}.",
+                    first.to
+                )),
+            ],
+        ),
+        Some(PathFault::Refused) => {
+            let listens = format!("ss -ltn 'sport = :{}'", port_of(&first.address));
+            let check = case.on_machine(&first.to, ", compare the address at which it listens:");
+            (
+                "They run, but connections are refused. The node listens at another address, has too many \
+                 connections, or a firewall rejects them.",
+                [vec![check, Fix::Shell(listens)], open_firewalls()].concat(),
+            )
+        }
+        Some(PathFault::Silent) => (
+            "Connections open, but no answer comes in time. The network loses large packets, or a proxy or \
+             the node itself stalls.",
+            [
+                mtu_advice(case, first),
+                vec![
+                    case.on_machine(&first.to, ", look at its load:"),
+                    Fix::shell("top -b -n 1 | head -20"),
+                ],
+            ]
+            .concat(),
+        ),
+        Some(PathFault::Intermittent) => (
+            "Probes fail again and again. The network loses packets, or the node stalls.",
+            vec![
+                on_sender(", count the lost packets:"),
+                Fix::Shell(format!("ping -c 20 {host}")),
+                Fix::Advice(format!(
+                    "Repair the network if some are lost; otherwise give {} more processor time or memory.",
+                    first.to
+                )),
+            ],
+        ),
+        Some(
+            PathFault::Blocked | PathFault::Tls | PathFault::LargeMessages | PathFault::Unknown,
+        )
+        | None => (
+            "They run, but the network between them drops their packets.",
+            open_firewalls(),
+        ),
+    }
+}
+
+/// A path that has only just failed, or leads to a node that has just returned. Its cause is not known yet, but its
+/// replica does not count. A node that is down, or silent here, too, has a finding of its own.
+fn recent_failure(case: &Case) -> Option<Finding> {
+    let runs = |id: &NodeId| {
+        let is_alive = case
+            .cluster
+            .member(id)
+            .is_some_and(|m| m.status == MemberStatus::Alive);
+        is_alive && case.is_in_ring(id) && case.error_of(id).is_none() && !case.is_unstable(id)
+    };
+    let failed = case.answering().flat_map(|(from, status)| {
+        let paths = stopped_paths(status).filter(|path| runs(&path.node_id));
+        paths.map(move |path| CutPath::new(from, path))
+    });
+    let failed: Vec<CutPath> = failed.collect();
+    let first = failed.first()?;
+    let ends = Ends::of(&failed.iter().collect::<Vec<_>>());
+    let title = format!("Requests have just failed between {}", ends.between());
+    let evidence = failed.iter().take(NAMED_MAX);
+    let finding = Finding::warning(Code::PathCut, title)
+        .explain("A replica does not count while requests do not reach it. The nodes probe the path every second.")
+        .evidence(evidence.map(|cut| format!("{}: {}", cut.sentence(), cut.error)))
+        .advise("Look again in ten seconds: then it has passed, or this finding names the cause.");
+    Some(finding.since(first.since))
+}
+
+/// The nodes at the ends of failing paths.
+enum Ends<'a> {
+    Pair(&'a NodeId, &'a NodeId),
+    /// One node is at an end of each.
+    Star(&'a NodeId, Vec<&'a NodeId>),
+    Pairs(usize),
+}
+
+impl<'a> Ends<'a> {
+    fn of(cuts: &[&'a CutPath]) -> Self {
+        let pairs: BTreeSet<(&NodeId, &NodeId)> = cuts
+            .iter()
+            .map(|cut| ((&cut.from).min(&cut.to), (&cut.from).max(&cut.to)))
+            .collect();
+        if let [(one, other)] = Vec::from_iter(&pairs)[..] {
+            return Self::Pair(one, other);
+        }
+        let mut partners: BTreeMap<&NodeId, Vec<&NodeId>> = BTreeMap::new();
+        for (one, other) in &pairs {
+            partners.entry(one).or_default().push(other);
+            partners.entry(other).or_default().push(one);
+        }
+        let mut partners = partners.into_iter();
+        let common = partners.find(|(_, others)| others.len() == pairs.len());
+        common.map_or(Self::Pairs(pairs.len()), |(id, others)| {
+            Self::Star(id, others)
+        })
+    }
+
+    fn suspect(&self) -> Option<&'a NodeId> {
+        match self {
+            Self::Star(id, _) => Some(id),
+            _ => None,
+        }
+    }
+
+    /// What follows "between".
+    fn between(&self) -> String {
+        match self {
+            Self::Pair(one, other) => format!("{one} and {other}"),
+            Self::Star(id, others) => {
+                format!("{id} and {}", format::plural(others.len(), "other node"))
+            }
+            Self::Pairs(count) => format!("{} of nodes", format::plural(*count, "pair")),
+        }
+    }
+
+    fn cut_title(&self, cuts: &[&CutPath]) -> String {
+        match (self, cuts) {
+            (_, [one]) => format!("{} does not reach {}", one.from, one.to),
+            (Self::Star(id, others), _) => {
+                format!("{id} is cut off from {}", format::names(others))
+            }
+            _ => format!("{} do not reach each other", self.between()),
+        }
     }
 }

@@ -8,7 +8,7 @@ use super::{
     finding::{Finding, has_code},
     fix::Fix,
 };
-use crate::format;
+use crate::{cluster::CutPath, format};
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     // a node that sees only itself cannot judge the quorum
@@ -39,7 +39,7 @@ pub(super) fn replace_quorum_finding(
 fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     let counts = case.cluster.partition_counts()?;
     // they run: opening the path is all there is to do
-    let are_cut_off = missing.iter().all(|id| case.is_cut_off(id));
+    let are_cut_off = !case.cuts.is_empty() && missing.iter().all(|id| case.is_cut_off(id));
     if counts.unavailable == 0 || counts.total == 0 || are_cut_off {
         return None;
     }
@@ -73,6 +73,7 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
              replicas answer again.{others}{writes}"
         ))
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
+        .evidence(case.cuts.first().map(CutPath::sentence))
         .steps(fix);
     // the latest of them made the difference
     Some(finding.since(members().map(|m| m.status_since).max()))

@@ -162,9 +162,14 @@ fn keeps_quorum(snapshot: &Snapshot, node: &NodeId) -> Gate {
             counts.unavailable, counts.total
         ));
     }
-    let unwritable = snapshot
-        .quorums_lost_without(std::slice::from_ref(node))
-        .partitions();
+    let lost = snapshot.quorums_lost_without(std::slice::from_ref(node));
+    if lost.all > 0 {
+        return Gate::Waiting(format!(
+            "without {node}, {} of {} partitions would have no quorum, because some nodes do not reach each other",
+            lost.all, counts.total
+        ));
+    }
+    let unwritable = lost.writes;
     if unwritable > 0 {
         let full = snapshot.statuses().filter(|s| s.storage.read_only);
         let full: Vec<&NodeId> = full.map(|s| &s.node.id).collect();

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use crate::{
     format::{names, plural},
+    reach::reached_by,
     snapshot::{
         Answer, NoView, Snapshot, clusters::several_clusters, describe_state, members_of,
         topology_of,
@@ -153,7 +154,7 @@ fn out_of_reach(
 ) -> Vec<String> {
     let all: BTreeSet<NodeId> = serving.keys().map(|id| (*id).clone()).collect();
     let of = |(id, view): (&&NodeId, &&ClusterResponse)| {
-        let alive = view.members.available();
+        let alive = reached_by(&view.status, &view.members.available());
         let sees = &alive & &all;
         let counts = partition_counts(topology, &sees);
         let (without, total) = (counts.unavailable, counts.total);
@@ -169,7 +170,11 @@ fn out_of_reach(
         } else if sees.len() < wanted.min(all.len()) {
             let unseen: Vec<&NodeId> = all.difference(&sees).collect();
             let unseen = names(&unseen);
-            Some(format!("{id} does not consider {unseen} alive yet"))
+            Some(if all.is_subset(&view.members.available()) {
+                format!("the requests of {id} do not reach {unseen}")
+            } else {
+                format!("{id} does not consider {unseen} alive yet")
+            })
         } else {
             None
         }

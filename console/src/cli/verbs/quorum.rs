@@ -49,6 +49,10 @@ fn lines(report: &quorum::Report) -> Vec<String> {
             .iter()
             .map(|(who, n)| format!("  {n} partitions miss {who}")),
     );
+    lines.extend(report.cut_off.iter().map(|(id, n)| {
+        let partitions = format::plural(usize::from(*n), "partition");
+        format!("  {id} reaches no quorum for {partitions}; other nodes serve them")
+    }));
     let mut table = Table::new(&[
         ("IF THIS STOPS", Align::Left),
         ("PARTITIONS LOST", Align::Right),

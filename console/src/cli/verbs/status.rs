@@ -23,7 +23,8 @@ pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
 
 fn lines(found: &Diagnosis) -> Vec<String> {
     let s = &found.newest.status;
-    let p = s.replication.partitions;
+    let counts = found.cluster.partition_counts();
+    let p = counts.unwrap_or(s.replication.partitions);
     let mut lines = vec![
         format!(
             "node        {} at {}, {}",

@@ -51,8 +51,8 @@ pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Resul
 pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec<String> {
     let mut effects = vec![format!("{}: {}", format::names(nodes), order.effect())];
     if order.interrupts() {
-        effects.push(match &ctx.cluster.topology {
-            Some(ring) => effect_on_clients(ctx.cluster.serving().lost_without(ring, nodes)),
+        effects.push(match ctx.cluster.snapshot(ctx.now_ms) {
+            Some(snapshot) => effect_on_clients(snapshot.quorums_lost_without(nodes)),
             None => "the ring is not known, so neither is the effect on the quorum".to_owned(),
         });
     }

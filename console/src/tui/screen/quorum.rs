@@ -202,10 +202,10 @@ pub(super) fn replicas(view: &View, part: &Part) -> Vec<Span<'static>> {
     let mut spans = Vec::new();
     for (list, note) in [(&part.replicas, ""), (&part.incoming, " (joining)")] {
         for i in list {
-            let (glyph, tone) = if view.ring.up[*i] {
-                (theme.glyphs.good, Tone::Good)
-            } else {
+            let (glyph, tone) = if part.missing.contains(i) {
                 (theme.glyphs.bad, Tone::Bad)
+            } else {
+                (theme.glyphs.good, Tone::Good)
             };
             spans.push(Span::styled(format!("{glyph} "), theme.style(tone)));
             spans.push(Span::raw(format!("{}{note}   ", view.ring.nodes[*i])));
@@ -220,9 +220,7 @@ fn gaps(view: &View) -> Vec<Line<'static>> {
     let mut by_missing: BTreeMap<(PartitionHealth, Vec<usize>), Vec<usize>> = BTreeMap::new();
     for (p, part) in view.ring.parts.iter().enumerate() {
         if part.health != PartitionHealth::AllReplicas {
-            let down = |i: &usize| !view.ring.up[*i];
-            let all = part.replicas.iter().chain(&part.incoming);
-            let mut missing: Vec<usize> = all.copied().filter(down).collect();
+            let mut missing = part.missing.clone();
             missing.sort_unstable();
             by_missing
                 .entry((part.health, missing))

@@ -17,7 +17,9 @@ pub struct Part {
     pub replicas: Vec<usize>,
     /// The new replicas of a moving partition.
     pub incoming: Vec<usize>,
-    /// How many of `replicas` are available.
+    /// Those of `replicas` and `incoming` that do not count.
+    pub missing: Vec<usize>,
+    /// How many of `replicas` count.
     pub live: usize,
     pub health: PartitionHealth,
 }
@@ -27,7 +29,7 @@ pub struct RingView {
     pub nodes: Vec<NodeId>,
     /// The badge of each node.
     pub badges: Vec<Badge>,
-    /// Whether each node is available.
+    /// Whether the replicas of each node count.
     pub up: Vec<bool>,
     pub parts: Vec<Part>,
     pub replication_factor: usize,
@@ -35,29 +37,33 @@ pub struct RingView {
 
 impl RingView {
     pub fn new(cluster: &Cluster) -> Self {
-        let Some(topology) = &cluster.topology else {
+        let Some(reach) = cluster.reach() else {
             return Self::default();
         };
-        let available = cluster.available();
+        let (topology, counted) = (reach.topology(), reach.counted());
         let nodes: Vec<NodeId> = topology.members.iter().map(|m| m.id.clone()).collect();
         let index = |ids: Vec<NodeId>| -> Vec<usize> {
             let place = |id: &NodeId| nodes.iter().position(|n| n == id);
             ids.iter().filter_map(place).collect()
         };
-        let up: Vec<bool> = nodes.iter().map(|n| available.contains(n)).collect();
+        let up: Vec<bool> = nodes.iter().map(|n| counted.contains(n)).collect();
         let part = |p| {
             let replicas = index(topology.replicas(p));
             let incoming = index(topology.target_replicas(p).unwrap_or_default());
-            let live = replicas.iter().filter(|i| up[**i]).count();
-            let health = cluster.partition_health(p, &available);
+            let (health, counted) = reach.partition(p);
+            let mut missing = topology.all_replicas(p);
+            missing.retain(|id| !counted.contains(id));
+            let missing = index(missing);
+            let live = replicas.iter().filter(|i| !missing.contains(i)).count();
             Part {
+                missing,
                 incoming: incoming
                     .into_iter()
                     .filter(|i| !replicas.contains(i))
                     .collect(),
                 replicas,
                 live,
-                health: health.unwrap_or(PartitionHealth::Unavailable),
+                health,
             }
         };
         Self {

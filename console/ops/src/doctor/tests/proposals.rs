@@ -1,5 +1,7 @@
 //! No proposal may reduce what the cluster serves.
 
+use ringmaster_shared::api::health::PathFault;
+
 use super::*;
 
 /// node-1 is cut off from the two others, which go on; this console reaches all three.
@@ -38,6 +40,53 @@ fn a_cut_path_is_named_and_nothing_is_restarted() {
         "{cut:?}"
     );
     assert_eq!(cut.operations().next(), None);
+}
+
+#[test]
+fn the_advice_for_a_path_follows_its_cause() {
+    for (cause, code, command) in [
+        (PathFault::Tls, Code::HandshakeRefused, "openssl x509"),
+        (
+            PathFault::LargeMessages,
+            Code::LargeMessagesLost,
+            "tracepath",
+        ),
+        (PathFault::Name, Code::PathCut, "getent hosts"),
+        (PathFault::Refused, Code::PathCut, "ss -ltn"),
+        (PathFault::Intermittent, Code::PathCut, "ping"),
+        (PathFault::Blocked, Code::PathCut, "curl"),
+    ] {
+        let mut scene = fixture::healthy();
+        for node in ["node-1", "node-2"] {
+            fixture::cut(&mut scene.cluster, node, "node-3", 40);
+            change_status(&mut scene, node, |s| {
+                s.gossip.as_mut().expect("gossip").unreached[0].cause = Some(cause);
+            });
+        }
+        let found = findings(&scene);
+        let [path] = &found[..] else {
+            panic!("one cause is one finding: {found:#?}");
+        };
+        assert_eq!(path.code, code);
+        assert!(path.title.contains("node-3"), "{path:?}");
+        assert!(path.commands()[0].starts_with(command), "{path:?}");
+    }
+}
+
+/// The cause is not known in the first seconds, but the replica is missing already.
+#[test]
+fn a_path_that_has_just_failed_is_not_healthy() {
+    let mut scene = fixture::healthy();
+    fixture::cut(&mut scene.cluster, "node-1", "node-3", 0);
+    assert_eq!(findings(&scene), [], "a suspicion of a moment");
+    change_status(&mut scene, "node-1", |s| {
+        s.gossip.as_mut().expect("gossip").unreached[0].cause = Some(PathFault::Blocked);
+    });
+    let found = findings(&scene);
+    assert_eq!(
+        (found[0].code, found[0].severity),
+        (Code::PathCut, Severity::Warning)
+    );
 }
 
 #[test]

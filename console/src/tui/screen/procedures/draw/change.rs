@@ -463,7 +463,11 @@ fn draw_moving(view: &View, buf: &mut Buffer, rows: &mut Rows) {
     }
     rows.line(buf, &legend);
     rows.skip(1);
-    let up = view.cluster.available();
+    let up = view
+        .cluster
+        .reach()
+        .map(|reach| reach.counted())
+        .unwrap_or_default();
     let silent: Vec<NodeId> = ids.into_iter().filter(|id| !up.contains(id)).collect();
     if !silent.is_empty() {
         let text = format!(

@@ -1,0 +1,250 @@
+//! Which replicas count. The verdict, the pictures, `quorum`, `wait`, plans and gates all ask here. Pure.
+//!
+//! **A replica counts for a coordinator if it has its data, gossip considers it alive, and the requests of that
+//! coordinator reach it.** Each node probes its own paths, and reports those that fail.
+//!
+//! - A partition is available if some node reaches a quorum of its replicas.
+//! - It has all replicas if each of those nodes reaches them all.
+//! - A stop loses it if a remaining node serves it now and would not, or if none would.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmaster_shared::{
+    api::{health::StatusResponse, membership::MembersResponse},
+    id::{NodeId, PartitionId},
+    quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
+    topology::Topology,
+};
+
+use crate::cluster::paths::stopped_paths;
+
+type Nodes = BTreeSet<NodeId>;
+
+#[derive(Debug, Clone)]
+pub struct Reach<'a> {
+    topology: &'a Topology,
+    /// Never empty; in a healthy cluster there is one.
+    views: Vec<View>,
+    /// Their replicas serve reads only.
+    read_only: Nodes,
+}
+
+/// The nodes that reach the same replicas.
+#[derive(Debug, Clone)]
+struct View {
+    /// Empty if no node has reported its paths.
+    coordinators: Nodes,
+    replicas: Nodes,
+}
+
+/// The members of `alive` that the requests of this node reach.
+pub fn reached_by(status: &StatusResponse, alive: &Nodes) -> Nodes {
+    let mut reached = alive.clone();
+    for path in stopped_paths(status) {
+        reached.remove(&path.node_id);
+    }
+    reached
+}
+
+impl<'a> Reach<'a> {
+    /// `gossip` is the view of one node; `statuses` are those of the nodes that answer.
+    pub fn new<'s>(
+        topology: &'a Topology,
+        gossip: &MembersResponse,
+        statuses: impl Iterator<Item = &'s StatusResponse>,
+        is_read_only: impl Fn(&NodeId) -> bool,
+    ) -> Self {
+        let is_member = |status: &&StatusResponse| {
+            status.cluster.cluster_id == gossip.cluster_id && topology.contains(&status.node.id)
+        };
+        let (counting, others): (Vec<_>, Vec<_>) = statuses
+            .filter(is_member)
+            .partition(|status| status.node.lifecycle.counts_for_quorum());
+        let answering: Nodes = counting.iter().map(|s| s.node.id.clone()).collect();
+        // a node knows its own state before gossip does
+        let mut alive = gossip.available();
+        alive.retain(|id| topology.contains(id) && others.iter().all(|s| s.node.id != *id));
+        let silent = &alive - &answering;
+        let mut views: BTreeMap<Nodes, Nodes> = BTreeMap::new();
+        for status in counting {
+            let replicas = replicas_of(status, topology, &alive, &answering);
+            // a node that only this console does not reach is presumed to be as well off
+            let alike = &replicas & &silent;
+            let coordinators = views.entry(replicas).or_default();
+            coordinators.insert(status.node.id.clone());
+            coordinators.extend(alike);
+        }
+        if views.is_empty() {
+            views.insert(alive, Nodes::new());
+        }
+        let view = |(replicas, coordinators)| View {
+            coordinators,
+            replicas,
+        };
+        let members = topology.members.iter().map(|member| &member.id);
+        Self {
+            topology,
+            views: views.into_iter().map(view).collect(),
+            read_only: members.filter(|id| is_read_only(id)).cloned().collect(),
+        }
+    }
+
+    pub fn topology(&self) -> &'a Topology {
+        self.topology
+    }
+
+    /// The health of a partition, and the nodes that count for it: those that the worst of the nodes with a quorum
+    /// reaches, or the best of all if none has one.
+    pub fn partition(&self, partition: PartitionId) -> (PartitionHealth, &Nodes) {
+        let judged = self.views.iter().map(|view| {
+            let health = partition_health(self.topology, partition, &view.replicas);
+            (health, &view.replicas)
+        });
+        let rank = |(health, reached): &(PartitionHealth, &Nodes)| {
+            let replicas = self.topology.all_replicas(partition);
+            let count = replicas.iter().filter(|id| reached.contains(*id)).count();
+            match health {
+                PartitionHealth::Unavailable => (true, replicas.len() - count),
+                _ => (false, count),
+            }
+        };
+        let mut judged: Vec<_> = judged.collect();
+        judged.sort_by_key(rank);
+        judged[0]
+    }
+
+    pub fn counts(&self) -> PartitionCounts {
+        let total = self.topology.partition_count();
+        let mut counts = PartitionCounts {
+            total,
+            ..PartitionCounts::default()
+        };
+        for partition in 0..total {
+            let (health, _) = self.partition(partition);
+            counts.all_replicas += u16::from(health == PartitionHealth::AllReplicas);
+            counts.quorum += u16::from(health >= PartitionHealth::Quorum);
+        }
+        counts.unavailable = total - counts.quorum;
+        counts
+    }
+
+    /// The nodes that count for the coordinator that reaches most.
+    pub fn counted(&self) -> Nodes {
+        let reached = self.views.iter().rev().map(|view| &view.replicas);
+        let most = reached.max_by_key(|replicas| replicas.len());
+        most.cloned().unwrap_or_default()
+    }
+
+    /// The nodes that count for any coordinator, be it only themselves.
+    pub fn running(&self) -> Nodes {
+        let reached = self.views.iter().flat_map(|view| &view.replicas);
+        reached.cloned().collect()
+    }
+
+    /// How many partitions can be read, but not written.
+    pub fn read_only_partitions(&self) -> u16 {
+        if self.read_only.is_empty() {
+            return 0;
+        }
+        let writing = self.writing();
+        let partitions = 0..self.topology.partition_count();
+        let read_only = partitions.filter(|p| self.is_served(*p) && !writing.is_served(*p));
+        read_only.map(|_| 1).sum()
+    }
+
+    /// The nodes that refuse requests which other nodes serve, with the number of those partitions.
+    pub fn cut_off(&self) -> BTreeMap<NodeId, u16> {
+        let mut found = BTreeMap::new();
+        for view in self.views.iter().filter(|_| self.views.len() > 1) {
+            let partitions = 0..self.topology.partition_count();
+            let refused = partitions.filter(|p| self.is_served(*p) && !self.serves(view, *p));
+            let refused: u16 = refused.map(|_| 1).sum();
+            let nodes = view.coordinators.iter().filter(|_| refused > 0);
+            found.extend(nodes.map(|id| (id.clone(), refused)));
+        }
+        found
+    }
+
+    /// What would be lost if `nodes` stopped.
+    pub fn lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
+        let writing = self.writing();
+        let (reads_left, writes_left) = (self.without(nodes), writing.without(nodes));
+        let mut lost = LostQuorums::default();
+        for partition in 0..self.topology.partition_count() {
+            if self.loses(&reads_left, partition) {
+                lost.all += 1;
+            } else if !self.read_only.is_empty() && writing.loses(&writes_left, partition) {
+                lost.writes += 1;
+            }
+        }
+        lost
+    }
+
+    /// As it would be while `nodes` serve nothing. The views keep their order.
+    #[must_use]
+    pub fn without(&self, nodes: &[NodeId]) -> Self {
+        let mut left = self.clone();
+        for view in &mut left.views {
+            let were_known = !view.coordinators.is_empty();
+            view.coordinators.retain(|id| !nodes.contains(id));
+            view.replicas.retain(|id| !nodes.contains(id));
+            if were_known && view.coordinators.is_empty() {
+                view.replicas.clear();
+            }
+        }
+        left
+    }
+
+    /// With only the replicas that take writes.
+    fn writing(&self) -> Self {
+        let mut writing = self.clone();
+        for view in &mut writing.views {
+            view.replicas.retain(|id| !self.read_only.contains(id));
+        }
+        writing
+    }
+
+    fn loses(&self, left: &Self, partition: PartitionId) -> bool {
+        let mut views = self.views.iter().zip(&left.views);
+        let is_lost_to = |(now, then): (&View, &View)| {
+            !then.coordinators.is_empty()
+                && self.serves(now, partition)
+                && !self.serves(then, partition)
+        };
+        views.any(is_lost_to) || (self.is_served(partition) && !left.is_served(partition))
+    }
+
+    fn is_served(&self, partition: PartitionId) -> bool {
+        self.views.iter().any(|view| self.serves(view, partition))
+    }
+
+    fn serves(&self, view: &View, partition: PartitionId) -> bool {
+        partition_health(self.topology, partition, &view.replicas) >= PartitionHealth::Quorum
+    }
+}
+
+/// The replicas that count for one node. `alive` is the gossip of another, which may be the one that is cut off; so
+/// members that answer count, too, if the node's own figures bear that out.
+fn replicas_of(
+    status: &StatusResponse,
+    topology: &Topology,
+    alive: &Nodes,
+    answering: &Nodes,
+) -> Nodes {
+    let own = status.replication.partitions;
+    let mut replicas = reached_by(status, alive);
+    if own.total > 0 && own.quorum == 0 {
+        // it may not list all that it misses
+        replicas.clear();
+    } else if !answering.is_subset(alive) {
+        let more = reached_by(status, &(alive | answering));
+        if partition_counts(topology, &more) == own {
+            replicas = more;
+        }
+    }
+    replicas.insert(status.node.id.clone());
+    replicas
+}
