@@ -72,10 +72,10 @@ impl<'a> Reach<'a> {
         for status in counting {
             let replicas = replicas_of(status, topology, &alive, &answering);
             // a node that only this console does not reach is presumed to be as well off
-            let alike = &replicas & &silent;
+            let presumed = &replicas & &silent;
             let coordinators = views.entry(replicas).or_default();
             coordinators.insert(status.node.id.clone());
-            coordinators.extend(alike);
+            coordinators.extend(presumed);
         }
         if views.is_empty() {
             views.insert(alive, Nodes::new());

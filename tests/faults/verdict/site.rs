@@ -205,7 +205,7 @@ impl Site {
             match fault {
                 Fault::Kill | Fault::Certificate => self.restart_with(node, "certs"),
                 Fault::Pause if self.cluster.nodes[node].is_running() => {
-                    self.cluster.nodes[node].resume()
+                    self.cluster.nodes[node].resume();
                 }
                 Fault::FullDisk => self.disks[node].clear(),
                 _ => {}

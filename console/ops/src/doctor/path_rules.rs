@@ -49,7 +49,7 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
         .iter()
         .min_by_key(|cut| cut.cause.unwrap_or(PathFault::Unknown))?;
     let ends = Ends::of(cuts);
-    let (title, (cause, fix)) = match code {
+    let (title, (why, fix)) = match code {
         Code::HandshakeRefused => (
             format!("TLS fails between {}", ends.between()),
             certificate_advice(case, ends.suspect().unwrap_or(&first.to)),
@@ -67,7 +67,7 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
     let (severity, effect) = effect(case, cuts);
     let finding = Finding::new(severity, code, title)
         .explain(format!(
-            "{cause} {effect} The nodes reunite by themselves within seconds after the repair; a restart \
+            "{why} {effect} The nodes reunite by themselves within seconds after the repair; a restart \
              would not help."
         ))
         .evidence(cuts.iter().take(NAMED_MAX).map(|cut| {
@@ -111,7 +111,7 @@ fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
 }
 
 fn certificate_advice(case: &Case, suspect: &NodeId) -> (&'static str, Vec<Fix>) {
-    let cause = "The network works, but the handshake is refused. A certificate is from another CA, has \
+    let why = "The network works, but the handshake is refused. A certificate is from another CA, has \
                  expired or is missing, or a clock is wrong.";
     let host = host_of(case.address_of(suspect));
     let fix = vec![
@@ -126,7 +126,7 @@ fn certificate_advice(case: &Case, suspect: &NodeId) -> (&'static str, Vec<Fix>)
         )),
         Fix::advice("Copy the files to the node, which loads them within 20 seconds."),
     ];
-    (cause, fix)
+    (why, fix)
 }
 
 fn mtu_advice(case: &Case, cut: &CutPath) -> Vec<Fix> {

@@ -81,18 +81,20 @@ pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
     let asked = Instant::now();
     let _turn = REQUESTED.lock().await;
     let members = running.gossip.members();
-    let mut due = others(node, &members);
-    due.retain(|m| is_reachable(m) && !node.paths.lock().was_probed_since(&m.state.id, asked));
-    let probe = |m: &MemberView| {
-        let (id, generation, running) = (m.state.id.clone(), m.state.generation, &running);
-        async move { probe(node, running, &id, generation).await }
-    };
+    let mut reachable = others(node, &members);
+    reachable.retain(|m| is_reachable(m));
+    let is_due = |m: &&&MemberView| !node.paths.lock().was_probed_since(&m.state.id, asked);
+    let due = reachable.iter().filter(is_due);
+    let due: Vec<_> = due
+        .map(|m| (m.state.id.clone(), m.state.generation))
+        .collect();
+    let running = &running;
+    let probe = |(id, generation)| async move { probe(node, running, &id, generation).await };
     stream::iter(due).for_each_concurrent(AT_ONCE, probe).await;
-    let members = running.gossip.members();
+    // also those that gossip has marked dead meanwhile
     let failed = node.paths.lock().failed(&members);
-    let reachable = members.iter().filter(|m| is_reachable(m));
-    let unreached = reachable.filter_map(|m| view::unreached(m, Some(failed.get(&m.state.id)?)));
-    unreached.collect()
+    let unreached = |m: &&MemberView| view::unreached(m, Some(failed.get(&m.state.id)?));
+    reachable.iter().filter_map(unreached).collect()
 }
 
 fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {
@@ -100,19 +102,26 @@ fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {
     others.collect()
 }
 
+/// A failure during a pause of this process says nothing, so the probe is repeated once.
 async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generation) {
-    let mut probe = pin!(running.peers.probe(id));
-    let mut was_paused = false;
-    let result = loop {
-        let began = Instant::now();
-        let ended = timeout(OWN_PAUSE / 4, &mut probe).await;
-        was_paused |= began.elapsed() >= OWN_PAUSE;
-        if let Ok(result) = ended {
-            break result;
+    for _ in 0..2 {
+        let (result, was_paused) = noting_pauses(running.peers.probe(id)).await;
+        if result.is_ok() || !was_paused {
+            let now = (Instant::now(), Timestamp::now());
+            return node.paths.lock().record((id, generation), result, now);
         }
-    };
-    if result.is_ok() || !was_paused {
-        let now = (Instant::now(), Timestamp::now());
-        node.paths.lock().record((id, generation), result, now);
+    }
+}
+
+/// The output of `work`, and whether this process stood still meanwhile.
+async fn noting_pauses<T>(work: impl Future<Output = T>) -> (T, bool) {
+    let (mut work, mut was_paused) = (pin!(work), false);
+    loop {
+        let began = Instant::now();
+        let ended = timeout(OWN_PAUSE / 4, &mut work).await;
+        was_paused |= began.elapsed() >= OWN_PAUSE;
+        if let Ok(output) = ended {
+            return (output, was_paused);
+        }
     }
 }
