@@ -2,6 +2,8 @@
 //! admitted requests stay fast. These tests load the machine, so each runs alone. By their name they run
 //! first, when they need not wait for others to end; `tests/run` selects them by it.
 
+mod busy_machine;
+
 use std::{
     sync::{
         Arc, LazyLock,

@@ -36,13 +36,14 @@ pub struct CutPath {
 
 impl CutPath {
     pub fn new(from: &NodeId, path: &UnreachedMember) -> Self {
+        let error = path.error.strip_prefix(&format!("{}: ", path.address));
         Self {
             from: from.clone(),
             to: path.node_id.clone(),
             address: path.address.clone(),
             udp: path.udp,
             since: path.since,
-            error: path.error.clone(),
+            error: error.unwrap_or(&path.error).to_owned(),
             cause: path.cause,
             connected: path.connected,
         }
@@ -94,7 +95,11 @@ pub fn cut_paths<'a>(
         let is_certain = matches!(path.cause, Some(PathFault::Tls | PathFault::LargeMessages));
         let counts = match runs(&path.node_id)? {
             _ if is_certain => true,
-            Runs::Answers { for_s } => lasts >= LASTS_S && for_s >= RETURNS_S,
+            // the kernel of a paused or restarting node answers attempts to connect
+            Runs::Answers { for_s } => {
+                let is_blocked = path.cause == Some(PathFault::Blocked);
+                (is_blocked || lasts >= LASTS_S) && for_s >= RETURNS_S
+            }
             Runs::Reported => lasts >= LASTS_UNHEARD_S,
         };
         (path.tcp && counts).then(|| CutPath::new(&status.node.id, path))

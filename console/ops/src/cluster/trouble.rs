@@ -1,4 +1,4 @@
-//! Nodes that take part but are not well: some answer late, others are suspected again and again.
+//! Nodes that take part but are not well: they answer late, are suspected again and again, or are cut off.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -37,6 +37,8 @@ const DEAD_S: i64 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
+    /// Gossip considers it alive, but it lacks quorums that other nodes have.
+    CutOff,
     /// How often the others suspected it in the last minute.
     Unstable { times: usize },
     /// Its time and that of the others.
@@ -62,6 +64,7 @@ pub enum Latency {
 impl Trouble {
     pub fn word(self) -> &'static str {
         match self {
+            Self::CutOff => "cut off",
             Self::Unstable { .. } => "unstable",
             Self::Slow { .. } => "slow",
         }
@@ -76,6 +79,12 @@ impl Cluster {
         let mut found = self.outliers(Latency::Console, now_s);
         found.extend(self.outliers(Latency::Peers, now_s));
         found.extend(self.stuttering());
+        let cut_off = self
+            .reach()
+            .map(|reach| reach.cut_off())
+            .unwrap_or_default();
+        let cut_off = cut_off.into_keys().filter(|id| self.is_serving(id));
+        found.extend(cut_off.map(|id| (id, Trouble::CutOff)));
         let unstable = self.suspicions(now_s).into_iter();
         let unstable =
             unstable.filter(|(id, times)| *times >= UNSTABLE_COUNT && !self.is_gone(id, now_s));
@@ -446,6 +455,15 @@ mod tests {
             [],
             "a busy machine"
         );
+    }
+
+    #[test]
+    fn a_node_that_only_gossip_reaches_is_cut_off() {
+        let cluster = sampled(|c| {
+            fixture::cut(c, "node-3", "node-1", 40);
+            fixture::cut(c, "node-3", "node-2", 40);
+        });
+        assert_eq!(cluster.troubles, [(id("node-3"), Trouble::CutOff)].into());
     }
 
     #[test]

@@ -29,6 +29,8 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(crashes(case));
     for (id, trouble) in &case.cluster.troubles {
         found.push(match *trouble {
+            // the finding about its paths names the cause
+            Trouble::CutOff => continue,
             Trouble::Unstable { times } => unstable(case, id, times),
             // the finding about its disk names the cause
             Trouble::Slow { .. } if slow_syncs(case, id).is_some() => continue,

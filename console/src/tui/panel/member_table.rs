@@ -160,6 +160,7 @@ fn cells(view: &View, row: &MemberRow, narrow: bool) -> Vec<Cell> {
     let detail = match row.trouble {
         Some(Trouble::Unstable { times }) => Some(format!("{times} x")),
         Some(Trouble::Slow { ms, .. }) => Some(format!("{ms} ms")),
+        Some(Trouble::CutOff) => None,
         None => since,
     };
     let word = match detail {

@@ -194,14 +194,7 @@ fn health_words(view: &View, stale: bool, narrow: bool) -> Line<'static> {
         if full > 0 {
             add(format!(", {full} read-only"));
         }
-        let cut_off = view
-            .cluster
-            .reach()
-            .map_or(0, |reach| reach.cut_off().len());
-        if cut_off > 0 {
-            add(format!(", {cut_off} cut off"));
-        }
-        for word in ["unstable", "slow"] {
+        for word in ["cut off", "unstable", "slow"] {
             let troubles = view.cluster.troubles.values();
             match troubles.filter(|t| t.word() == word).count() {
                 0 => {}

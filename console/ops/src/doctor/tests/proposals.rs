@@ -80,7 +80,7 @@ fn a_path_that_has_just_failed_is_not_healthy() {
     fixture::cut(&mut scene.cluster, "node-1", "node-3", 0);
     assert_eq!(findings(&scene), [], "a suspicion of a moment");
     change_status(&mut scene, "node-1", |s| {
-        s.gossip.as_mut().expect("gossip").unreached[0].cause = Some(PathFault::Blocked);
+        s.gossip.as_mut().expect("gossip").unreached[0].cause = Some(PathFault::Silent);
     });
     let found = findings(&scene);
     assert_eq!(
