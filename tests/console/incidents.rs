@@ -171,6 +171,32 @@ async fn a_split_cluster_is_merged_whole() {
     quits(&mut console);
 }
 
+#[tokio::test]
+async fn one_merge_unites_three_clusters() {
+    let mut cluster = Cluster::empty().await;
+    for i in 0..3 {
+        cluster.add(&[]).await;
+        cluster.sees_quorum(i, true).await;
+        let key = format!("key-{i}");
+        cluster.write(i, &key, &json!(i), GENEROUS).await;
+    }
+    let mut console = open(&endpoints(&cluster));
+    console.wait_for("the first sign", GENEROUS, |s| s.contains("Split brain"));
+    console.press("8");
+    console.wait_for("the finding", GENEROUS, |s| {
+        s.contains("belong to 3 clusters") && s.contains("Enter  plan to merge")
+    });
+    console.press("\r");
+    console.wait_for("the plan", GENEROUS, |s| s.contains("Type merge 2 nodes"));
+    console.press("merge 2 nodes\r");
+    console.wait_for("its end", LONG, |s| s.contains("2 nodes merged in"));
+    cluster.agree().await;
+    for i in 0..3 {
+        cluster.reads(0, &format!("key-{i}"), &json!(i)).await;
+    }
+    quits(&mut console);
+}
+
 /// Its messages reach the others, but nothing that they begin reaches it.
 #[tokio::test]
 async fn a_node_that_no_other_reaches_is_named() {

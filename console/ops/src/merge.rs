@@ -1,5 +1,5 @@
-//! Merges one cluster into another after a split brain. The nodes of the losing cluster are ordered,
-//! one after the other, to push their data into the other cluster and to join it.
+//! Merges clusters into one after a split brain. The nodes of the losing clusters are ordered, one
+//! after the other, to push their data into the remaining cluster and to join it.
 //!
 //! The daemon does the work and loses no data. A node is done when it serves in the other cluster.
 //! `ringmaster adopt` merges the nodes that it is given, and the dashboard whole clusters.
@@ -23,13 +23,13 @@ pub use runner::{run, run_as_procedure};
 /// The clusters to merge, each by some of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sides {
-    /// Nodes of the cluster that is merged into the other, `host:port`.
+    /// Nodes of the clusters that are merged into the remaining one, `host:port`.
     pub losing: Vec<String>,
     /// Nodes of the cluster that remains.
     pub into: Vec<String>,
 }
 
-/// One node of the losing cluster.
+/// One node of a losing cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Step {
     pub node_id: NodeId,
@@ -60,11 +60,11 @@ pub struct Plan {
     /// The cluster that remains.
     pub into_cluster: String,
     pub steps: Vec<Step>,
-    /// Members of the losing cluster that are not merged: data that only they have stays there.
+    /// Members of the losing clusters that are not merged: data that only they have stays there.
     pub left_out: Vec<String>,
 }
 
-/// What the named nodes of both clusters answered.
+/// What the named nodes of all clusters answered.
 #[derive(Debug, Clone)]
 pub struct Participants {
     /// The remaining cluster and its members.
@@ -83,31 +83,46 @@ struct Losing {
     ring: Vec<RingNode>,
 }
 
+impl Losing {
+    fn cluster(&self) -> &str {
+        &self.status.cluster.cluster_id
+    }
+}
+
+/// A node by its cluster and its ID: two clusters may use the same ID.
+type ClusterMember = (String, NodeId);
+
 impl Participants {
     /// Members of the losing clusters that were not asked, with their newest addresses.
     ///
     /// Gossip alone is not enough: a lone survivor that has restarted knows the others only from the
     /// ring.
-    fn unasked(&self) -> BTreeMap<&NodeId, &str> {
+    fn unasked(&self) -> BTreeMap<ClusterMember, String> {
         let into = &self.into.cluster_id;
-        let left = || {
-            self.losing
-                .iter()
-                .filter(move |n| n.status.cluster.cluster_id != *into)
+        let left = || self.losing.iter().filter(|n| n.cluster() != into);
+        let ring = left().flat_map(|n| n.ring.iter().map(move |m| (n, &m.id, &m.address)));
+        let heard = left().flat_map(|n| {
+            let members = n.members.cluster_members.values();
+            members.map(move |m| (n, &m.node_id, &m.address))
+        });
+        let was_asked = |cluster: &str, id: &NodeId| {
+            let mut asked = self.losing.iter().filter(|n| n.status.node.id == *id);
+            // its old cluster still lists a node that has merged
+            asked.any(|n| n.cluster() == cluster || n.cluster() == into)
         };
-        let ring = left().flat_map(|n| &n.ring);
-        let ring = ring.map(|n| (&n.id, n.address.as_str()));
-        let heard = left().flat_map(|n| n.members.cluster_members.values());
-        let heard = heard.map(|m| (&m.node_id, m.address.as_str()));
-        let mut all: BTreeMap<&NodeId, &str> = ring.chain(heard).collect();
-        all.retain(|id, _| !self.losing.iter().any(|n| n.status.node.id == **id));
-        all
+        ring.chain(heard)
+            .filter(|(n, id, _)| !was_asked(n.cluster(), id))
+            .map(|(n, id, address)| ((n.cluster().to_owned(), id.clone()), address.clone()))
+            .collect()
     }
 
-    fn belongs_to_losing(&self, status: &StatusResponse) -> bool {
-        let id = &status.cluster.cluster_id;
-        let mut losing = self.losing.iter().map(|n| &n.status.cluster.cluster_id);
-        *id != self.into.cluster_id && losing.any(|known| known == id)
+    /// Puts a node behind the others of its cluster. A cluster that is merged in part has lost replicas, so it
+    /// is finished before the next one begins.
+    fn add(&mut self, node: Losing) {
+        let mut known = self.losing.iter();
+        let last = known.rposition(|other| other.cluster() == node.cluster());
+        let at = last.map_or(self.losing.len(), |last| last + 1);
+        self.losing.insert(at, node);
     }
 }
 
@@ -155,25 +170,25 @@ pub async fn survey(clients: &Clients, sides: &Sides) -> Result<Participants, Cl
 pub async fn survey_whole(clients: &Clients, sides: &Sides) -> Result<Participants, ClientError> {
     let client = &clients.losing;
     let mut survey = survey(clients, sides).await?;
-    let mut silent: BTreeSet<NodeId> = BTreeSet::new();
+    let mut silent: BTreeSet<ClusterMember> = BTreeSet::new();
     loop {
         let unasked = survey.unasked().into_iter();
-        let unasked = unasked.filter(|(id, _)| !silent.contains(*id));
+        let unasked = unasked.filter(|(member, _)| !silent.contains(member));
         let answers = join_all(
-            unasked.map(|(id, address)| async move { (id.clone(), ask(client, address).await) }),
+            unasked.map(|(member, address)| async move { (member, ask(client, &address).await) }),
         );
         let answers = answers.await;
         if answers.is_empty() {
             return Ok(survey);
         }
-        for (id, answer) in answers {
+        for ((cluster, id), answer) in answers {
             match answer {
                 // another node may use its address
-                Ok(node) if node.status.node.id == id && survey.belongs_to_losing(&node.status) => {
-                    survey.losing.push(node);
+                Ok(node) if node.status.node.id == id && node.cluster() == cluster => {
+                    survey.add(node);
                 }
                 _ => {
-                    silent.insert(id);
+                    silent.insert((cluster, id));
                 }
             }
         }
@@ -198,10 +213,18 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
     } in &survey.losing
     {
         let id = &status.node.id;
-        if steps.iter().any(|s| &s.node_id == id) {
-            continue;
-        }
         let own = &status.cluster.cluster_id;
+        match steps.iter().find(|step| step.node_id == *id) {
+            Some(same) if same.cluster_id == *own => continue,
+            Some(twin) => {
+                return Err(Refusal(format!(
+                    "{id} is the ID of two nodes, at {} and {endpoint}, and a cluster admits only one; merge \
+                     without one of them, and copy its keys with ringmaster backup and restore",
+                    twin.endpoint
+                )));
+            }
+            None => {}
+        }
         if own != into
             && let Some(twin) = survey.into.cluster_members.get(id)
             && twin.status.is_reachable()
@@ -247,15 +270,15 @@ pub fn plan(survey: &Participants) -> Result<Plan, Refusal> {
         into_cluster: into.clone(),
         steps,
         left_out: left_out
-            .map(|(id, address)| format!("{id} ({address})"))
+            .map(|((_, id), address)| format!("{id} ({address})"))
             .collect(),
     })
 }
 
-/// What happens to the keys that both clusters know.
+/// What happens to the keys that several clusters know.
 pub const ON_BOTH_SIDES: [&str; 2] = [
-    "keys written in both clusters keep both values as siblings",
-    "a delete in one hides an older value of the other; reads still name it",
+    "keys written in several clusters keep all values as siblings",
+    "a delete in one hides an older value of another; reads still name it",
 ];
 
 impl Plan {

@@ -41,7 +41,7 @@ pub enum Command {
     Change(Change),
     /// Plans to remove a dead node, or offers the candidates that can replace it.
     TakeOutDead(NodeId),
-    /// Asks the nodes of both clusters, then for a confirmation.
+    /// Asks the nodes of all clusters, then for a confirmation.
     Merge(Sides),
     /// Asks for a confirmation. A start without nodes is for all that are in standby.
     Order(NodeOrder, Vec<NodeId>),

@@ -62,7 +62,7 @@ impl Proposal {
             Operation::Rebalance => plan("rebalance".to_owned(), Change::Rebalance {}),
             Operation::CancelChange => plan("cancel the ring change".to_owned(), Change::Cancel {}),
             Operation::Merge { losing, into } => (
-                format!("plan to merge the cluster of {}", losing.join(", ")),
+                format!("plan to merge {}", losing.join(", ")),
                 Command::Merge(Sides { losing, into }),
             ),
             Operation::OpenDashboard(_)

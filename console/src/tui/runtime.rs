@@ -455,7 +455,7 @@ async fn operate(
     }
 }
 
-/// Asks the nodes of both clusters, and plans to merge all that answer.
+/// Asks the nodes of all clusters, and plans to merge all that answer.
 async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
     let survey = merge::survey_whole(&client.into(), &sides).await;
     let plan = survey.map_err(|e| e.to_string());

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{cluster::restart::awaits_restart, format, snapshot::clusters::by_cluster};
 
-/// Nodes of the remaining cluster in the command that merges another one into it.
+/// Nodes of the remaining cluster in the command that merges the others into it.
 const SEEDS_NAMED: usize = 3;
 /// Disagreements listed as evidence.
 const DISAGREEMENTS_MAX: usize = 4;
@@ -92,6 +92,7 @@ fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
     let mut into = largest.map_or(Vec::new(), |(_, nodes)| addresses(nodes));
     into.truncate(SEEDS_NAMED);
     let others = clusters.iter().filter(|other| Some(*other) != largest);
+    let losing = others.flat_map(|(_, nodes)| addresses(nodes)).collect();
     let count = clusters.len();
     let title = format!("Split brain: the nodes belong to {count} clusters");
     Finding::error(Code::SplitBrain, title)
@@ -101,14 +102,11 @@ fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
              in each.",
         )
         .advise(
-            "Decide which cluster stays (here the one with more nodes). The nodes of the other \
-             push their data into it and join it. A key written in both keeps both values as \
-             siblings. Name all nodes that have to move; without --yes only the plan is shown:",
+            "Decide which cluster stays (here the largest). All other nodes push their data into \
+             it and join it. A key written in several clusters keeps all values as siblings. Name \
+             all nodes that have to move; without --yes only the plan is shown:",
         )
-        .steps(others.map(|(_, nodes)| {
-            let (losing, into) = (addresses(nodes), into.clone());
-            case.run(Operation::Merge { losing, into })
-        }))
+        .step(case.run(Operation::Merge { losing, into }))
 }
 
 /// The sender in the details of a [`EventCode::ForeignMessages`]: `ID at ADDRESS`, or one of the two.

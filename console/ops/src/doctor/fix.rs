@@ -92,7 +92,7 @@ pub enum Operation {
     },
     Rebalance,
     CancelChange,
-    /// Merge the cluster of the `losing` addresses into that of the others.
+    /// Merge the clusters of the `losing` addresses into that of the others.
     Merge {
         losing: Vec<String>,
         into: Vec<String>,

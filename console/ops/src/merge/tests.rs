@@ -171,3 +171,48 @@ async fn a_cancel_gives_no_order_to_the_next_node() {
     let want = "x has its order and continues; the nodes after it got none";
     assert!(end.contains(want), "{end}");
 }
+
+#[test]
+fn an_id_in_two_losing_clusters_is_never_skipped() {
+    let twin = || {
+        let mut twin = survey_of(&["x"]).losing.remove(0);
+        "x:2".clone_into(&mut twin.endpoint);
+        "third".clone_into(&mut twin.status.cluster.cluster_id);
+        twin
+    };
+    let mut case = survey_of(&["x"]);
+    case.losing.push(twin());
+    let why = plan(&case).expect_err("one would be left behind").0;
+    assert!(
+        why.starts_with("x is the ID of two nodes, at x:1 and x:2"),
+        "{why}"
+    );
+
+    let mut case = survey_of(&["x", "y"]);
+    case.losing[0] = twin();
+    assert_eq!(plan(&case).expect("a plan").left_out, ["x (x:1)"]);
+
+    let mut case = survey_of(&["x"]);
+    case.losing.push(case.losing[0].clone());
+    let plan = plan(&case).expect("one node, named twice");
+    assert_eq!(states(&plan), ["pending"]);
+}
+
+#[tokio::test]
+async fn one_cluster_is_merged_whole_before_the_next() {
+    let stays = FakeNode::start(|_, _| ok(&remaining())).await;
+    let node = |name: &str| survey_of(&[name]).losing.remove(0);
+    let z = answering(node("z"), ("z", "z:1")).await;
+    let x = answering(node("x"), ("z", &z.address)).await;
+    let mut third = node("y");
+    "third".clone_into(&mut third.status.cluster.cluster_id);
+    let y = answering(third, ("y", "y:1")).await;
+    let sides = Sides {
+        losing: vec![x.address.clone(), y.address.clone()],
+        into: vec![stays.address.clone()],
+    };
+    let survey = survey_whole(&fixture::client(&[]).into(), &sides).await;
+    let plan = plan(&survey.expect("all answer")).expect("a plan");
+    let order: Vec<&str> = plan.pending().map(NodeId::as_str).collect();
+    assert_eq!(order, ["x", "z", "y"]);
+}

@@ -1,4 +1,4 @@
-//! `ringmaster adopt`: merges the named nodes of one cluster into another.
+//! `ringmaster adopt`: merges the named nodes of one or more clusters into another.
 
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
     output.lines(plan.lines());
     for address in &plan.left_out {
         report!(
-            "{address} belongs to the losing cluster and was not named: data that only it has \
+            "{address} belongs to a losing cluster and was not named: data that only it has \
              stays there"
         );
     }

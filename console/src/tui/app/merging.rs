@@ -11,10 +11,10 @@ use crate::tui::{
     message::Effect,
 };
 
-/// Asks the nodes of both clusters for the plan.
+/// Asks the nodes of all clusters for the plan.
 pub(super) fn ask(ctx: &mut Context, sides: Sides) -> Result<(), String> {
     ctx.may_start()?;
-    ctx.notify(Tone::Info, "asking the nodes of both clusters");
+    ctx.notify(Tone::Info, "asking the nodes of all clusters");
     ctx.effects.push(Effect::PlanMerge(sides));
     Ok(())
 }

@@ -38,6 +38,21 @@ fn split_brain_with_two_clusters() {
     );
 }
 
+#[test]
+fn one_merge_unites_three_clusters() {
+    let mut scene = fixture::healthy();
+    for (node, cluster) in [("node-2", "7777"), ("node-3", "8888")] {
+        change_status(&mut scene, node, |s| {
+            s.cluster.cluster_id = cluster.to_owned();
+            s.replication.total_nodes = 1;
+        });
+    }
+    assert_eq!(
+        findings(&scene)[0].commands(),
+        ["ringmaster adopt --endpoints localhost:8082,localhost:8083 --into localhost:8081"]
+    );
+}
+
 /// A member that returned with a seed of the other cluster would be refused.
 #[test]
 fn the_seed_of_a_node_is_in_its_own_cluster() {
@@ -69,7 +84,12 @@ fn another_cluster_is_reported_through_one_of_the_two() {
         event
     };
     // it has merged into this cluster since
-    for member in ["node-3 at 127.0.0.1:8083", "node-3", "localhost:8083"] {
+    for member in [
+        "node-3 at 127.0.0.1:8083",
+        "node-3",
+        "localhost:8083",
+        "127.0.0.1:8083",
+    ] {
         scene.cluster.events.push_back(event(member));
         assert_eq!(codes(&scene), [], "{member}");
     }
