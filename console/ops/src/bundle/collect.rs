@@ -11,7 +11,10 @@ use ringmaster_client::{
     Client, Error as ClientError,
     admin::{EventMark, ObservationScope},
 };
-use ringmaster_shared::{api::ring::ClusterResponse, id::Generation};
+use ringmaster_shared::{
+    api::ring::ClusterResponse,
+    id::{Generation, NodeId},
+};
 use tokio::time::sleep;
 
 use super::{Bundle, Look, NodeAnswers};
@@ -41,8 +44,13 @@ impl Collector {
         })
     }
 
+    /// The members, and the other nodes that answered at an endpoint.
     pub fn node_count(&self) -> usize {
-        addresses_to_probe(&self.snapshot).len()
+        let (cluster, _) = identity(&self.newest);
+        let members = self.snapshot.targets.iter();
+        let members = members.map(|member| (cluster.clone(), member.id.clone()));
+        let answered = self.snapshot.views().map(|(_, view)| identity(view));
+        members.chain(answered).collect::<BTreeSet<_>>().len()
     }
 
     /// Takes at least [`WATCH`].
@@ -69,12 +77,28 @@ impl Collector {
             .map(|address| answers_of(client, address, *address == viewer));
         let (mut nodes, last) = join(join_all(answers), look(client, &addresses, began)).await;
         looks.push(last);
+        keep_each_once(&mut nodes, &viewer);
         if let Some(node) = nodes.iter_mut().find(|node| node.address == viewer) {
             // it may have died since
             node.cluster.get_or_insert(self.newest);
         }
         Bundle::new(client.endpoints(), viewer, nodes, looks)
     }
+}
+
+/// A node may have several addresses, and two clusters may use the same node ID.
+fn identity(view: &ClusterResponse) -> (String, NodeId) {
+    let status = &view.status;
+    (status.cluster.cluster_id.clone(), status.node.id.clone())
+}
+
+/// Drops the answers of a node at its further addresses. An endpoint is asked although it is a member, because
+/// the console may not reach the address that the member advertises.
+pub(super) fn keep_each_once(nodes: &mut Vec<NodeAnswers>, viewer: &str) {
+    let of = |node: &NodeAnswers| node.cluster.as_ref().map(identity);
+    let shown = nodes.iter().filter(|node| node.address == viewer);
+    let mut seen: BTreeSet<_> = shown.filter_map(of).collect();
+    nodes.retain(|node| node.address == viewer || of(node).is_none_or(|id| seen.insert(id)));
 }
 
 async fn look(client: &Client, addresses: &[String], began: Instant) -> Look {

@@ -1,5 +1,6 @@
 //! What a bundle keeps, and which files are refused.
 
+use fake_node::{FakeNode, ok};
 use ringmaster_shared::api::log::LogLine;
 
 use super::*;
@@ -69,5 +70,43 @@ fn a_damaged_file_is_refused() {
         let mut file = file.clone();
         file[at] ^= 0x10;
         assert!(Bundle::decode(&*file).is_err(), "byte {at}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_counts_once_however_its_address_is_spelled() {
+    let view = answers(&fixture::healthy().cluster).remove(0).cluster;
+    let member = view.expect("a view");
+    let mut stranger = member.clone();
+    stranger.status.cluster.cluster_id = crate::merge::fixture::OTHER.to_owned();
+    let mut nodes = Vec::new();
+    for view in [member.clone(), member, stranger] {
+        nodes.push(FakeNode::start(move |_, _| ok(&view)).await);
+    }
+    let endpoints: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    for (named, count) in [(1, 3), (2, 3), (3, 4)] {
+        let client = fixture::client(&endpoints[..named]);
+        let collector = collect::Collector::find_nodes(&client).await;
+        assert_eq!(collector.expect("they answer").node_count(), count);
+    }
+}
+
+#[test]
+fn the_answers_of_a_node_are_kept_once() {
+    let view = answers(&fixture::healthy().cluster).remove(0).cluster;
+    let at = |address: &str, answered: bool| NodeAnswers {
+        address: address.to_owned(),
+        cluster: view.clone().filter(|_| answered),
+        ..NodeAnswers::default()
+    };
+    for (viewer_answered, kept) in [(true, &["own:1"][..]), (false, &["a:1", "own:1"])] {
+        let mut nodes = vec![
+            at("a:1", true),
+            at("own:1", viewer_answered),
+            at("b:1", true),
+        ];
+        collect::keep_each_once(&mut nodes, "own:1");
+        let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
+        assert_eq!(addresses, kept);
     }
 }

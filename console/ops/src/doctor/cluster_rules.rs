@@ -16,7 +16,9 @@ use super::{
     fix::Operation,
     ring_rules::fork_finding,
 };
-use crate::{cluster::restart::awaits_restart, format, snapshot::clusters::by_cluster};
+use crate::{
+    cluster::restart::awaits_restart, format, link::same_address, snapshot::clusters::by_cluster,
+};
 
 /// Nodes of the remaining cluster in the command that merges the others into it.
 const SEEDS_NAMED: usize = 3;
@@ -131,7 +133,7 @@ fn has_merged(case: &Case, event: &Event) -> bool {
     let is_sender = |node: &NodeId| node.as_str() == id;
     let mut nodes = case.cluster.nodes.iter();
     let mut joins = case.events(EventCode::MemberJoined);
-    nodes.any(|(node, known)| is_sender(node) || known.address == id)
+    nodes.any(|(node, known)| is_sender(node) || same_address(&known.address, id))
         || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
 }
 

@@ -16,7 +16,7 @@ use super::{
     finding::Finding,
     trouble_rules::out_of_reach,
 };
-use crate::{cluster::CutPath, format};
+use crate::{cluster::CutPath, format, link::same_address};
 
 /// Health score that is worth a finding; one missed answer is not.
 const SCORE_BAD: u32 = 3;
@@ -137,7 +137,7 @@ fn local_health(case: &Case) -> Option<Finding> {
 
 /// Unreachable seeds. A seed that is a member has findings of its own, or has returned a moment ago.
 fn seeds(case: &Case) -> Option<Finding> {
-    let is_member = |address: &str| case.members().any(|m| m.address == address);
+    let is_member = |address: &str| case.members().any(|m| same_address(&m.address, address));
     let mut lost: Vec<(&str, Vec<&NodeId>)> = Vec::new();
     for (id, gossip) in gossip_health(case) {
         for seed in gossip.seeds_unreachable.iter().filter(|s| !is_member(s)) {

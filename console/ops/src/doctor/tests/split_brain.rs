@@ -135,7 +135,7 @@ fn a_seed_that_returned_a_moment_ago_is_no_finding() {
     let mut scene = fixture::healthy();
     change_status(&mut scene, "node-2", |s| {
         let gossip = s.gossip.as_mut().expect("gossip health");
-        gossip.seeds_unreachable = vec!["localhost:8083".to_owned()];
+        gossip.seeds_unreachable = vec!["localhost:8083".to_owned(), "127.0.0.1:8081".to_owned()];
     });
     assert_eq!(codes(&scene), []);
 }
