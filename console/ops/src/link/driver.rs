@@ -19,6 +19,7 @@ use ringmaster_shared::{
     feed::{Frame, FrameBody},
     id::Epoch,
     load_history::STEP_S,
+    member::Lifecycle,
 };
 use tokio::{
     sync::mpsc,
@@ -28,6 +29,7 @@ use tokio::{
 
 use super::{
     FrameKind, Input, LARGE_FROM, Link, LinkView, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
+    same_address,
     seen::{NewEvents, TaskReport},
     websocket,
 };
@@ -77,22 +79,7 @@ pub fn spawn<M: From<Update> + Send + 'static>(
 ) -> LinkHandle {
     let (commands, orders) = mpsc::channel(COMMAND_QUEUE);
     let (seen_tx, seen_rx) = mpsc::channel(SEEN_QUEUE);
-    let driver = Driver {
-        link: Link::new(client.endpoints(), epoch.elapsed().as_millis() as u64),
-        client: client.with_timeout(Duration::from_millis(POLL_TIMEOUT_MS)),
-        epoch,
-        out,
-        seen: seen_tx,
-        feeds: HashMap::new(),
-        tasks: JoinSet::new(),
-        asking: HashSet::new(),
-        asked_ms: BTreeMap::new(),
-        without_gap: HashSet::new(),
-        event_marks: BTreeMap::new(),
-        shown: None,
-        table_of: None,
-        fetching_table: false,
-    };
+    let driver = Driver::new(client, epoch, out, seen_tx);
     tokio::spawn(driver.run(orders, seen_rx));
     LinkHandle { commands }
 }
@@ -110,6 +97,8 @@ struct Driver<M> {
     asking: HashSet<String>,
     /// Time of the last status request to each address.
     asked_ms: BTreeMap<String, u64>,
+    /// The lifecycle of the member at each address, as the connected node last reported it.
+    lifecycles: HashMap<String, Lifecycle>,
     /// Addresses of nodes whose load in the last hour the console has without a gap.
     without_gap: HashSet<String>,
     /// Where to continue with the events of the node at each address.
@@ -124,6 +113,31 @@ struct Driver<M> {
 struct Gone;
 
 impl<M: From<Update>> Driver<M> {
+    fn new(
+        client: &Client,
+        epoch: Instant,
+        out: mpsc::Sender<M>,
+        seen: mpsc::Sender<TaskReport>,
+    ) -> Self {
+        Self {
+            link: Link::new(client.endpoints(), epoch.elapsed().as_millis() as u64),
+            client: client.with_timeout(Duration::from_millis(POLL_TIMEOUT_MS)),
+            epoch,
+            out,
+            seen,
+            feeds: HashMap::new(),
+            tasks: JoinSet::new(),
+            asking: HashSet::new(),
+            asked_ms: BTreeMap::new(),
+            lifecycles: HashMap::new(),
+            without_gap: HashSet::new(),
+            event_marks: BTreeMap::new(),
+            shown: None,
+            table_of: None,
+            fetching_table: false,
+        }
+    }
+
     async fn run(
         mut self,
         mut orders: mpsc::Receiver<LinkCommand>,
@@ -239,6 +253,9 @@ impl<M: From<Update>> Driver<M> {
         if let Some(members) = members {
             self.input(members).await?;
         }
+        if let Some(members) = members_of(&frame) {
+            self.ask_changed(members);
+        }
         if let Some(ring) = ring_of(&frame) {
             self.fetch_table_if_missing(ring);
         }
@@ -281,6 +298,7 @@ impl<M: From<Update>> Driver<M> {
                     Input::Members(member_addresses(&picture.members))
                 };
                 self.input(members).await?;
+                self.ask_changed(&picture.members);
                 let interval_ms = POLL_INTERVAL_MS;
                 let report = Report::ClusterState {
                     picture,
@@ -289,6 +307,24 @@ impl<M: From<Update>> Driver<M> {
                 self.send(Update::Report(report)).await
             }
             Err(reason) => self.input(Input::PollFailed { id, reason }).await,
+        }
+    }
+
+    /// Requests the status of the members whose lifecycle has changed. The member table follows gossip and the
+    /// doctor follows the statuses, so they would disagree until the next regular request.
+    fn ask_changed(&mut self, members: &MembersResponse) {
+        let members = members.cluster_members.values();
+        let now = members.map(|m| (m.address.clone(), m.lifecycle)).collect();
+        let before = std::mem::replace(&mut self.lifecycles, now);
+        let mut is_due = false;
+        for (changed, was) in before {
+            if self.lifecycles.get(&changed).is_some_and(|is| *is != was) {
+                self.asked_ms.retain(|at, _| !same_address(at, &changed));
+                is_due = true;
+            }
+        }
+        if is_due {
+            self.ask_nodes();
         }
     }
 
@@ -474,5 +510,47 @@ fn members_of(frame: &Frame) -> Option<&MembersResponse> {
         FrameBody::Snapshot(s) => Some(&s.members),
         FrameBody::Delta(d) => d.members.as_ref(),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_shared::feed::Snapshot;
+
+    use super::*;
+    use crate::fixture;
+
+    #[tokio::test]
+    async fn a_node_is_asked_at_once_when_the_feed_reports_another_lifecycle() {
+        let address = fake_node::nobody();
+        let (out, _updates) = mpsc::channel::<Update>(SEEN_QUEUE);
+        let (seen, _reports) = mpsc::channel(SEEN_QUEUE);
+        let client = fixture::client(std::slice::from_ref(&address));
+        let mut driver = Driver::new(&client, Instant::now(), out, seen);
+        assert!(driver.input(Input::Tick).await.is_ok());
+        let feed = *driver.feeds.keys().next().expect("a feed is opened");
+        let cluster = fixture::cluster(1);
+        for (seq, (lifecycle, is_asked)) in (1..).zip([
+            (Lifecycle::Draining, false),
+            (Lifecycle::Draining, false),
+            (Lifecycle::Serving, true),
+        ]) {
+            // never due by itself
+            driver.asked_ms.insert(address.clone(), u64::MAX / 2);
+            let mut members = cluster.members.clone().expect("members").value;
+            for member in members.cluster_members.values_mut() {
+                (member.address, member.lifecycle) = (address.clone(), lifecycle);
+            }
+            let body = FrameBody::Snapshot(Box::new(Snapshot {
+                status: cluster.status.clone().expect("a status").value,
+                members,
+                ring: cluster.ring.clone().expect("a ring").value,
+                events: Vec::new(),
+            }));
+            let time = fixture::utc();
+            let frame = Box::new(Frame { seq, time, body });
+            assert!(driver.frame(feed, frame).await.is_ok());
+            assert_eq!(driver.asking.contains(&address), is_asked, "frame {seq}");
+        }
     }
 }
