@@ -24,7 +24,7 @@ use crate::{
     tui::{action::ScreenId, message::Effect},
 };
 pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind, Toast, Tone};
-use rows::TableState;
+use rows::{MemberRow, TableState};
 
 /// Length of the back history.
 const TRAIL_MAX: usize = 16;
@@ -60,7 +60,7 @@ pub struct Context {
     pub link_log: VecDeque<LinkChange>,
     pub cluster: Cluster,
     pub screen: ScreenId,
-    /// The member table of Overview and Members. Log follows its selection.
+    /// The member table of Overview and Members.
     pub table: TableState,
     /// The node that Overview and Ring highlight in the ring.
     pub highlight: Option<NodeId>,
@@ -103,6 +103,12 @@ impl Context {
     /// The state that the screens show: frozen or live.
     pub fn shown(&self) -> &Cluster {
         self.frozen.as_ref().map_or(&self.cluster, |f| &f.cluster)
+    }
+
+    /// The node under the cursor of the member table. Every key that acts on a node starts here.
+    pub fn node_at_cursor(&self) -> Option<MemberRow> {
+        let mut rows = rows::members(self.shown(), &self.table);
+        self.table.cursor(&rows).map(|at| rows.swap_remove(at))
     }
 
     /// Sets the clocks; called before each message.

@@ -65,8 +65,11 @@ impl Cluster {
             Report::Events(events) => self.add_events(events),
             Report::History(history) => self.add_history(&history, at),
             Report::Log(node, answer) => {
-                let log = self.logs.entry(node).or_default();
+                let log = self.logs.entry(node.clone()).or_default();
                 match answer {
+                    Ok(answer) if answer.node_id != node => {
+                        log.problem = Some(format!("{} answers at its address", answer.node_id));
+                    }
                     Ok(answer) => {
                         let process = Stamp::new(at, LOG_INTERVAL_MS).of(answer.generation);
                         log.add(answer, process);

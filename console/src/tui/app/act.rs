@@ -59,7 +59,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
     match command {
         Command::Open(screen) => {
             if ctx.open(screen) {
-                screens.get_mut(screen).reload();
+                screens.get_mut(screen).opened();
             }
         }
         Command::Act(screen, action) => act(app, screen, action),
@@ -73,7 +73,10 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             if !rows::all_members(ctx.shown()).iter().any(|r| r.id == id) {
                 return Err(format!("unknown node {id}"));
             }
-            ctx.table.selected = Some(id);
+            ctx.table.selected = Some(id.clone());
+            if ctx.node_at_cursor().is_none_or(|row| row.id != id) {
+                ctx.table.filter.clear();
+            }
             act(app, ScreenId::Members, Action::Enter);
         }
         Command::Filter(text) => screens.get_mut(ctx.screen).set_filter(ctx, &text),

@@ -85,6 +85,10 @@ fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
     if let Some(error) = &node.error {
         return Err(format!("{id} does not answer: {}", error.message));
     }
+    // another node may have taken over its address
+    if node.answer(ctx.now_ms).is_none() {
+        return Err(format!("{id} does not answer at {}", node.address));
+    }
     Ok(Target {
         id: id.clone(),
         address: node.address.clone(),

@@ -15,11 +15,20 @@ use crate::tui::filter::Filter;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableState {
-    /// By id, so that a refresh never moves it to another node.
+    /// By ID, so that a refresh never moves it to another node. Keys read [`Self::cursor`] instead.
     pub selected: Option<NodeId>,
     pub sort: MemberColumn,
     pub descending: bool,
     pub filter: String,
+}
+
+impl TableState {
+    /// The row with the cursor: that of the selected node if it is shown, or else the first one.
+    pub fn cursor(&self, rows: &[MemberRow]) -> Option<usize> {
+        let selected = self.selected.as_ref();
+        let selected = selected.and_then(|id| rows.iter().position(|row| row.id == *id));
+        selected.or((!rows.is_empty()).then_some(0))
+    }
 }
 
 /// Sortable columns in display order.

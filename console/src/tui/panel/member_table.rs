@@ -47,12 +47,7 @@ impl MemberTable {
     pub fn new(view: &View) -> Self {
         let state = &view.ctx.table;
         let rows = members(view.cluster, state);
-        // without a selection the arrow keys start at the first row
-        let chosen = state.selected.as_ref();
-        let selected = match chosen {
-            Some(id) => rows.iter().position(|r| &r.id == id),
-            None => (!rows.is_empty()).then_some(0),
-        };
+        let selected = state.cursor(&rows);
         Self { rows, selected }
     }
 

@@ -41,8 +41,13 @@ pub trait Screen {
     /// Requests what the screen reads by itself. Called after every message, also while it is closed.
     fn poll(&mut self, _: &mut Context, _is_second: bool) {}
 
-    /// Called when the operator opens the screen or retries the connection.
+    /// Reads its data again. Called when the operator retries the connection.
     fn reload(&mut self) {}
+
+    /// Called when the operator opens the screen, but not on the way back to it.
+    fn opened(&mut self) {
+        self.reload();
+    }
 
     /// Whether it shows [`Context::moment`]. Only there the cursor in time moves, and Esc removes it.
     fn shows_moment(&self) -> bool {

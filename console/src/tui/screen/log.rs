@@ -41,13 +41,15 @@ pub struct Log {
     least: Option<LogLevel>,
     /// Lines between the newest one and the lowest one shown; 0 follows.
     back: usize,
+    /// Fixed when the screen opens, because the cursor of the member table moves when a node fails.
+    node: Option<NodeId>,
     /// The node whose log was open after the last message.
     followed: Option<NodeId>,
 }
 
 impl Screen for Log {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
-        let node = logged_node(ctx);
+        let node = self.node(ctx);
         match action {
             Action::Step(by) | Action::Edge(by) => {
                 let log = node.and_then(|id| ctx.shown().logs.get(&id));
@@ -67,7 +69,8 @@ impl Screen for Log {
                 let rows = all_members(ctx.shown());
                 let here = rows.iter().position(|row| Some(&row.id) == node.as_ref());
                 let next = rows.get(here.map_or(0, |at| at + 1)).or(rows.first());
-                ctx.table.selected = next.map(|row| row.id.clone());
+                self.node = next.map(|row| row.id.clone());
+                ctx.table.selected.clone_from(&self.node);
                 self.back = 0;
             }
             _ => {}
@@ -86,7 +89,7 @@ impl Screen for Log {
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let Some(node) = logged_node(view.ctx) else {
+        let Some(node) = self.node(view.ctx) else {
             return;
         };
         let unread = NodeLog::default();
@@ -129,7 +132,12 @@ impl Screen for Log {
     }
 
     fn poll(&mut self, ctx: &mut Context, is_second: bool) {
-        let node = logged_node(ctx).filter(|_| ctx.screen == ScreenId::Log);
+        if ctx.screen != ScreenId::Log {
+            self.followed = None;
+            return;
+        }
+        let node = self.node(ctx);
+        self.node.clone_from(&node);
         if is_second || node != self.followed {
             let request = node.clone().and_then(|node| read(ctx, node));
             ctx.effects.extend(request);
@@ -137,16 +145,22 @@ impl Screen for Log {
         self.followed = node;
     }
 
+    fn opened(&mut self) {
+        (self.node, self.back) = (None, 0);
+    }
+
     fn shows_moment(&self) -> bool {
         true
     }
 }
 
-/// The selected node, or else the connected one.
-fn logged_node(ctx: &Context) -> Option<NodeId> {
-    let members = ctx.shown().members.as_ref();
-    let connected = members.map(|known| &known.value.current_node);
-    ctx.table.selected.as_ref().or(connected).cloned()
+impl Log {
+    /// The node whose log is open; at first the one under the cursor, or else the connected one.
+    fn node(&self, ctx: &Context) -> Option<NodeId> {
+        let at_cursor = || Some(ctx.node_at_cursor()?.id);
+        let connected = || Some(ctx.shown().members.as_ref()?.value.current_node.clone());
+        self.node.clone().or_else(at_cursor).or_else(connected)
+    }
 }
 
 /// The request for the new lines of a node.

@@ -114,9 +114,7 @@ impl Screen for Members {
                 self.open.clone_from(&ctx.table.selected);
             }
             Action::Enter => {
-                if ctx.table.selected.is_none() {
-                    select(ctx, 0);
-                }
+                select(ctx, 0);
                 self.open.clone_from(&ctx.table.selected);
                 self.matrix = false;
                 ctx.open(ScreenId::Members);
@@ -129,8 +127,8 @@ impl Screen for Members {
     }
 
     fn hints(&self, ctx: &Context) -> Footer {
-        let selected = ctx.table.selected.as_ref();
-        match selected.and_then(|id| ctx.shown().member(id)) {
+        let row = ctx.node_at_cursor();
+        match row.and_then(|row| ctx.shown().member(&row.id)) {
             _ if self.matrix => MATRIX,
             _ if self.open.is_none() => TABLE,
             Some(member) if !member.status.is_reachable() => DOWN_NODE,
@@ -198,7 +196,7 @@ impl Screen for Members {
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        ctx.table.selected.as_ref().map(ToString::to_string)
+        ctx.node_at_cursor().map(|row| row.id.to_string())
     }
 
     fn shows_moment(&self) -> bool {
@@ -223,25 +221,20 @@ pub(super) fn act_on_table(ctx: &mut Context, action: Action) -> Option<Command>
 /// Moves the selection by rows.
 fn select(ctx: &mut Context, by: isize) {
     let rows = rows::members(ctx.shown(), &ctx.table);
-    let Some(last) = rows.len().checked_sub(1) else {
+    let Some(here) = ctx.table.cursor(&rows) else {
         return;
     };
-    let here = ctx.table.selected.as_ref();
-    let here = here.and_then(|id| rows.iter().position(|r| &r.id == id));
-    // without a selection the first row is marked
-    let there = here.unwrap_or(0).saturating_add_signed(by).min(last);
+    let there = here.saturating_add_signed(by).min(rows.len() - 1);
     ctx.table.selected = Some(rows[there].id.clone());
 }
 
 /// The order or the ring change for the selected node.
 fn order_selected(ctx: &mut Context, wanted: NodeAction) -> Option<Command> {
     select(ctx, 0);
-    let node = ctx.table.selected.clone()?;
-    let rows = rows::all_members(ctx.shown());
-    let row = rows.into_iter().find(|r| r.id == node);
-    let is_drained = row.as_ref().and_then(|r| r.lifecycle) == Some(Lifecycle::Draining);
-    let status = row.and_then(|r| r.status);
-    let is_down = matches!(status, Some(MemberStatus::Dead | MemberStatus::Stopped));
+    let row = ctx.node_at_cursor()?;
+    let is_drained = row.lifecycle == Some(Lifecycle::Draining);
+    let is_down = matches!(row.status, Some(MemberStatus::Dead | MemberStatus::Stopped));
+    let node = row.id;
     let order = match wanted {
         NodeAction::Restart => NodeOrder::Restart,
         NodeAction::Drain if is_drained => NodeOrder::Resume { reason: None },

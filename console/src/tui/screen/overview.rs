@@ -101,7 +101,7 @@ impl Screen for Overview {
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        ctx.table.selected.as_ref().map(ToString::to_string)
+        ctx.node_at_cursor().map(|row| row.id.to_string())
     }
 
     fn shows_moment(&self) -> bool {

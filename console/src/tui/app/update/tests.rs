@@ -1,5 +1,6 @@
 //! State changes by message.
 
+mod cursor;
 mod log;
 mod moment;
 mod procedures;
@@ -14,7 +15,10 @@ use ringmaster_ops::{
     progress::{Job, ProcedureCommand, ProcedureKind, Progress},
 };
 use ringmaster_shared::{
-    api::data::{ListResponse, ReadResponse, ReadResult, ReplicationResult, WriteResponse},
+    api::{
+        data::{ListResponse, ReadResponse, ReadResult, ReplicationResult, WriteResponse},
+        membership::MembersResponse,
+    },
     error::ErrorCode,
     id::NodeId,
     member::Lifecycle,
@@ -77,6 +81,31 @@ fn id(name: &str) -> NodeId {
 
 fn toast(app: &App) -> &str {
     app.toast.as_ref().map_or("", |t| &t.text)
+}
+
+/// The text of the whole terminal.
+fn screen(app: &App) -> String {
+    let area = ratatui::layout::Rect::new(0, 0, 140, 40);
+    let mut buf = ratatui::buffer::Buffer::empty(area);
+    crate::tui::frame::draw_on(&mut buf, area, app);
+    let rows = buf.content.chunks(area.width.into());
+    let rows = rows.map(|row| row.iter().map(ratatui::buffer::Cell::symbol).collect());
+    rows.collect::<Vec<String>>().join("\n")
+}
+
+/// The answer to a poll, with the shown members changed by `change`.
+fn polled(app: &App, change: impl FnOnce(&mut MembersResponse)) -> Msg {
+    let mut members = app.cluster.members.clone().expect("known").value;
+    change(&mut members);
+    let picture = ringmaster_shared::api::ring::ClusterResponse {
+        status: app.cluster.status.clone().expect("known").value,
+        members,
+        ring: app.cluster.ring.clone().expect("known").value,
+    };
+    Msg::Report(Report::ClusterState {
+        picture: Box::new(picture),
+        interval_ms: 2_000,
+    })
 }
 
 /// A poll result without the first member.
@@ -383,7 +412,7 @@ fn an_order_that_interrupts_a_node_is_typed_and_shows_the_quorum() {
     assert!(app.confirm.is_none(), "it is refused, as by the verb");
     let refusal = toast(&app);
     assert!(
-        refusal.contains("256 partitions would lose their quorum"),
+        refusal.starts_with("without node-1 and node-2, 256 partitions would lose"),
         "{refusal}"
     );
 
