@@ -27,8 +27,6 @@ pub struct App {
     history: VecDeque<String>,
     /// Operations, orders and ring changes without an answer yet.
     unanswered: usize,
-    /// Until when a second `Q` quits despite a running procedure.
-    quit_armed_ms: Option<u64>,
 }
 
 impl App {
@@ -42,7 +40,6 @@ impl App {
             half: None,
             history: VecDeque::new(),
             unanswered: 0,
-            quit_armed_ms: None,
         }
     }
 }

@@ -4,6 +4,7 @@
 
 mod dialog;
 pub mod moment;
+mod notification;
 pub mod rows;
 
 use std::collections::VecDeque;
@@ -23,14 +24,36 @@ use crate::{
     },
     tui::{action::ScreenId, message::Effect},
 };
-pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind, Toast, Tone};
+pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind};
+pub use notification::{Cause, Toast, Tone};
 use rows::{MemberRow, TableState};
 
 /// Length of the back history.
 const TRAIL_MAX: usize = 16;
-/// How long notifications stay.
-const TOAST_MS: u64 = 4_000;
-const TOAST_TROUBLE_MS: u64 = 8_000;
+
+/// Why the console may not change the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Restriction {
+    /// It runs a restart or a merge. Orders and writes are allowed.
+    Busy,
+    File,
+    ReadOnly,
+    Frozen,
+    Disconnected,
+    Stale,
+}
+
+impl Restriction {
+    /// In the order in which they are reported.
+    const ALL: [Self; 6] = [
+        Self::Busy,
+        Self::File,
+        Self::ReadOnly,
+        Self::Frozen,
+        Self::Disconnected,
+        Self::Stale,
+    ];
+}
 
 #[derive(Debug, Clone)]
 pub struct Frozen {
@@ -134,26 +157,6 @@ impl Context {
         self.prompt = Some(Prompt::new(kind, text));
     }
 
-    pub fn notify(&mut self, tone: Tone, text: impl Into<String>) {
-        let stay_ms = match tone {
-            Tone::Info => TOAST_MS,
-            Tone::Warning | Tone::Error => TOAST_TROUBLE_MS,
-        };
-        self.toast = Some(Toast {
-            tone,
-            text: text.into(),
-            since_ms: self.now_ms,
-            until_ms: self.now_ms + stay_ms,
-        });
-    }
-
-    /// Shows why an action was refused.
-    pub fn warn_on(&mut self, result: Result<(), String>) {
-        if let Err(why) = result {
-            self.notify(Tone::Warning, why);
-        }
-    }
-
     /// A new ID, which identifies late answers.
     pub fn next_request(&mut self) -> u64 {
         self.last_request += 1;
@@ -189,13 +192,7 @@ impl Context {
 
     /// Refuses what must not happen while this console carries out a restart or a merge.
     pub fn check_idle(&self) -> Result<(), String> {
-        match self.running() {
-            Some(title) => Err(format!(
-                "refused: this console is running a {}",
-                title.to_lowercase()
-            )),
-            None => Ok(()),
-        }
+        self.refusal(Restriction::Busy).map_or(Ok(()), Err)
     }
 
     /// The current restart, unless this console runs it.
@@ -214,26 +211,36 @@ impl Context {
 
     /// Whether this console may change the cluster, or why not.
     pub fn may_write(&self) -> Result<(), String> {
-        if self.link.is_file {
-            return Err(IS_FILE.to_owned());
-        }
-        if self.read_only {
-            return Err(
-                "refused: this console is read-only, by --read-only or its config file".to_owned(),
-            );
-        }
-        if self.frozen.is_some() {
-            return Err("refused: the view is frozen; Space unfreezes it".to_owned());
-        }
-        if self.link.state == LinkState::Disconnected {
-            return Err("refused: disconnected from every endpoint".to_owned());
-        }
-        if self.cluster.is_stale(self.now_ms) {
-            return Err(match self.cluster.age_ms(self.now_ms) {
-                Some(age) => format!("refused: the displayed data is {} s old", age / 1000),
-                None => "refused: no cluster data received yet".to_owned(),
-            });
-        }
-        Ok(())
+        let all = Restriction::ALL.into_iter();
+        let mut of_writes = all.filter(|r| *r != Restriction::Busy);
+        of_writes.find_map(|r| self.refusal(r)).map_or(Ok(()), Err)
+    }
+
+    /// The message, while the restriction applies.
+    fn refusal(&self, restriction: Restriction) -> Option<String> {
+        let why = match restriction {
+            Restriction::Busy => {
+                let title = self.running()?.to_lowercase();
+                &format!("this console is running a {title}")
+            }
+            Restriction::File if self.link.is_file => return Some(IS_FILE.to_owned()),
+            Restriction::ReadOnly if self.read_only => {
+                "this console is read-only, by --read-only or its config file"
+            }
+            Restriction::Frozen if self.frozen.is_some() => {
+                "the view is frozen; Space unfreezes it"
+            }
+            Restriction::Disconnected if self.link.state == LinkState::Disconnected => {
+                "disconnected from every endpoint"
+            }
+            Restriction::Stale if self.cluster.is_stale(self.now_ms) => {
+                match self.cluster.age_ms(self.now_ms) {
+                    Some(age) => &format!("the displayed data is {} s old", age / 1000),
+                    None => "no cluster data received yet",
+                }
+            }
+            _ => return None,
+        };
+        Some(format!("refused: {why}"))
     }
 }

@@ -61,7 +61,10 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
     let mut effects: Vec<String> = effects.collect();
     effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
     output.print(&serde_json::json!({"effects": effects}), effects)?;
-    report!("nothing was changed; --yes does it");
+    match order.check(&snapshot, nodes) {
+        Ok(()) => report!("nothing was changed; --yes does it"),
+        Err(_) => report!("nothing was changed; with --yes it would be refused"),
+    }
     Ok(exit::OK)
 }
 

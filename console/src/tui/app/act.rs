@@ -9,7 +9,7 @@ use crate::{
     tui::{
         action::{Action, ScreenId},
         command::Command,
-        context::{ConfirmAction, Context, PromptKind, Tone, rows},
+        context::{Cause, ConfirmAction, Context, PromptKind, Tone, rows},
         message::{DataOp, Effect},
         screen::{
             Screen,
@@ -19,8 +19,6 @@ use crate::{
     },
 };
 
-/// Time for the second `Q`.
-const QUIT_ARMED_MS: u64 = 5_000;
 /// Longest text sent to a terminal's clipboard; many terminals drop longer ones.
 const YANK_MAX_BYTES: usize = 74_000;
 
@@ -32,7 +30,7 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
     match action {
         Action::Open(screen) => command = Some(Command::Open(screen)),
         Action::RetryNow => command = Some(Command::RetryNow),
-        Action::Quit => quit(app),
+        Action::Quit => quit(ctx),
         Action::Back => back(ctx, screen),
         Action::Palette => ctx.ask(PromptKind::Command, ""),
         Action::Freeze => ctx.toggle_freeze(),
@@ -63,7 +61,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             }
         }
         Command::Act(screen, action) => act(app, screen, action),
-        Command::Quit => quit(app),
+        Command::Quit => quit(ctx),
         Command::Data(op) => operation::begin(&mut screens.data, ctx, op)?,
         Command::Locate(key) => {
             screens.ring.locate(ctx, &key)?;
@@ -108,7 +106,8 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             for screen in ScreenId::ALL {
                 screens.get_mut(screen).reload();
             }
-            ctx.notify(Tone::Info, "retrying all endpoints now");
+            let cause = Cause::Link(ctx.link.state);
+            ctx.notify_while(cause, Tone::Info, "retrying all endpoints now");
             ctx.effects.push(Effect::RetryNow);
         }
         Command::Freeze => ctx.toggle_freeze(),
@@ -174,13 +173,14 @@ fn back(ctx: &mut Context, screen: &mut dyn Screen) {
     }
 }
 
-fn quit(app: &mut App) {
-    if let (Some(title), None) = (app.ctx.running(), app.quit_armed_ms) {
-        app.quit_armed_ms = Some(app.ctx.now_ms + QUIT_ARMED_MS);
+fn quit(ctx: &mut Context) {
+    if let Some(title) = ctx.running()
+        && !ctx.notifies(Cause::QuitArmed)
+    {
         let text = format!("{title} is running; Q again cancels it at a safe point, and quits");
-        return app.ctx.notify(Tone::Warning, text);
+        return ctx.notify_while(Cause::QuitArmed, Tone::Warning, text);
     }
-    app.ctx.effects.push(Effect::Quit);
+    ctx.effects.push(Effect::Quit);
 }
 
 fn yank(ctx: &mut Context, screen: &dyn Screen) {

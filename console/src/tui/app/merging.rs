@@ -7,20 +7,25 @@ use ringmaster_ops::{
 use ringmaster_shared::id::NodeId;
 
 use crate::tui::{
-    context::{Confirm, ConfirmAction, Context, Tone},
+    context::{Cause, Confirm, ConfirmAction, Context, Tone},
     message::Effect,
 };
 
 /// Asks the nodes of all clusters for the plan.
 pub(super) fn ask(ctx: &mut Context, sides: Sides) -> Result<(), String> {
     ctx.may_start()?;
-    ctx.notify(Tone::Info, "asking the nodes of all clusters");
+    ctx.notify_while(
+        Cause::PlanningMerge,
+        Tone::Info,
+        "asking the nodes of all clusters",
+    );
     ctx.effects.push(Effect::PlanMerge(sides));
     Ok(())
 }
 
 /// Opens the confirmation, unless the operator has begun something else.
 pub(super) fn planned(ctx: &mut Context, sides: Sides, plan: Result<Plan, String>) {
+    ctx.end_notification(Cause::PlanningMerge);
     let plan = match plan {
         Ok(plan) => plan,
         Err(why) => return ctx.notify(Tone::Error, format!("no plan to merge: {why}")),

@@ -44,7 +44,8 @@ pub(super) fn ask(
 /// The refusals of the verbs, before the dialog opens and again when it is confirmed.
 pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Result<(), String> {
     let snapshot = ctx.cluster.snapshot(ctx.now_ms).unwrap_or_default();
-    order.check(&snapshot, nodes).map_err(|refusal| refusal.0)
+    let checked = order.check(&snapshot, nodes);
+    checked.map_err(|refusal| format!("refused: {}", refusal.0))
 }
 
 /// What the dialog says, and again when it is confirmed.
@@ -99,7 +100,7 @@ pub(super) fn answered(ctx: &mut Context, results: &[NodeResult]) {
     let all_well = results.iter().all(|result| result.ok);
     let each = results
         .iter()
-        .map(|r| format!("{} {}", r.node_id, r.message));
+        .map(|r| format::with_node_id(&r.node_id, &r.message));
     let text = each.collect::<Vec<_>>().join("; ");
     ctx.notify(if all_well { Tone::Info } else { Tone::Warning }, text);
 }

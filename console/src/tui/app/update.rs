@@ -10,7 +10,7 @@ use ringmaster_ops::{
 use super::{App, act, input, merging, orders};
 use crate::tui::{
     action::ScreenId,
-    context::{Context, LinkChange, Tone},
+    context::{Cause, Context, LinkChange, Tone},
     keymap::{self, Meaning},
     message::{Effect, Msg},
     screen::{
@@ -34,6 +34,7 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
     }
     let is_second = matches!(msg, Msg::Second);
     handle(app, msg);
+    app.ctx.drop_outdated_notification();
     for screen in ScreenId::ALL {
         app.screens.get_mut(screen).poll(&mut app.ctx, is_second);
     }
@@ -55,7 +56,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Key(key) => press(app, &key),
         Msg::Paste(text) => input::paste(app, &text),
         Msg::Size(columns, rows) => ctx.size = (columns, rows),
-        Msg::Second => second(app),
+        Msg::Second => second(ctx),
         Msg::Link(view) => link(ctx, *view),
         Msg::Report(report) => {
             take(ctx, report);
@@ -89,11 +90,9 @@ fn press(app: &mut App, key: &KeyEvent) {
     }
 }
 
-fn second(app: &mut App) {
-    let (now_ms, utc) = (app.ctx.now_ms, app.ctx.utc);
-    app.ctx.cluster.sample(Arrival { now_ms, utc });
-    app.ctx.toast.take_if(|toast| now_ms >= toast.until_ms);
-    app.quit_armed_ms.take_if(|until| now_ms >= *until);
+fn second(ctx: &mut Context) {
+    let (now_ms, utc) = (ctx.now_ms, ctx.utc);
+    ctx.cluster.sample(Arrival { now_ms, utc });
 }
 
 fn take(ctx: &mut Context, report: Report) {
@@ -130,32 +129,41 @@ fn link(ctx: &mut Context, view: LinkView) {
             endpoint: ctx.link.endpoint.clone(),
         });
     }
-    // The first connection is expected and needs no notification.
-    if ctx.link_log.len() == 1 && ctx.link.state == LinkState::Connected {
-        return;
-    }
+    notify_of_link(ctx, from, lasted_ms);
+}
+
+/// `from` is the state before the change, which lasted so long; `None` before the first connection.
+fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
+    ctx.drop_outdated_notification();
     // the header shows the state as well, so the answer to a key press stays
     let toast = ctx.toast.as_ref();
-    if toast.is_some_and(|t| ctx.now_ms < t.since_ms + ANSWER_MS) {
+    if toast.is_some_and(|t| ctx.now_ms < t.since_ms + ANSWER_MS) || ctx.notifies(Cause::QuitArmed)
+    {
         return;
     }
-    let place = ctx.link.endpoint.clone().unwrap_or_default();
-    let seconds = format!("{:.1} s", lasted_ms as f64 / 1000.0);
-    match ctx.link.state {
-        LinkState::Connected => {
-            let was = before.state.label();
-            let text = format!("Connected to {place} after {seconds} of {was}");
-            ctx.notify(Tone::Info, text);
+    let place = ctx.link.endpoint.as_deref().unwrap_or_default();
+    let (tone, text) = match (ctx.link.state, from) {
+        // the first connection is expected
+        (LinkState::Connected, None) => return,
+        (LinkState::Connected, Some(LinkState::Connected)) => {
+            (Tone::Info, format!("Connected to {place}"))
         }
-        LinkState::Fallback => {
-            let text = format!("Fallback Mode: no live feed, polling {place}");
-            ctx.notify(Tone::Warning, text);
+        (LinkState::Connected, Some(was)) => {
+            let (seconds, was) = (lasted_ms as f64 / 1000.0, was.label());
+            let text = format!("Connected to {place} after {seconds:.1} s of {was}");
+            (Tone::Info, text)
         }
-        LinkState::Disconnected => {
+        // without the endpoint: until the first poll is answered, that is the one which failed
+        (LinkState::Fallback, _) => {
+            let text = "Fallback Mode: no live feed, polling over REST";
+            (Tone::Warning, text.to_owned())
+        }
+        (LinkState::Disconnected, _) => {
             let text = "Disconnected: no endpoint answers; retrying, press r to retry now";
-            ctx.notify(Tone::Error, text);
+            (Tone::Error, text.to_owned())
         }
-    }
+    };
+    ctx.notify_while(Cause::Link(ctx.link.state), tone, text);
 }
 
 fn progressed(ctx: &mut Context, progress: Progress) {

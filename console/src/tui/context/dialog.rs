@@ -1,4 +1,4 @@
-//! What lies over a screen: the prompt, a notification and a confirmation.
+//! What lies over a screen: the prompt and a confirmation.
 
 use ringmaster_client::admin::Condition;
 use ringmaster_ops::{merge::Plan, order::NodeOrder, progress::Job, snapshot::Target};
@@ -60,23 +60,6 @@ impl Prompt {
         let gap = if others.is_empty() { "" } else { "   " };
         format!("{}{gap}{}", rest.unwrap_or_default(), others.join(" "))
     }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Tone {
-    Info,
-    Warning,
-    Error,
-}
-
-/// A short notification.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Toast {
-    pub tone: Tone,
-    pub text: String,
-    /// Console clock.
-    pub since_ms: u64,
-    pub until_ms: u64,
 }
 
 /// The action to confirm; fixed when the dialog opens.

@@ -3,6 +3,7 @@
 mod cursor;
 mod log;
 mod moment;
+mod notifications;
 mod procedures;
 mod values;
 
@@ -376,7 +377,7 @@ fn the_doctor_does_what_it_proposes() {
     let answer = |name| ringmaster_ops::order::NodeResult {
         node_id: id(name),
         ok: true,
-        message: "starts".to_owned(),
+        message: format!("{name} starts"),
         had_no_effect: false,
     };
     update(
@@ -412,7 +413,7 @@ fn an_order_that_interrupts_a_node_is_typed_and_shows_the_quorum() {
     assert!(app.confirm.is_none(), "it is refused, as by the verb");
     let refusal = toast(&app);
     assert!(
-        refusal.starts_with("without node-1 and node-2, 256 partitions would lose"),
+        refusal.starts_with("refused: without node-1 and node-2, 256 partitions would lose"),
         "{refusal}"
     );
 
@@ -448,5 +449,5 @@ fn a_standby_is_refused_if_another_node_fails_while_its_dialog_is_open() {
         .confirm
         .as_ref()
         .and_then(|confirm| confirm.error.clone());
-    assert!(why.is_some_and(|why| why.starts_with("without node-2, 256 partitions")));
+    assert!(why.is_some_and(|why| why.starts_with("refused: without node-2, 256 partitions")));
 }

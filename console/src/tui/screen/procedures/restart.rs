@@ -9,7 +9,7 @@ use ringmaster_shared::id::NodeId;
 
 use super::{Procedures, takeover};
 use crate::tui::{
-    context::{Confirm, ConfirmAction, Context, Tone},
+    context::{Cause, Confirm, ConfirmAction, Context, Tone},
     message::Effect,
     scroll::Scroll,
 };
@@ -35,8 +35,11 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
     if !preview.blocked.is_empty() {
         // the obstacle may be gone; the new preview is shown before it can be confirmed
         let now = preview_now(ctx, &preview.job);
-        if let Some(why) = now.blocked.first() {
-            ctx.notify(Tone::Warning, format!("not now: {why}"));
+        match now.blocked.first() {
+            Some(why) => {
+                ctx.notify_while(Cause::Obstacle, Tone::Warning, format!("not now: {why}"));
+            }
+            None => ctx.end_notification(Cause::Obstacle),
         }
         state.preview = Some(now);
         return;

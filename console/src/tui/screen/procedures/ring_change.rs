@@ -25,7 +25,7 @@ use ringmaster_shared::{
 use super::Procedures;
 use crate::tui::{
     action::ScreenId,
-    context::{Confirm, ConfirmAction, Context, Tone},
+    context::{Cause, Confirm, ConfirmAction, Context, Tone},
     message::{ChangeAnswer, ChangeOutcome, ChangeRequest, DataFailure, Effect},
     scroll::Scroll,
 };
@@ -210,7 +210,8 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         return replan(state, ctx, &planned.change);
     }
     if let Some(why) = shown.obstacles.first() {
-        ctx.notify(Tone::Warning, format!("not now: {why}; planning again"));
+        let text = format!("not now: {why}; planning again");
+        ctx.notify_while(Cause::Obstacle, Tone::Warning, text);
         return ask(state, ctx, ChangeRequest::Plan(planned.change));
     }
     if let Err(why) = ctx.may_start() {
@@ -261,6 +262,9 @@ pub fn answered(state: &mut Procedures, ctx: &mut Context, answer: ChangeAnswer)
     };
     match answer.result {
         Ok(ChangeOutcome::Planned(plan)) => {
+            if plan.obstacles.is_empty() {
+                ctx.end_notification(Cause::Obstacle);
+            }
             planned(state, ctx, asked.order.into_change(), Ok(*plan));
         }
         Ok(ChangeOutcome::Applied(applied)) => {

@@ -1,0 +1,102 @@
+//! The notification over a screen. It ends after some seconds, or earlier with its cause.
+
+use ringmaster_ops::link::LinkState;
+
+use super::{Context, Restriction};
+
+/// How long notifications stay.
+const TOAST_MS: u64 = 4_000;
+const TOAST_TROUBLE_MS: u64 = 8_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tone {
+    Info,
+    Warning,
+    Error,
+}
+
+/// A short notification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Toast {
+    pub tone: Tone,
+    pub text: String,
+    /// `None` if it reports what has happened, which stays true.
+    pub cause: Option<Cause>,
+    /// Console clock.
+    pub since_ms: u64,
+    pub until_ms: u64,
+}
+
+/// The state that a notification describes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    Link(LinkState),
+    Refused(Restriction),
+    /// A procedure runs, and a second `Q` quits all the same.
+    QuitArmed,
+    /// Ended by the answer.
+    PlanningMerge,
+    /// Ended by a plan or a preview without obstacles.
+    Obstacle,
+}
+
+impl Context {
+    pub fn notify(&mut self, tone: Tone, text: impl Into<String>) {
+        let text = text.into();
+        // a refusal arrives as text, among the other errors of an action
+        let mut all = Restriction::ALL.into_iter();
+        let refused = all.find(|r| self.refusal(*r).as_ref() == Some(&text));
+        self.show(refused.map(Cause::Refused), tone, text);
+    }
+
+    pub fn notify_while(&mut self, cause: Cause, tone: Tone, text: impl Into<String>) {
+        self.show(Some(cause), tone, text.into());
+    }
+
+    /// Shows why an action was refused.
+    pub fn warn_on(&mut self, result: Result<(), String>) {
+        if let Err(why) = result {
+            self.notify(Tone::Warning, why);
+        }
+    }
+
+    /// Whether the notification with this cause is shown.
+    pub fn notifies(&self, cause: Cause) -> bool {
+        let toast = self.toast.as_ref();
+        toast.is_some_and(|t| t.cause == Some(cause) && self.now_ms < t.until_ms)
+    }
+
+    /// For a cause whose end the context does not show.
+    pub fn end_notification(&mut self, cause: Cause) {
+        self.toast.take_if(|toast| toast.cause == Some(cause));
+    }
+
+    pub fn drop_outdated_notification(&mut self) {
+        let Some(toast) = &self.toast else {
+            return;
+        };
+        let holds = match toast.cause {
+            Some(Cause::Link(state)) => self.link.state == state,
+            Some(Cause::Refused(restriction)) => self.refusal(restriction).is_some(),
+            Some(Cause::QuitArmed) => self.running().is_some(),
+            Some(Cause::PlanningMerge | Cause::Obstacle) | None => true,
+        };
+        if !holds || self.now_ms >= toast.until_ms {
+            self.toast = None;
+        }
+    }
+
+    fn show(&mut self, cause: Option<Cause>, tone: Tone, text: String) {
+        let stay_ms = match tone {
+            Tone::Info => TOAST_MS,
+            Tone::Warning | Tone::Error => TOAST_TROUBLE_MS,
+        };
+        self.toast = Some(Toast {
+            tone,
+            text,
+            cause,
+            since_ms: self.now_ms,
+            until_ms: self.now_ms + stay_ms,
+        });
+    }
+}
