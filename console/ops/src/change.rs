@@ -5,10 +5,12 @@
 
 mod plan;
 mod run;
+mod summary;
 pub mod watch;
 
 pub use plan::plan;
 pub use run::{End, apply, follow};
+pub use summary::summary;
 
 use ringmaster_shared::{
     api::ring::{Change, TransitionInfo},
@@ -111,6 +113,7 @@ pub fn choices(verb: ChangeVerb, cluster: &Cluster) -> Vec<Change> {
     }
     match verb {
         ChangeVerb::Join => join_choices(candidates(cluster)),
+        ChangeVerb::Leave if has_one_member(cluster) => Vec::new(),
         ChangeVerb::Leave => {
             let living = members(cluster, |status| status == Some(MemberStatus::Alive));
             let living = living.into_iter();
@@ -162,6 +165,7 @@ pub fn nothing_for(verb: ChangeVerb, cluster: &Cluster) -> String {
     let text = match verb {
         _ if cluster.ring.is_none() => "the ring is not known yet",
         _ if viewer_sees_only_itself(cluster) => "not now: the connected node does not serve",
+        ChangeVerb::Leave if has_one_member(cluster) => "the only member cannot leave",
         ChangeVerb::Leave => "no member of the ring is alive",
         ChangeVerb::Remove => "no member of the ring is dead",
         ChangeVerb::Replace if dead(cluster).is_empty() => "no member of the ring is dead",
@@ -203,6 +207,10 @@ fn dead(cluster: &Cluster) -> Vec<NodeId> {
     gone
 }
 
+fn has_one_member(cluster: &Cluster) -> bool {
+    members(cluster, |_| true).len() == 1
+}
+
 /// Whether the connected node does not know the state of the other members.
 fn viewer_sees_only_itself(cluster: &Cluster) -> bool {
     let viewer = cluster.status.as_ref();
@@ -218,17 +226,6 @@ fn members(cluster: &Cluster, wanted: impl Fn(Option<MemberStatus>) -> bool) -> 
         .filter(|n| wanted(status(&n.id)))
         .map(|n| n.id.clone())
         .collect()
-}
-
-/// What is possible now: `node-3 can be removed`.
-pub fn option(change: &Change) -> String {
-    match change {
-        Change::Join { nodes } => format!("{} can join", list(nodes)),
-        Change::Leave { node } => format!("{node} can leave"),
-        Change::Remove { node } => format!("{node} can be removed"),
-        Change::Replace { dead, with } => format!("{dead} can be replaced by {with}"),
-        Change::Rebalance {} | Change::Cancel {} => words(change),
-    }
 }
 
 /// A change in a few words: `node-4 joins`, `node-3 is removed`.

@@ -12,6 +12,7 @@ pub mod log;
 mod natural;
 pub mod paths;
 pub mod restart;
+mod state_age;
 mod trouble;
 
 pub use apply::Arrival;
@@ -19,6 +20,7 @@ pub use badges::{Badge, Badges};
 use log::NodeLog;
 pub use natural::natural;
 pub use paths::CutPath;
+pub use state_age::state_since;
 pub use trouble::{Answers, Latency, Trouble, median};
 
 use std::{

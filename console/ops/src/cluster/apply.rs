@@ -21,6 +21,7 @@ use crate::link::same_address;
 
 use super::{
     Cluster, History, Known, NodeError, NodeRecord, NodeReport, Report,
+    state_age::date_own_stop,
     trouble::{median, push},
 };
 
@@ -138,7 +139,8 @@ impl Cluster {
         self.status = Some(known.of(status));
     }
 
-    fn set_members(&mut self, members: MembersResponse, known: Stamp) {
+    fn set_members(&mut self, mut members: MembersResponse, known: Stamp) {
+        date_own_stop(&mut members);
         for (id, info) in &members.cluster_members {
             let node = self.nodes.entry(id.clone());
             let node = node.or_insert_with(|| NodeRecord::at(&info.address));

@@ -33,6 +33,15 @@ impl Finding {
         first.map_while(|command| command).collect()
     }
 
+    /// The severity of its mark on a screen. Too few copies are marked as a risk, although they fail no check: a
+    /// small cluster may be intended.
+    pub fn marked_as(&self) -> Severity {
+        match self.code {
+            Code::FewCopies => Severity::Warning,
+            _ => self.severity,
+        }
+    }
+
     /// The suggested commands of the console itself, in order.
     pub fn operations(&self) -> impl Iterator<Item = &Operation> {
         self.fix.iter().filter_map(Fix::operation)

@@ -5,7 +5,7 @@
 use std::cmp::Ordering;
 
 use jiff::Timestamp;
-use ringmaster_ops::cluster::{Cluster, Trouble, natural};
+use ringmaster_ops::cluster::{Cluster, Trouble, natural, state_since};
 use ringmaster_shared::{
     id::NodeId,
     member::{Lifecycle, Load, MemberStatus},
@@ -86,7 +86,8 @@ pub struct MemberRow {
     pub zone: String,
     /// Its status as the connected node sees it; `None` if that node does not list it.
     pub status: Option<MemberStatus>,
-    pub status_since: Option<Timestamp>,
+    /// Since when it is in the state that gossip reports, if that is known.
+    since: Option<Timestamp>,
     pub lifecycle: Option<Lifecycle>,
     /// Share of all replicas; `None` outside the ring.
     pub owns_percent: Option<f64>,
@@ -148,14 +149,10 @@ impl MemberRow {
         }
     }
 
-    /// Since when it is in this state. Gossip dates only a change of its status, not a full disk, a drain, a
-    /// ring change or late answers.
+    /// Since when it is in this state. Late answers and a role in a ring change have no date.
     pub fn state_since(&self) -> Option<Timestamp> {
-        let is_alive = self.status == Some(MemberStatus::Alive);
-        let is_drained = self.lifecycle == Some(Lifecycle::Draining);
-        let is_other = is_alive && (self.read_only || self.moves.is_some() || is_drained);
-        self.status_since
-            .filter(|_| !is_other && self.trouble.is_none())
+        let is_moving = self.status == Some(MemberStatus::Alive) && self.moves.is_some();
+        self.since.filter(|_| !is_moving && self.trouble.is_none())
     }
 
     /// The sort key of the state: higher is worse.
@@ -223,7 +220,7 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         address: address.cloned().unwrap_or_default(),
         zone: zone.cloned().unwrap_or_default(),
         status: info.map(|i| i.status),
-        status_since: info.map(|i| i.status_since),
+        since: info.and_then(state_since),
         lifecycle: info.map(|i| i.lifecycle).or(own.map(|s| s.node.lifecycle)),
         owns_percent: place.map(|p| p.owns_percent),
         load: info.filter(|_| reachable).map(|i| i.load),

@@ -52,7 +52,7 @@ pub fn render(view: &View, screen: &dyn Screen, buf: &mut Buffer, area: Rect) {
         _ => lasting.next(),
     };
     let urgent = urgent.map(|f| {
-        let mark = theme.severity(f.severity);
+        let mark = theme.severity(f.marked_as());
         let room = (width / 2).max(30);
         let key = ScreenId::Doctor.key();
         let text = format::truncate(&f.title, room, theme.glyphs.ellipsis);

@@ -98,7 +98,7 @@ fn draw_list(view: &View, buf: &mut Buffer, rows: &mut Rows, (selected, room): (
     let from = (selected + 1).saturating_sub(room);
     let width = usize::from(rows.rest().width);
     for (i, finding) in all.iter().enumerate().skip(from).take(room) {
-        let mark = theme.severity(finding.severity);
+        let mark = theme.severity(finding.marked_as());
         let since = finding.since.map_or(String::new(), |t| {
             format!("{}  ", format::age(format::between(t, view.ctx.utc)))
         });
@@ -183,7 +183,7 @@ fn key_line(finding: &Finding, view: &View) -> Line<'static> {
 
 fn finding_lines(view: &View, finding: &Finding, width: usize) -> Vec<Line<'static>> {
     let theme = &view.theme;
-    let mark = theme.severity(finding.severity);
+    let mark = theme.severity(finding.marked_as());
     let since = finding.since.map(|t| {
         let ago = format::age(format::between(t, view.ctx.utc));
         format!(

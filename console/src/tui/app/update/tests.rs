@@ -1,6 +1,7 @@
 //! State changes by message.
 
 mod cursor;
+mod labels;
 mod log;
 mod moment;
 mod notifications;

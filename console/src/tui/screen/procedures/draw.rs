@@ -12,7 +12,7 @@ use ratatui::{
 use std::time::Duration;
 
 use ringmaster_ops::{
-    change::{ChangeVerb, choices, nothing_for, option},
+    change::{ChangeVerb, summary},
     format,
     progress::{Preview, ProcedureKind, Progress, StepState},
 };
@@ -125,7 +125,7 @@ fn draw_entry(
         MenuEntry::Restart(ProcedureKind::RollingRestart) => {
             "one node at a time, quorum kept throughout".to_owned()
         }
-        MenuEntry::Change(verb) => possible(view, verb),
+        MenuEntry::Change(verb) => summary(verb, view.cluster),
     };
     let room = usize::from(area.width).saturating_sub(wide + 3);
     let now = format::truncate(&now, room, theme.glyphs.ellipsis);
@@ -136,22 +136,6 @@ fn draw_entry(
     widget::draw_line(buf, area, &line);
     if chosen {
         buf.set_style(area.intersection(buf.area), theme.selected());
-    }
-}
-
-/// The nodes that the change can apply to, or why there are none.
-fn possible(view: &View, verb: ChangeVerb) -> String {
-    let choices = choices(verb, view.cluster);
-    match (verb, choices.as_slice()) {
-        (_, []) => nothing_for(verb, view.cluster),
-        (ChangeVerb::Rebalance, _) => "spread partitions evenly over the members".to_owned(),
-        (ChangeVerb::Cancel, _) => "a change is in progress".to_owned(),
-        (_, [one]) => option(one),
-        (ChangeVerb::Leave, all) => format!("one of {}", format::plural(all.len(), "member")),
-        (_, all) => {
-            let others = format::plural(all.len() - 1, "other");
-            format!("{}, or {others}", option(&all[0]))
-        }
     }
 }
 

@@ -11,6 +11,7 @@ use ratatui::{
 };
 use ringmaster_ops::{
     change::{self, ChangeVerb},
+    cluster::state_since,
     cluster::{Badge, Badges},
     format,
 };
@@ -104,8 +105,9 @@ fn facts(view: &View, change: &Change) -> String {
         let mut words: Vec<String> = Vec::new();
         if let Some(info) = info {
             let mark = view.theme.member(info.status, info.lifecycle);
-            let since = format::age(format::between(info.status_since, view.ctx.utc));
-            words.push(format!("{} for {since}", mark.word));
+            let since = state_since(info).map(|t| format::age(format::between(t, view.ctx.utc)));
+            let since = since.map_or(String::new(), |age| format!(" for {age}"));
+            words.push(format!("{}{since}", mark.word));
         }
         if let Some(place) = place {
             words.push(format!("holds {} partitions", place.replicas));
@@ -381,9 +383,9 @@ pub fn draw_run(view: &View, run: &Run, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
     let mut rows = Rows::new(area);
     let by = if run.ours {
-        "started here"
+        "started here,"
     } else {
-        "started elsewhere"
+        "started elsewhere, seen"
     };
     let started = format::clock(run.started);
     let ago = format::age(format::between(run.started, view.ctx.utc));
@@ -392,7 +394,7 @@ pub fn draw_run(view: &View, run: &Run, buf: &mut Buffer, area: Rect) {
         &Line::from(vec![
             Span::styled(" Ring change", theme.bold()),
             Span::raw(format!("   {}   ", change::words(run.change()))),
-            Span::styled(format!("{by}, {started} UTC, {ago} ago"), theme.quiet()),
+            Span::styled(format!("{by} {started} UTC, {ago} ago"), theme.quiet()),
         ]),
     );
     rows.skip(1);
