@@ -22,7 +22,7 @@ use ringmaster_client::{
 use ringmaster_ops::{
     backup::restore,
     connect,
-    format::count,
+    format::plural,
     procedure::{Gate, clean::gates::agreed},
     snapshot::{Target, ask_each},
 };
@@ -55,7 +55,10 @@ const ATTEMPTS: u32 = 4;
 
 /// Starts the daemons, opens the console on them (or waits), stops them.
 pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
-    to_stderr(format_args!("starting {} local nodes ...", args.nodes));
+    to_stderr(format_args!(
+        "starting {} ...",
+        plural(args.nodes.into(), "local node")
+    ));
     let start = DemoCluster::start(&args);
     let started = tokio::select! {
         started = start => started,
@@ -100,8 +103,8 @@ async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
         () = signals::ctrl_c() => bail!("interrupted"),
     };
     to_stderr(format_args!(
-        "loaded {} keys of {}",
-        count(keys),
+        "loaded {} of {}",
+        plural(keys as usize, "key"),
         dir.display()
     ));
     Ok(())

@@ -72,7 +72,7 @@ async fn a_joining_endpoint_does_not_hide_the_cluster() {
     let all: Vec<String> = endpoints(&cluster).into_iter().rev().collect();
     let check = ringmaster(&all, &["check"]).await;
     assert_eq!(check.code, Some(0), "{check:?}");
-    assert!(check.out.contains("all 1 members answer"), "{check:?}");
+    assert!(check.out.contains("the only member answers"), "{check:?}");
     let repair = ringmaster(&all, &["repair"]).await;
     assert!(repair.out.contains("node-1"), "{repair:?}");
     // alone, it must not pass as a healthy cluster without members

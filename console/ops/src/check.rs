@@ -114,8 +114,9 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
     let own = cluster.status.as_ref().map(|known| &known.value.cluster);
     let of = |read: fn(&ClusterStatus) -> String| own.map(read).unwrap_or_default();
     match check {
+        Check::MembersAnswer if members == 1 => "the only member answers".to_owned(),
         Check::MembersAnswer => format!("all {members} members answer"),
-        Check::MembersServe => format!("{members} members serve"),
+        Check::MembersServe => format::plural_of(members, "member serves", "members serve"),
         Check::OneCluster => format!(
             "one cluster everywhere: {}",
             of(|own| own.cluster_id.clone())

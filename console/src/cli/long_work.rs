@@ -75,7 +75,10 @@ impl Drop for Progress {
 fn line(what: &str, keys: u64, share: Option<f64>, passed: Duration) -> String {
     let seconds = passed.as_secs_f64();
     let rate = format::count(format::whole(keys as f64 / seconds.max(0.001)));
-    let mut line = format!("{} keys {what}, {rate} per second", format::count(keys));
+    let mut line = format!(
+        "{} {what}, {rate} per second",
+        format::plural(keys as usize, "key")
+    );
     if let Some(share) = share.filter(|share| *share > 0.0 && *share <= 1.0) {
         let left = Duration::from_secs_f64(seconds * (1.0 - share) / share);
         let (done, left) = (format::percent(share * 100.0), format::age(left));

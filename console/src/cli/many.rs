@@ -10,6 +10,7 @@ use ringmaster_client::{
     Client, Error as ClientError, Outcome,
     admin::{KeyAnswer, Mutation},
 };
+use ringmaster_ops::format;
 use ringmaster_shared::{
     api::data::{BatchPut, BatchResponse, BatchResult},
     json_text::JsonText,
@@ -178,8 +179,8 @@ fn show(
         report!("{error}");
     }
     if answer.failed > 0 {
-        let all = answer.succeeded + answer.failed;
-        report!("{} of {all} keys failed", answer.failed);
+        let all = format::plural(answer.succeeded + answer.failed, "key");
+        report!("{} of {all} failed", answer.failed);
         return Ok(exit::FAILED);
     }
     Ok(exit::OK)

@@ -14,6 +14,7 @@ mod handle;
 pub mod keys;
 pub mod membership;
 pub mod peer_server;
+pub mod plural;
 pub mod restart;
 pub mod stage;
 pub mod start;

@@ -1,5 +1,6 @@
 //! `manifest.json`: what a backup has, so that a missing, damaged or exchanged file is noticed.
 
+use crate::format;
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
 use ringmaster_shared::id::ClusterId;
@@ -66,7 +67,8 @@ impl Manifest {
         let keys: u64 = manifest.files.iter().map(|file| file.keys).sum();
         ensure!(
             keys == manifest.keys,
-            "it is damaged: its files have {keys} keys instead of {}",
+            "it is damaged: its files have {} instead of {}",
+            format::plural(keys as usize, "key"),
             manifest.keys
         );
         for file in &manifest.files {

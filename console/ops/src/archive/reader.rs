@@ -12,7 +12,7 @@ use ring::digest::{self, SHA256};
 use ringmaster_shared::text;
 
 use super::{catalog::Backup, entry::Entry, manifest::FileEntry};
-use crate::format::hex;
+use crate::format::{self, hex};
 
 /// Longest accepted line; that of the largest key with all siblings is shorter.
 const LINE_BYTES_MAX: u64 = 128 * 1024 * 1024;
@@ -116,7 +116,8 @@ fn verify_file(path: &Path, file: &FileEntry, mut done: impl FnMut(u64)) -> anyh
     ensure!(sum == file.sha256, "its checksum differs from the manifest");
     ensure!(
         keys == file.keys,
-        "it has {keys} keys instead of {}",
+        "it has {} instead of {}",
+        format::plural(keys as usize, "key"),
         file.keys
     );
     Ok(())

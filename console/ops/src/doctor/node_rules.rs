@@ -157,10 +157,9 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let hints: u64 = hints
         .filter_map(|(_, s)| s.storage.hints_owed.get(id))
         .sum();
-    finding
-        .evidence([seen])
-        .evidence(reason_line(m))
-        .evidence((hints > 0).then(|| format!("{} hints pending for it", format::count(hints))))
+    finding.evidence([seen]).evidence(reason_line(m)).evidence(
+        (hints > 0).then(|| format!("{} pending for it", format::plural(hints as usize, "hint"))),
+    )
 }
 
 fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {

@@ -80,8 +80,9 @@ pub fn plan(snapshot: &Snapshot, only_outdated: bool) -> Result<Plan, Refusal> {
     // the restart waits for pending hints, but not for space on a disk
     for (from, to, n) in pending_hints(snapshot) {
         if snapshot.status_of(to).is_some_and(|s| s.storage.read_only) {
+            let hints = format::plural(n as usize, "hint");
             return Err(Refusal(format!(
-                "{to} is read-only and cannot take the {n} hints that {from} has for it; free space on its \
+                "{to} is read-only and cannot take the {hints} that {from} has for it; free space on its \
                  disk first"
             )));
         }
@@ -106,7 +107,8 @@ pub fn may_restart(snapshot: &Snapshot, node: &NodeId) -> Gate {
         return Gate::Waiting(finding.title);
     }
     if let Some((from, to, n)) = pending_hints(snapshot).next() {
-        return Gate::Working(format!("{from} still has {n} hints pending for {to}"));
+        let hints = format::plural(n as usize, "hint");
+        return Gate::Working(format!("{from} still has {hints} pending for {to}"));
     }
     keeps_quorum(snapshot, node)
 }
@@ -216,7 +218,8 @@ pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
             None => return Gate::Waiting(format!("{} does not list {node}", target.id)),
         }
         if let Some(n) = view.status.storage.hints_owed.get(node).filter(|n| **n > 0) {
-            return Gate::Working(format!("{} has {n} hints pending for {node}", target.id));
+            let hints = format::plural(*n as usize, "hint");
+            return Gate::Working(format!("{} has {hints} pending for {node}", target.id));
         }
     }
     let digests: BTreeSet<&str> = snapshot

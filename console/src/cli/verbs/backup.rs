@@ -24,8 +24,8 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         && let Some(larger) = backup::prune(&catalog, &new, keep.into()).await?
     {
         report!(
-            "kept all old backups: this one has {} keys, {} has {}. If that is right, remove the larger ones by hand",
-            format::count(new.manifest.keys),
+            "kept all old backups: this one has {}, {} has {}. If that is right, remove the larger ones by hand",
+            format::plural(new.manifest.keys as usize, "key"),
             archive::name(&larger.path),
             format::count(larger.manifest.keys)
         );
@@ -36,8 +36,8 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
 }
 
 pub(super) fn print(Backup { path, manifest }: &Backup, output: Output) -> anyhow::Result<()> {
-    let keys = format::count(manifest.keys);
+    let keys = format::plural(manifest.keys as usize, "key");
     let bytes = format::bytes(manifest.bytes());
-    let line = format!("{}: {keys} keys, {bytes}", path.display());
+    let line = format!("{}: {keys}, {bytes}", path.display());
     output.print(&json!({"path": path, "manifest": manifest}), [line])
 }

@@ -54,8 +54,12 @@ fn report_skipped(skipped: &Skipped) -> bool {
     }
     if skipped.folders > 0 {
         report!(
-            "left out {} that only name a folder",
-            count(skipped.folders)
+            "left out {} a folder",
+            format::plural_of(
+                skipped.folders as usize,
+                "key that only names",
+                "keys that only name"
+            )
         );
     }
     if skipped.is_part {

@@ -37,18 +37,24 @@ fn lines(report: &quorum::Report) -> Vec<String> {
         p.unavailable
     )];
     if report.read_only > 0 {
-        lines.push(format!("  {} partitions take no writes", report.read_only));
+        lines.push(format!(
+            "  {} no writes",
+            format::plural_of(
+                report.read_only.into(),
+                "partition takes",
+                "partitions take"
+            )
+        ));
     }
     let mut missing: BTreeMap<String, usize> = BTreeMap::new();
     for s in &report.short {
         let names: Vec<&str> = s.missing.iter().map(NodeId::as_str).collect();
         *missing.entry(names.join(", ")).or_default() += 1;
     }
-    lines.extend(
-        missing
-            .iter()
-            .map(|(who, n)| format!("  {n} partitions miss {who}")),
-    );
+    lines.extend(missing.iter().map(|(who, n)| {
+        let miss = format::plural_of(*n, "partition misses", "partitions miss");
+        format!("  {miss} {who}")
+    }));
     lines.extend(report.cut_off.iter().map(|(id, n)| {
         let partitions = format::plural(usize::from(*n), "partition");
         format!("  {id} reaches no quorum for {partitions}; other nodes serve them")

@@ -76,9 +76,9 @@ fn describe(backup: &Backup, cluster: &ClusterId) -> anyhow::Result<()> {
         other => format!("another cluster, {other},"),
     };
     report!(
-        "{} has {} keys of {of} and is {} old",
+        "{} has {} of {of} and is {} old",
         backup.path.display(),
-        format::count(manifest.keys),
+        format::plural(manifest.keys as usize, "key"),
         format::age(age)
     );
     let older = backup.older()?;
@@ -113,17 +113,21 @@ pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
     will.retain(|(_, keys)| *keys > 0);
     let will: Vec<String> = will
         .iter()
-        .map(|(verb, keys)| format!("{verb} {}", count(*keys)))
+        .map(|(verb, keys)| format!("{verb} {}", format::plural(*keys as usize, "key")))
         .collect();
     if !will.is_empty() {
-        report!("with --yes it will {} keys", will.join(", "));
+        report!("with --yes it will {}", will.join(", "));
     } else if differ == 0 {
         report!("there is nothing to do");
     }
     if differ > 0 && !plan.overwrite {
         report!(
-            "{} keys have other values; --overwrite replaces them",
-            count(differ)
+            "{}; --overwrite replaces existing values",
+            format::plural_of(
+                differ as usize,
+                "key has another value",
+                "keys have other values"
+            )
         );
     }
     Ok(())
@@ -148,12 +152,12 @@ pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) ->
     }
     output.print(&document, lines)?;
     if tally.kept > 0 {
-        let kept = format::count(tally.kept);
-        report!("left {kept} keys alone that have other values; --overwrite replaces them");
+        let kept = format::plural(tally.kept as usize, "key");
+        report!("left {kept} with other values alone; --overwrite replaces existing values");
     }
     if tally.changed > 0 {
-        let changed = format::count(tally.changed);
-        report!("left {changed} keys alone that clients changed in the meantime");
+        let changed = format::plural(tally.changed as usize, "key");
+        report!("left {changed} alone that clients changed in the meantime");
     }
     if let Some(undo) = undo {
         let undo = format::shell_word(&undo.to_string_lossy());
@@ -165,6 +169,6 @@ pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) ->
     if tally.refused.is_empty() {
         return Ok(());
     }
-    let refused = count(tally.refused.len() as u64);
-    Err(CliError::failed(format!("{refused} keys were refused")))
+    let refused = format::plural_of(tally.refused.len(), "key was", "keys were");
+    Err(CliError::failed(format!("{refused} refused")))
 }

@@ -1,7 +1,10 @@
 //! `ringmaster ring`: the ring, and the replicas of a key.
 
 use ringmaster_client::Client;
-use ringmaster_ops::snapshot::visibility::{best_view, rank_endpoints};
+use ringmaster_ops::{
+    format,
+    snapshot::visibility::{best_view, rank_endpoints},
+};
 use ringmaster_shared::{api::ring::LocateResponse, topology::Step};
 
 use super::change;
@@ -66,14 +69,17 @@ async fn owners(client: &Client, output: Output) -> Result<Exit> {
     }
     let mut lines = table.lines();
     lines.push(format!(
-        "epoch {}, {} partitions, up to {} replicas, digest {}",
-        r.epoch, r.ring.partitions, r.ring.replicas, r.digest
+        "epoch {}, {} partitions, up to {}, digest {}",
+        r.epoch,
+        r.ring.partitions,
+        format::plural(r.ring.replicas.into(), "replica"),
+        r.digest
     ));
     if let Some(t) = &r.transition {
         lines.push(format!(
-            "a ring change is under way: {}; {} partitions move, {}",
+            "a ring change is under way: {}; {}, {}",
             ringmaster_ops::change::words(&ringmaster_ops::change::seen(t)),
-            t.moving,
+            format::plural_of(t.moving, "partition moves", "partitions move"),
             match t.step {
                 Step::Filling => "copying data to the new replicas",
                 Step::Dual => "reading from old and new replicas",

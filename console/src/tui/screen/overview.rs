@@ -248,7 +248,7 @@ fn epoch_words(view: &View, narrow: bool) -> String {
         (0, true) => String::new(),
         (0, false) if silent.is_empty() => " agreed by all".to_owned(),
         (0, false) => format!(" agreed by {} alive", alive.len()),
-        (n, _) => format!(", {n} differ"),
+        (n, _) => format!(", {}", format::plural_of(n, "differs", "differ")),
     };
     let moving = match transition(view.cluster) {
         Some(_) if narrow => ", changing".to_owned(),

@@ -92,9 +92,9 @@ fn draw(view: &View, state: &Quorum, buf: &mut Buffer, area: Rect) {
         return;
     };
     let title = format!(
-        "{} partitions, {} replicas each, quorum is {}",
+        "{} partitions, {} each, quorum is {}",
         counts.total,
-        view.ring.ranks(),
+        format::plural(view.ring.ranks(), "replica"),
         view.ring.ranks() / 2 + 1
     );
     widget::heading(buf, rows.take(1), title, fresh, theme);

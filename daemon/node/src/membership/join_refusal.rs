@@ -11,6 +11,8 @@ use std::{
 use ringd_base::failure::Failure;
 use ringmaster_shared::id::NodeId;
 
+use crate::plural::plural;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinRefusal {
     /// The node that was asked has no cluster itself.
@@ -216,10 +218,11 @@ impl fmt::Display for JoinRefusal {
             ),
             Self::ClockAhead { id, days } => write!(
                 f,
-                "the generation of {id} comes from a clock {days} days ahead of this node's, which no member \
+                "the generation of {id} comes from a clock {} ahead of this node's, which no member \
                  accepts: correct the clocks; if {id} was started once with a wrong clock, start it with an \
                  empty --data-dir, and keep the old directory until the other members have re-replicated its \
-                 data"
+                 data",
+                plural(days, "day")
             ),
             Self::InvalidState { id } => write!(
                 f,
@@ -233,8 +236,9 @@ impl fmt::Display for JoinRefusal {
             } => write!(
                 f,
                 "{id} at {address} sent a proof of an earlier process than the latest known here, which \
-                 started {minutes} minutes later: if the clock of that node was ahead then, start it with \
-                 another --node-id, or with another seed"
+                 started {} later: if the clock of that node was ahead then, start it with \
+                 another --node-id, or with another seed",
+                plural(minutes, "minute")
             ),
             Self::OnlyItself { address } => write!(
                 f,

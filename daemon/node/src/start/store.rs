@@ -10,6 +10,7 @@ use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 use crate::{
     SharedNode,
     data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
+    plural::plural,
 };
 
 /// Of the current ring or, during a merge, of the old cluster whose records are still stored.
@@ -71,8 +72,9 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     }
     if report.replayed > 0 || report.torn_bytes > 0 {
         let message = format!(
-            "replayed {} records of the commit log, truncated {} bytes of an incomplete one",
-            report.replayed, report.torn_bytes
+            "replayed {} of the commit log, truncated {} of an incomplete one",
+            plural(report.replayed, "record"),
+            plural(report.torn_bytes, "byte")
         );
         node.events
             .info(EventCode::StorageRecovered, Some(&node.facts.id), message);

@@ -21,7 +21,7 @@ use ringmaster_shared::{
     topology::{Step, Topology},
 };
 
-use crate::{access::AccessSnapshot, status::paths::FailedPath};
+use crate::{access::AccessSnapshot, plural::plural, status::paths::FailedPath};
 
 pub use quorum_summary::QuorumSummary;
 pub use quorum_watch::{QuorumChange, QuorumWatch, SETTLE_MS};
@@ -313,7 +313,7 @@ fn of_hints(input: &HealthInput) -> Vec<Finding> {
             ..finding(
                 ProblemCode::HintsOwed,
                 Severity::Info,
-                format!("{n} hints pending for {id}"),
+                format!("{} pending for {id}", plural(n, "hint")),
             )
         })
         .collect()

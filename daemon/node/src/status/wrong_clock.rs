@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use ringmaster_shared::{clock::MAX_DRIFT_MS, id::NodeId, topology::Topology};
 
+use crate::plural::plural;
+
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// How this clock differs from the majority of the members, if by more than timestamps may differ: then
@@ -28,8 +30,8 @@ pub fn offset_message(
     let is_majority = 2 * agreeing.len() > ring.members.len();
     is_majority.then(|| {
         format!(
-            "it is {} days {side} those of {} other members",
-            nearest / DAY_MS,
+            "it is {} {side} those of {} other members",
+            plural(nearest / DAY_MS, "day"),
             agreeing.len()
         )
     })

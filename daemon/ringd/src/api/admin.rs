@@ -11,6 +11,7 @@ use ringd_node::{
     Node, SharedNode,
     config::seeds,
     membership::merge::{self, Declined},
+    plural::plural,
     restart::{orders::Order, ticket::StandbyTicket},
 };
 use ringmaster_shared::{
@@ -303,9 +304,9 @@ pub async fn refill(
         return Ok(done(&node, StatusCode::ACCEPTED, what));
     };
     let what = format!(
-        "recovers its data without that of {}, which lost theirs in {} partitions as well",
+        "recovers its data without that of {}, which lost theirs in {} as well",
         list::with_commas(&stuck.with),
-        stuck.partitions
+        plural(stuck.partitions, "partition")
     );
     log_request(&node, &format!("refill, accepting loss ({why})"));
     Ok(done(&node, StatusCode::ACCEPTED, &what))

@@ -19,7 +19,7 @@ use ringd_gossip::{
     MemberView,
     view_diff::{self, PeerView},
 };
-use ringd_node::{Node, SharedNode};
+use ringd_node::{Node, SharedNode, plural::plural};
 use ringd_rpc::{
     frames::{Request as PeerRequest, Response as PeerResponse, ViewDigest},
     peers::Class,
@@ -123,7 +123,7 @@ fn understood(
     match response {
         PeerResponse::Observed { sighting } => {
             view_diff::read(views, marks, sighting).map_err(|left_out| {
-                format!("its view differs too much to be shown here ({left_out} members did not fit); query that node directly")
+                format!("its view differs too much to be shown here ({} did not fit); query that node directly", plural(left_out, "member"))
             })
         }
         PeerResponse::Refused { reason, .. } | PeerResponse::NotReady { reason } => Err(reason),

@@ -203,6 +203,7 @@ async fn finish_requests(node: &SharedNode) {
     node.control.update(|facts| facts.awaits_requests = false);
     match under_way() {
         0 => tracing::info!("stopping: all requests in flight are finished"),
+        1 => tracing::warn!("stopping: 1 request did not finish in time and was aborted"),
         n => tracing::warn!("stopping: {n} requests did not finish in time and were aborted"),
     }
 }

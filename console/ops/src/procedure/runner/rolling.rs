@@ -9,6 +9,7 @@ use ringmaster_shared::api::admin::RestartOrder;
 
 use super::{Runner, Stop};
 use crate::{
+    format,
     procedure::rolling,
     progress::{Job, StepState},
     snapshot::{Snapshot, Target},
@@ -26,7 +27,11 @@ impl Runner {
         } else {
             let plan = rolling::plan(&snapshot, self.job == Job::Upgrade);
             let plan = plan.map_err(|r| Stop::Failed(r.0))?;
-            let detail = format!("{} nodes answer and agree", snapshot.targets.len());
+            let detail = format::plural_of(
+                snapshot.targets.len(),
+                "node answers",
+                "nodes answer and agree",
+            );
             (plan.order, 0, detail)
         };
         self.take_lease(&order).await?;
@@ -53,8 +58,8 @@ impl Runner {
         }
         self.remove_canary().await;
         Ok(format!(
-            "rolling restart of {} nodes done in {:.1} s",
-            order.len().saturating_sub(done),
+            "rolling restart of {} done in {:.1} s",
+            format::plural(order.len().saturating_sub(done), "node"),
             began.elapsed().as_secs_f64()
         ))
     }

@@ -267,7 +267,7 @@ fn summary(answer: &DataAnswer) -> (Tone, String) {
         Ok(DataOutcome::Written(written)) => {
             let synced = written.replication_result.successful_nodes.len();
             let all = written.replication_nodes.len();
-            let text = format!("synced on {synced} of {all} replicas");
+            let text = format!("synced on {synced} of {}", format::plural(all, "replica"));
             (Tone::Info, text)
         }
         Err(failure) if failure.code == Some(ErrorCode::KeyNotFound) => {

@@ -131,9 +131,9 @@ fn hidden(
     let mut parts = Vec::new();
     if columns > 0 {
         parts.push(format!(
-            "{} of {} members, alive in all views",
+            "{} of {}, alive in all views",
             format::count(columns as u64),
-            format::count(members as u64)
+            format::plural(members, "member")
         ));
     }
     if rows > 0 {

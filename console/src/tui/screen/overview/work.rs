@@ -96,7 +96,7 @@ fn copied(all: &[CopyProgress], view: &View) -> String {
     let left = left.map_or(String::new(), |left| {
         format!(", {} left", format::age(left))
     });
-    format!("{done} of {of} partitions copied{left}")
+    format!("{done} of {} copied{left}", format::plural(of, "partition"))
 }
 
 #[cfg(test)]

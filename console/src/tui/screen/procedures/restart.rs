@@ -1,7 +1,7 @@
 //! Restarts: a preview, a typed confirmation, and a last check that the preview still holds.
 
 use ringmaster_ops::{
-    procedure,
+    format, procedure,
     progress::{Job, Preview, ProcedureCommand, ProcedureKind},
     snapshot::Target,
 };
@@ -44,10 +44,13 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
         state.preview = Some(now);
         return;
     }
-    let (count, kind) = (preview.nodes.len(), preview.job.kind());
-    let title = format!("{} of {count} nodes", kind.title());
+    let (nodes, kind) = (
+        format::plural(preview.nodes.len(), "node"),
+        preview.job.kind(),
+    );
+    let title = format!("{} of {nodes}", kind.title());
     // names the restart, because a clean restart refuses writes and a rolling one does not
-    let expected = format!("{} {count} nodes", kind.title().to_lowercase());
+    let expected = format!("{} {nodes}", kind.title().to_lowercase());
     let action = ConfirmAction::Procedure {
         job: preview.job,
         targets: targets(ctx, &preview.nodes),

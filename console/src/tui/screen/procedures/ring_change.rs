@@ -11,6 +11,7 @@ use ringmaster_ops::{
         self, ChangeVerb,
         watch::{ChangeProgress, Watch},
     },
+    format,
     link::LinkState,
     progress::{StepState, StepView},
 };
@@ -431,14 +432,12 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
 
 impl Run {
     fn update_step(&mut self, step: Step, moving: usize, now_ms: u64) {
+        let moving = format::plural(moving, "partition");
         let (at, detail) = match step {
-            Step::Filling => (
-                COPY,
-                format!("{moving} partitions; writes go to old and new replicas"),
-            ),
+            Step::Filling => (COPY, format!("{moving}; writes go to old and new replicas")),
             Step::Dual => (
                 DUAL_READS,
-                format!("{moving} partitions; reads need both the old and new quorum"),
+                format!("{moving}; reads need both the old and new quorum"),
             ),
         };
         self.reach(at, now_ms);

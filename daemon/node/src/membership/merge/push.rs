@@ -29,6 +29,7 @@ use crate::{
     SharedNode,
     data_dir::on_disk,
     membership::seeds::{BACKOFF, WaitReporter},
+    plural::plural,
 };
 
 /// Bytes of records read at once; a single larger record still fits.
@@ -47,8 +48,8 @@ pub async fn everything(
     let hints: u64 = store.pending_hints().values().sum();
     let pusher = RecordPusher::new(node, &route, seen, stats.keys + stats.tombstones + hints);
     tracing::info!(
-        "pushing about {} records into cluster {}",
-        thousands(pusher.total),
+        "pushing about {} into cluster {}",
+        plural(thousands(pusher.total), "record"),
         route.into
     );
     let mut damaged = Damaged::default();
@@ -73,8 +74,8 @@ pub async fn everything(
     push_hints(node, store, &pusher, &mut damaged).await?;
     damaged.settle(node, &pusher).await?;
     let message = format!(
-        "pushed {} records into cluster {}",
-        thousands(pusher.pushed()),
+        "pushed {} into cluster {}",
+        plural(thousands(pusher.pushed()), "record"),
         route.into
     );
     node.events

@@ -74,3 +74,32 @@ fn too_few_copies_have_the_same_mark_everywhere() {
     typed(&mut app, "8");
     assert_shows(&app, "▲ Each key has 1 of 3 copies");
 }
+
+#[test]
+fn one_of_a_kind_is_singular_on_every_screen() {
+    let mut alone = app();
+    alone.cluster = fixture::cluster(1);
+    let mut hinted = fixture::one_dead();
+    let node = hinted.cluster.nodes.get_mut(&id("node-1"));
+    let status = node.and_then(|node| node.status.as_mut());
+    status.expect("it answers").value.storage.hints_owed = [(id("node-3"), 1)].into();
+    let nouns = [
+        "hints",
+        "keys",
+        "members",
+        "nodes",
+        "partitions",
+        "replicas",
+    ];
+    for app in [alone, hinted] {
+        for keys in ["1", "2", "2w", "3", "4", "5", "7", "7j\n\n", "8"] {
+            let mut app = app.clone();
+            typed(&mut app, keys);
+            let screen = screen(&app);
+            let wrong = nouns
+                .iter()
+                .find(|noun| screen.contains(&format!(" 1 {noun}")));
+            assert_eq!(wrong, None, "after {keys:?}:\n{screen}");
+        }
+    }
+}

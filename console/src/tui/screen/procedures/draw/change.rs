@@ -110,7 +110,10 @@ fn facts(view: &View, change: &Change) -> String {
             words.push(format!("{}{since}", mark.word));
         }
         if let Some(place) = place {
-            words.push(format!("holds {} partitions", place.replicas));
+            words.push(format!(
+                "holds {}",
+                format::plural(place.replicas, "partition")
+            ));
         }
         if let Some(zone) = info.map(|i| &i.zone).or(place.map(|p| &p.zone)) {
             words.push(format!("zone {zone}"));

@@ -22,7 +22,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 use super::record_pusher::{CALL_TIMEOUT, RecordPusher, thousands};
-use crate::SharedNode;
+use crate::{SharedNode, plural::plural_of};
 
 /// Damaged records that are remembered; the rest is only counted.
 const MAX: usize = 10_000;
@@ -149,9 +149,10 @@ fn sentence(missing: &[Key], more: usize, partitions: u16, into: &str, comes_bac
     if count > NAMED {
         named.push_str(", and others");
     }
+    let records = plural_of(count, "record here is", "records here are");
     if comes_back {
         return format!(
-            "{count} records here are damaged and cannot be pushed, and cluster {into} was not found to \
+            "{records} damaged and cannot be pushed, and cluster {into} was not found to \
              have all their versions: {named}. Everything else has been copied there. Writes that a quorum \
              acknowledged are not lost: they were handed over when this node was removed from {into}, and \
              what is missing there was deleted since. Only writes that this node alone had accepted (with \
@@ -160,7 +161,7 @@ fn sentence(missing: &[Key], more: usize, partitions: u16, into: &str, comes_bac
         );
     }
     format!(
-        "{count} records here are damaged and cannot be pushed, and cluster {into} does not have all \
+        "{records} damaged and cannot be pushed, and cluster {into} does not have all \
          their versions: {named}. Everything else has been copied there. If other members of the old \
          cluster have copies, start those with --adopt, then start this node again. To accept the loss of \
          these records, start this node with an empty --data-dir and a seed of cluster {into}"
@@ -277,7 +278,7 @@ mod tests {
         let key = |n| Key::new(&format!("user/{n}")).expect("valid");
         let one = sentence(&[key(1)], 0, 16, "kept", false);
         let partition = key(1).partition(16);
-        assert!(one.starts_with("1 records here are damaged"), "{one}");
+        assert!(one.starts_with("1 record here is damaged"), "{one}");
         assert!(
             one.contains(&format!("\"user/1\" (partition {partition}). ")),
             "{one}"
