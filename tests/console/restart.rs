@@ -3,12 +3,17 @@
 use anyhow::bail;
 use reqwest::Method;
 use ringmaster_shared::{api::health::StatusResponse, member::Lifecycle};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
-    command::{LONG, endpoints, interrupt, ringmaster, spawn, wait},
+    command::{LONG, endpoints, interrupt, ringmaster, signal, wait},
     dashboard::{confirm, is_well, open, open_preview, quits},
-    restarts::{has_started, restarted_with_data, same_cluster_with_data, start_with_keys},
+    raw::start_incomplete_request,
+    restarts::{
+        has_started, paused_restart, restarted_with_data, same_cluster_with_data,
+        start_patient_with_keys, start_with_keys,
+    },
     wait::{GENEROUS, eventually},
 };
 
@@ -63,8 +68,9 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
 
 #[tokio::test]
 async fn nodes_return_after_a_cancel_on_the_dashboard() {
-    let mut cluster = start_with_keys().await;
+    let mut cluster = start_patient_with_keys().await;
     let before = cluster.statuses().await;
+    let open_request = start_incomplete_request(&cluster.nodes[2]).await;
     let mut console = open(&endpoints(&cluster));
     open_preview(&mut console, "clean", &[]);
     confirm(&mut console, "clean");
@@ -73,7 +79,11 @@ async fn nodes_return_after_a_cancel_on_the_dashboard() {
     console.wait_for("a warning", GENEROUS, |s| s.contains("Q again cancels it"));
     console.press("c");
     let cancelled = "cancelled by the operator";
-    console.wait_for("the end", LONG, |s| s.contains(cancelled));
+    console.wait_for("the cancel", LONG, |s| s.contains(cancelled));
+    drop(open_request);
+    console.wait_for("the end", LONG, |s| {
+        s.contains(cancelled) && !s.contains("leave it running")
+    });
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
     console.press("1");
@@ -209,9 +219,9 @@ async fn wait_for_new_generations(cluster: &Cluster, before: &[StatusResponse]) 
 async fn nodes_return_after_a_cancel_with_sigint() {
     let mut cluster = start_with_keys().await;
     let before = cluster.statuses().await;
-    let restart = spawn(&endpoints(&cluster), &["restart", "--clean", "--yes"]);
-    has_started(&cluster).await;
+    let restart = paused_restart(&cluster).await;
     interrupt(&restart);
+    signal(&restart, Signal::CONT);
     let ended = wait(restart).await;
     assert_eq!(ended.code, Some(130), "{ended:?}");
     assert!(ended.err.contains("cancelled by the operator"), "{ended:?}");

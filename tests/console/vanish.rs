@@ -4,13 +4,18 @@
 use std::time::Instant;
 
 use anyhow::bail;
+use futures_util::future::select_all;
 use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
 use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster, signal, spawn, wait},
     dashboard::{confirm, is_well, open, open_preview},
-    restarts::{has_started, paused_restart, same_cluster_with_data, start_with_keys},
+    raw::start_incomplete_request,
+    restarts::{
+        has_started, paused_restart, same_cluster_with_data, start_patient_with_keys,
+        start_with_keys,
+    },
     wait::{GENEROUS, eventually},
 };
 
@@ -51,14 +56,16 @@ async fn nodes_recover_when_the_command_is_killed() {
 
 #[tokio::test]
 async fn nodes_recover_when_the_dashboard_is_killed() {
-    let mut cluster = start_with_keys().await;
+    let mut cluster = start_patient_with_keys().await;
     let before = cluster.statuses().await;
     for how in [Signal::KILL, Signal::HUP] {
+        let open_request = start_incomplete_request(&cluster.nodes[2]).await;
         let mut console = open(&endpoints(&cluster));
         open_preview(&mut console, "clean", &[]);
         confirm(&mut console, "clean");
         has_started(&cluster).await;
         console.signal(how);
+        drop(open_request);
         let since = Instant::now();
         console.wait_exit(GENEROUS);
         all_serve_again(&mut cluster, since, &format!("{how:?}")).await;
@@ -127,19 +134,15 @@ async fn a_second_operator_can_abort_the_restart() {
 
 #[tokio::test]
 async fn only_one_of_two_concurrent_restarts_runs() {
-    let mut cluster = start_with_keys().await;
+    let mut cluster = start_patient_with_keys().await;
     let all = endpoints(&cluster);
+    let open_request = start_incomplete_request(&cluster.nodes[0]).await;
     let both = ["--clean", "--rolling"].map(|how| spawn(&all, &["restart", how, "--yes"]));
-    let [clean, rolling] = both;
-    let (clean, rolling) = tokio::join!(wait(clean), wait(rolling));
-    let codes = [clean.code, rolling.code];
-    assert!(codes.contains(&Some(0)), "{clean:?}\n{rolling:?}");
-    let refused = if clean.code == Some(0) {
-        rolling
-    } else {
-        clean
-    };
+    let (refused, _, mut other) = select_all(both.map(|child| Box::pin(wait(child)))).await;
     assert_eq!(refused.code, Some(4), "{refused:?}");
     assert!(refused.err.contains(" restart by "), "{refused:?}");
+    drop(open_request);
+    let done = other.remove(0).await;
+    assert_eq!(done.code, Some(0), "{done:?}");
     cluster.agree().await;
 }

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use crate::{
     cluster::Cluster,
     command::{endpoints, signal, spawn, wait},
+    lifecycle::PATIENT,
     wait::{GENEROUS, eventually},
 };
 
@@ -21,6 +22,13 @@ const STEP: Duration = Duration::from_millis(5);
 /// Starts three nodes and seeds keys.
 pub async fn start_with_keys() -> Cluster {
     let mut cluster = Cluster::start(3).await;
+    cluster.seed_keys(KEYS).await;
+    cluster
+}
+
+/// Like [`start_with_keys`]. An incomplete request holds up the restart of such a node until it is dropped.
+pub async fn start_patient_with_keys() -> Cluster {
+    let mut cluster = Cluster::start_with(3, &PATIENT).await;
     cluster.seed_keys(KEYS).await;
     cluster
 }
@@ -59,7 +67,7 @@ pub async fn same_cluster_with_data(cluster: &Cluster, before: &[StatusResponse]
     }
 }
 
-/// Waits until a node stops serving.
+/// Waits until a node stops serving. The restart must be held up, or it may be over between two looks.
 pub async fn has_started(cluster: &Cluster) {
     eventually("the restart begins", GENEROUS, async || {
         if stopped_serving(cluster).await {
