@@ -13,7 +13,7 @@ use test_support::{
     lifecycle::PATIENT,
     load::{Load, STEADY, restart},
     raw,
-    wait::{GENEROUS, eventually, same},
+    wait::{GENEROUS, eventually, holds, same},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -160,6 +160,33 @@ async fn a_node_that_begins_to_drain_finishes_the_requests_that_it_accepted() {
             assert_eq!(reply.expect("response").status, 200);
         }
     }
+}
+
+#[tokio::test]
+async fn a_node_that_stops_answers_the_requests_that_it_cannot_forward() {
+    let slow = [
+        ("RINGD_GOSSIP_PROBE_INTERVAL", "60s"),
+        ("RINGD_GOSSIP_PROBE_TIMEOUT", "30s"),
+        ("RINGD_LIMITS_REQUEST_TIMEOUT", "60s"),
+    ];
+    let mut cluster = Cluster::start_with(2, &slow).await;
+    let api = cluster.api(0);
+    api.order("drain", Lifecycle::Draining).await;
+    // node-1 considers it alive, and keeps trying it
+    cluster.nodes[1].kill9();
+    let stop = async {
+        eventually("the request waits", GENEROUS, async || {
+            let metrics = api.send(Method::GET, "/metrics", None).await?.text();
+            let waits = metrics.contains("ringd_http_requests_elsewhere 1");
+            holds(waits, "no request is forwarded")
+        })
+        .await;
+        api.signal(Signal::TERM).await;
+    };
+    let value = json!(1);
+    let (reply, ()) = tokio::join!(api.put("k", &value), stop);
+    assert_eq!(reply.expect("response").error().code, ErrorCode::NotServing);
+    cluster.nodes[0].exits_with(0).await;
 }
 
 #[tokio::test]

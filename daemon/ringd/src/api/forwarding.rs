@@ -6,7 +6,7 @@
 //! - **Nothing is done twice.** Another node is tried only when the first one certainly did nothing, or
 //!   when the request only reads.
 //! - **Bounded.** Waiting requests use the admission slots and the memory that all data requests share,
-//!   and end with `limits.request_timeout`.
+//!   and end with `limits.request_timeout`, or when this node stops.
 //!
 //! A joining node could coordinate as soon as it has a ring. It forwards nevertheless: one rule for
 //! every state, and no coordinator whose hints and dots a ring change has to account for.
@@ -145,6 +145,8 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
     let mut attempt = 0;
     loop {
         states.mark_unchanged();
+        // gossip has ended, so no further node can turn out to serve
+        let is_last_attempt = node.stop.is_cancelled();
         let targets = targets(node);
         let situation = Situation {
             serves: serves(node),
@@ -169,10 +171,11 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
         let change = async {
             tokio::select! {
                 _ = states.changed() => {}
+                () = node.stop.cancelled() => {}
                 () = sleep(BACKOFF.jittered(attempt)) => {}
             }
         };
-        if timeout_at(deadline, change).await.is_err() {
+        if is_last_attempt || timeout_at(deadline, change).await.is_err() {
             return Err(not_serving(node));
         }
         attempt += 1;

@@ -237,7 +237,10 @@ impl Acceptor {
         let (router, slot, has_tls) = (self.router, place.clone(), self.tls.is_some());
         let entrance = Arc::new(entrance);
         let proved = Arc::clone(&entrance);
+        let has_request = Arc::new(AtomicBool::new(false));
+        let requested = has_request.clone();
         let service = service_fn(move |request: hyper::Request<Incoming>| {
+            requested.store(true, Ordering::Relaxed);
             let (router, slot, client) = (router.clone(), slot.clone(), client.clone());
             let refusal = entrance
                 .refusal(&request)
@@ -280,13 +283,19 @@ impl Acceptor {
             .with_upgrades();
         tokio::pin!(connection);
         let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
+            biased;
             () = proved.revoked() => return,
+            // before the stop, so that a request that has arrived is answered
+            ended = connection.as_mut() => ended,
             () = place.dropped() => {
                 tracing::debug!("all connections are in use; dropped {from}, which was idle");
                 return;
             }
             () = self.stop.cancelled() => {
+                // hyper would wait for the rest of a first head that has begun
+                if !has_request.load(Ordering::Relaxed) {
+                    return;
+                }
                 connection.as_mut().graceful_shutdown();
                 connection.await
             }
@@ -376,6 +385,15 @@ mod tests {
     }
 
     async fn start(clients: usize) -> Running {
+        start_with(&ServerLimits {
+            clients,
+            newcomers: 1,
+            header_timeout: Duration::from_millis(200),
+        })
+        .await
+    }
+
+    async fn start_with(limits: &ServerLimits) -> Running {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound");
         let slow = async || {
@@ -386,18 +404,13 @@ mod tests {
             .route("/", get(async || "hello"))
             .route("/slow", get(slow))
             .route(ENDS_WITH_CLIENT, get(std::future::pending::<&str>));
-        let limits = ServerLimits {
-            clients,
-            newcomers: 1,
-            header_timeout: Duration::from_millis(200),
-        };
         let metrics = Arc::default();
         let stop = CancellationToken::new();
         let parts = ServerParts {
             metrics: &metrics,
             tls: None,
         };
-        let server = Server::start(vec![listener], router, &limits, parts, stop);
+        let server = Server::start(vec![listener], router, limits, parts, stop);
         Running { address, server }
     }
 
@@ -474,6 +487,30 @@ mod tests {
         let (_open, answer) = exchange(running.address, "/").await;
         assert_eq!(answer, "HTTP/1.1 200");
         assert!(received(&mut idle).await.ends_with("hello"));
+    }
+
+    #[tokio::test]
+    async fn connections_without_a_request_do_not_delay_the_stop() {
+        const NEVER: Duration = Duration::from_secs(3600);
+        let limits = ServerLimits {
+            clients: 8,
+            newcomers: 8,
+            header_timeout: NEVER,
+        };
+        let running = start_with(&limits).await;
+        let mut open = Vec::new();
+        for sent in ["", "GET / HT"] {
+            let new = TcpStream::connect(running.address).await.expect("open");
+            let (used, _) = exchange(running.address, "/").await;
+            for mut stream in [new, used] {
+                stream.write_all(sent.as_bytes()).await.expect("sent");
+                open.push(stream);
+            }
+        }
+        // the server reads the incomplete heads meanwhile
+        exchange(running.address, "/slow").await;
+        let closed = tokio::time::timeout(Duration::from_secs(20), running.server.close(NEVER));
+        closed.await.expect("no connection is waited for");
     }
 
     #[tokio::test]

@@ -27,7 +27,8 @@ const LEAVE_MESSAGE: Duration = Duration::from_secs(2);
 const CLOSE: Duration = Duration::from_secs(60);
 /// For clients to receive the last responses.
 const LAST_ANSWERS: Duration = Duration::from_secs(3);
-const POLL_EVERY: Duration = Duration::from_millis(20);
+/// Requests are only counted, so that none of them pays for a notification.
+const POLL_EVERY: Duration = Duration::from_millis(1);
 
 pub async fn shutdown(
     node: &SharedNode,
