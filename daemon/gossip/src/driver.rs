@@ -5,6 +5,7 @@
 
 mod datagrams;
 mod exchanges;
+mod leaving;
 mod watches;
 
 use std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration};
@@ -25,7 +26,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{exchanges::OutgoingExchange, watches::Watches};
+use self::{exchanges::OutgoingExchange, leaving::Witnesses, watches::Watches};
 use super::{
     GossipNotice, Members,
     addresses::{self, Addresses},
@@ -192,6 +193,7 @@ struct LoopState<E: Exchange> {
     exchanging: HashSet<String>,
     watches: Watches,
     announcement: Option<oneshot::Sender<()>>,
+    witnesses: Witnesses,
     seen_revision: u64,
     publish_after_ms: u64,
     dirty: bool,
@@ -212,6 +214,7 @@ impl<E: Exchange> Driver<E> {
             exchanging: HashSet::new(),
             watches: Watches::new(),
             announcement: None,
+            witnesses: Witnesses::default(),
             seen_revision: self.core.revision(),
             publish_after_ms: 0,
             dirty: true,
@@ -443,7 +446,13 @@ impl<E: Exchange> Driver<E> {
     }
 
     fn finish_announcement(&mut self, state: &mut LoopState<E>) {
-        let over = self.core.is_silent() && state.exchanging.is_empty();
+        if state.announcement.is_none() {
+            return;
+        }
+        let is_silent = self.core.is_silent();
+        // packets of the first round may still wait for the lookup of a name
+        let are_sent = is_silent || state.addresses.waiting() == 0;
+        let over = are_sent && state.witnesses.suffice(is_silent);
         if let Some(reply) = state.announcement.take_if(|_| over) {
             self.publish(state, true);
             let _ = reply.send(());

@@ -400,7 +400,7 @@ impl GossipHandle {
         self.shared.published.report.borrow().rumors.clone()
     }
 
-    /// Announces a planned stop; returns when the leave messages are sent (bounded).
+    /// Announces a planned stop; returns when members have confirmed it, or all leave messages are sent (bounded).
     pub async fn announce_stopped(&self) {
         self.announce(MemberStatus::Stopped).await;
     }

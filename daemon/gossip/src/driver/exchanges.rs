@@ -37,6 +37,8 @@ pub(super) struct OutgoingExchange {
     binding: ResponseBinding,
     deadline: Instant,
     waiting: Option<Waiting>,
+    /// It announces that this node stops.
+    announces: bool,
     /// Size of the current request.
     asked_bytes: usize,
 }
@@ -60,7 +62,8 @@ impl<E: Exchange> Driver<E> {
             }
             return;
         }
-        let timeout = if state.announcement.is_some() {
+        let announces = state.announcement.is_some();
+        let timeout = if announces {
             ANNOUNCEMENT_TIMEOUT
         } else {
             EXCHANGE_TIMEOUT
@@ -72,12 +75,16 @@ impl<E: Exchange> Driver<E> {
             return;
         };
         state.exchanging.insert(address.clone());
+        if announces {
+            state.witnesses.asked();
+        }
         let conversation = OutgoingExchange {
             address,
             asking,
             binding,
             deadline: Instant::now() + timeout,
             waiting,
+            announces,
             asked_bytes: 0,
         };
         self.say(state, conversation, None, message);
@@ -151,9 +158,15 @@ impl<E: Exchange> Driver<E> {
         result: Result<NodeId, PeerError>,
     ) {
         let OutgoingExchange {
-            address, waiting, ..
+            address,
+            waiting,
+            announces,
+            ..
         } = conversation;
         state.exchanging.remove(&address);
+        if announces {
+            state.witnesses.ended(result.as_ref().err());
+        }
         match &result {
             Ok(by) => {
                 let now = self.clock.now();
