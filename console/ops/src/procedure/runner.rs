@@ -32,11 +32,18 @@ use crate::{
 };
 use canary::Canary;
 
-/// How often a gate is checked.
-const POLL: Duration = Duration::from_millis(100);
+/// Limits of the pause between two checks of a gate.
+const POLL_MIN: Duration = Duration::from_millis(5);
+const POLL_MAX: Duration = Duration::from_millis(100);
 /// How long nodes that do not know leases stay in standby without contact.
 const HOLD_SECONDS: u64 = 120;
 const HOLD: Duration = Duration::from_secs(HOLD_SECONDS);
+
+/// A node cannot notify the console while its process is replaced, so gates are polled. The pause is a tenth of
+/// the time since `began`: short steps lose little, and long ones cause few requests.
+fn poll_pause(began: Instant) -> Duration {
+    (began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)
+}
 
 /// Why a procedure ended early.
 enum Stop {
@@ -187,6 +194,7 @@ impl Runner {
         F: Fn() -> Fut,
         Fut: Future<Output = Gate>,
     {
+        let began = Instant::now();
         let mut timeout = GateTimeout::new(self.began.elapsed());
         loop {
             self.check()?;
@@ -203,7 +211,7 @@ impl Runner {
                 Gate::Waiting(why) | Gate::Working(why) => self.record.waits_for(why),
             }
             // a cancel ends the interval early
-            let _ = tokio::time::timeout(POLL, self.cancel.changed()).await;
+            let _ = tokio::time::timeout(poll_pause(began), self.cancel.changed()).await;
         }
     }
 
@@ -224,7 +232,8 @@ impl Runner {
 
     /// Waits until a write through one node can be read through it.
     async fn pass_canary(&mut self, target: &Target) -> Result<(), Stop> {
-        let deadline = Instant::now() + Duration::from_secs(10);
+        let began = Instant::now();
+        let deadline = began + Duration::from_secs(10);
         loop {
             self.check()?;
             match self.canary.pass(&self.client, target).await {
@@ -237,7 +246,7 @@ impl Runner {
                 }
                 Err(e) => self.record.waits_for(format!("canary: {e}")),
             }
-            let _ = tokio::time::timeout(POLL, self.cancel.changed()).await;
+            let _ = tokio::time::timeout(poll_pause(began), self.cancel.changed()).await;
         }
     }
 

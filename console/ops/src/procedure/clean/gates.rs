@@ -84,18 +84,32 @@ pub fn lost_data_directory(
     })
 }
 
-/// Whether the node takes part in gossip. The others must not wait for a node that lost its store: it
-/// stays recovering until they run, because it copies its data from them.
+/// Whether the node accepts client requests.
 fn is_up(lifecycle: Lifecycle) -> bool {
     matches!(lifecycle, Lifecycle::Serving | Lifecycle::Recovering)
 }
 
-/// The bootstrap node is up, and still has its cluster and its ring.
+/// Whether the node takes part in gossip. The next node must not wait for more: this one stays joining until
+/// a quorum runs, and recovering until it has copied its data from the others.
+fn gossips(status: &StatusResponse) -> bool {
+    let lifecycle = status.node.lifecycle;
+    is_up(lifecycle) || (lifecycle == Lifecycle::Joining && status.gossip.is_some())
+}
+
+/// The state of a node that [`gossips`], for a step that is done.
+fn running_state(status: &StatusResponse) -> &'static str {
+    match status.node.lifecycle {
+        Lifecycle::Joining => "running",
+        lifecycle => lifecycle.as_str(),
+    }
+}
+
+/// The bootstrap node runs, and still has its cluster and its ring.
 pub fn bootstrapped(plan: &Plan, status: &Result<StatusResponse, String>) -> Gate {
     let id = &plan.bootstrap().id;
     match status {
         Err(why) => Gate::Waiting(format!("{id}: {why}")),
-        Ok(s) if !is_up(s.node.lifecycle) => Gate::not_yet(id, s),
+        Ok(s) if !gossips(s) => Gate::not_yet(id, s),
         Ok(s) if s.cluster.cluster_id != plan.cluster_id => Gate::Waiting(format!(
             "{id} came back in cluster {}",
             s.cluster.cluster_id
@@ -106,22 +120,22 @@ pub fn bootstrapped(plan: &Plan, status: &Result<StatusResponse, String>) -> Gat
         )),
         Ok(s) => Gate::Met(format!(
             "{id} {}, epoch {}",
-            s.node.lifecycle.as_str(),
+            running_state(s),
             s.cluster.ring_epoch
         )),
     }
 }
 
-/// A node that got the order to start is up.
+/// A node that got the order to start runs.
 pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
     match status {
         Err(why) => Gate::Waiting(format!("{id}: {why}")),
-        Ok(s) if !is_up(s.node.lifecycle) => Gate::not_yet(id, s),
-        Ok(s) => Gate::Met(format!("{id} {}", s.node.lifecycle.as_str())),
+        Ok(s) if !gossips(s) => Gate::not_yet(id, s),
+        Ok(s) => Gate::Met(format!("{id} {}", running_state(s))),
     }
 }
 
-/// Every started node sees exactly the started nodes, all alive and up, with one digest.
+/// Every started node sees exactly the started nodes, all alive, with one digest.
 pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
     let mut digests: Vec<&str> = Vec::new();
     for (id, view) in views {
@@ -135,12 +149,6 @@ pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, Stri
                 Some(m) if m.status != MemberStatus::Alive => {
                     let status = m.status.as_str();
                     return Gate::Waiting(format!("{id} sees {other} as {status}"));
-                }
-                Some(m) if !is_up(m.lifecycle) => {
-                    let lifecycle = m.lifecycle.as_str();
-                    let why = format!("{id} sees {other} still {lifecycle}");
-                    // none of them is going down: they have just been started
-                    return Gate::unmet(m.lifecycle == Lifecycle::Joining, why);
                 }
                 Some(_) => {}
             }
@@ -161,7 +169,24 @@ pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, Stri
     }
 }
 
-/// The last gate: no node is still recovering, all are at one epoch that is not older than before, and
+/// The last gate: each of these nodes sees all of them accept client requests.
+pub fn seen_up(views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
+    for (id, view) in views {
+        let members = match view {
+            Ok(view) => &view.cluster_members,
+            Err(why) => return Gate::Waiting(format!("{id}: {why}")),
+        };
+        let mut restarted = views.iter().filter_map(|(id, _)| members.get_key_value(id));
+        if let Some((other, m)) = restarted.find(|(_, m)| !is_up(m.lifecycle)) {
+            let why = format!("{id} sees {other} still {}", m.lifecycle.as_str());
+            // none of them is going down: they have just been started
+            return Gate::unmet(m.lifecycle == Lifecycle::Joining, why);
+        }
+    }
+    Gate::Met(format!("all {} see each other serve", views.len()))
+}
+
+/// After the last start: no node is still joining or recovering, all are at one epoch that is not older than before, and
 /// every partition has a quorum.
 pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     // checked first: while a node recovers its data, the others may have no quorum
@@ -240,6 +265,32 @@ mod tests {
         assert!(matches!(started(&id("a"), &silent), Gate::Waiting(_)));
     }
 
+    /// Its quorum consists of nodes that start after it.
+    #[test]
+    fn a_node_that_waits_for_a_quorum_delays_only_the_end() {
+        let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");
+        let mut waits = status("a", Lifecycle::Joining, 5);
+        waits.gossip.get_or_insert_default();
+        let waits = Ok(waits);
+        let want = Gate::Met("a running, epoch 5".into());
+        assert_eq!(bootstrapped(&plan, &waits), want);
+        assert_eq!(started(&id("a"), &waits), Gate::Met("a running".into()));
+        let views = |a| {
+            let alive = MemberStatus::Alive;
+            let both = [("a", alive, a), ("b", alive, Lifecycle::Serving)];
+            ["a", "b"].map(|who| (id(who), Ok(members(who, &both))))
+        };
+        let joining = views(Lifecycle::Joining);
+        let gate = agreed(&[id("a"), id("b")], &joining);
+        assert!(matches!(gate, Gate::Met(_)), "{gate:?}");
+
+        let gate = verified(&plan, &[(id("a"), waits)]);
+        assert!(matches!(gate, Gate::Working(_)), "{gate:?}");
+        let want = Gate::Working("a sees a still joining".into());
+        assert_eq!(seen_up(&joining), want);
+        assert!(matches!(seen_up(&views(Lifecycle::Serving)), Gate::Met(_)));
+    }
+
     /// It needs the others to recover, so only the last gate waits for it.
     #[test]
     fn a_recovering_node_does_not_delay_the_others() {
@@ -296,10 +347,6 @@ mod tests {
             (
                 vec![alive("a"), ("b", MemberStatus::Dead, Lifecycle::Serving)],
                 "as dead",
-            ),
-            (
-                vec![alive("a"), ("b", MemberStatus::Alive, Lifecycle::Joining)],
-                "still joining",
             ),
             (vec![alive("a"), alive("b"), alive("ghost")], "lists ghost"),
         ];

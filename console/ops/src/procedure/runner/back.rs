@@ -13,7 +13,7 @@ use ringmaster_shared::{
     member::Lifecycle,
 };
 
-use super::{POLL, Runner, Stop};
+use super::{Runner, Stop, poll_pause};
 use crate::{
     cluster::restart::{DrainCause, is_progressing},
     format::with_node_id,
@@ -156,7 +156,7 @@ async fn start_node(
         if let Some(why) = timeout.ends(&gate, began.elapsed()) {
             return format!("{id}: {why}; {}", no_order_advice(seen));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(poll_pause(began)).await;
     }
 }
 

@@ -119,8 +119,10 @@ impl Runner {
             .close(StepState::Done, format!("{detail}, checked twice"));
 
         self.open(2).await?;
-        for target in &plan.order {
-            orders.node(&target.address).clear_gossip().await?;
+        let nodes = plan.order.iter().map(|t| orders.node(&t.address));
+        let clearing: Vec<_> = nodes.map(Node::clear_gossip).collect();
+        for cleared in join_all(clearing).await {
+            cleared?;
         }
         self.record
             .close(StepState::Done, format!("{} of {0}", plan.order.len()));
@@ -135,7 +137,12 @@ impl Runner {
             .await?;
         for target in &plan.order {
             self.pass_canary(target).await?;
+            self.record.writes_pass();
         }
+        self.gate(&[], || async {
+            gates::seen_up(&ask_each(&client, &plan.order, Node::members).await)
+        })
+        .await?;
         self.remove_canary().await;
         self.record.close(
             StepState::Done,
@@ -221,8 +228,11 @@ impl Runner {
         if !self.record.are_writes_refused() {
             return;
         }
-        for target in started {
-            if self.canary.write(&self.client, target).await.is_ok() {
+        let statuses = ask_each(&self.client, started, Node::status).await;
+        for (target, (_, status)) in started.iter().zip(statuses) {
+            // a node that waits for a quorum would hold the write, and with it the start of the next node
+            let has_quorum = status.is_ok_and(|s| s.replication.quorum_available);
+            if has_quorum && self.canary.write(&self.client, target).await.is_ok() {
                 self.record.writes_pass();
                 return;
             }
