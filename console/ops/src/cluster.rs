@@ -231,6 +231,8 @@ pub struct Cluster {
     pub badges: Badges,
     /// Daemon's clock minus this machine's, as of the last frame.
     pub clock_skew_ms: Option<i64>,
+    /// ID of the last procedure that this console began.
+    pub own_procedure: Option<String>,
     /// ID of the last procedure that this console ended. Answers that were on their way still name it, and
     /// it would look like another console's.
     pub ended_procedure: Option<String>,

@@ -41,17 +41,28 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         (Severity::Info, effect)
     };
     let (kind, nodes) = (procedure.kind.title(), format::names(&procedure.nodes));
-    let title = format!("{kind} by {} is under way", procedure.operator);
+    let is_own = case.cluster.own_procedure.as_ref() == Some(&procedure.id);
+    let operator = if is_own {
+        "this console"
+    } else {
+        &procedure.operator
+    };
+    let title = format!("{kind} by {operator} is under way");
     let finding = Finding::new(severity, Code::RestartUnderWay, title)
         .explain(format!(
             "{effect} Its console renews a lease on every node. If that console is gone, the \
              restart ends by itself within {LEASE_SECONDS} s, and every node serves."
         ))
         .evidence([format!("step: {}", procedure.title)])
-        .evidence([format!("nodes in starting order: {nodes}")])
-        .advise("Wait until it is done. Or take it over and continue it:")
-        .step(case.run(Operation::FinishRestart))
-        .advise("or abort it and have every node serve again:")
-        .step(case.run(Operation::AbortRestart));
+        .evidence([format!("nodes in starting order: {nodes}")]);
+    let finding = if is_own {
+        finding.advise("Wait until it is done. Procedures shows its steps, and can cancel it.")
+    } else {
+        finding
+            .advise("Wait until it is done. Or take it over and continue it:")
+            .step(case.run(Operation::FinishRestart))
+            .advise("or abort it and have every node serve again:")
+            .step(case.run(Operation::AbortRestart))
+    };
     found.push(finding.since(running.since));
 }

@@ -65,7 +65,7 @@ pub struct LinkHandle {
 }
 
 impl LinkHandle {
-    /// Never blocks; if the queue is full, a retry is already pending.
+    /// Reconnects if needed, and requests the status of every node. Never blocks; if the queue is full, a retry is already pending.
     pub fn retry_now(&self) {
         let _ = self.commands.try_send(LinkCommand::RetryNow);
     }
@@ -149,7 +149,11 @@ impl<M: From<Update>> Driver<M> {
             let wait = self.link.deadline_ms().saturating_sub(self.now_ms());
             let step = tokio::select! {
                 order = orders.recv() => match order {
-                    Some(LinkCommand::RetryNow) => self.input(Input::RetryNow).await,
+                    Some(LinkCommand::RetryNow) => {
+                        self.asked_ms.clear();
+                        self.ask_nodes();
+                        self.input(Input::RetryNow).await
+                    }
                     None => return,
                 },
                 Some(report) = seen.recv() => self.take(report).await,

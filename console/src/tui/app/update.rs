@@ -174,7 +174,10 @@ fn progressed(ctx: &mut Context, progress: Progress) {
             Err(text) => ctx.notify(Tone::Error, format!("{title} failed: {text}")),
         }
         ctx.cluster.ended_procedure.clone_from(&progress.procedure);
+        // the last status of a node may still show it in standby
+        ctx.effects.push(Effect::RetryNow);
     }
+    ctx.cluster.own_procedure.clone_from(&progress.procedure);
     ctx.progress = Some(progress);
 }
 

@@ -1,5 +1,7 @@
 //! Restarts: previews, confirmations, taking over and quitting.
 
+use ringmaster_ops::doctor::diagnose;
+
 use super::*;
 
 #[test]
@@ -152,6 +154,27 @@ fn quitting_during_a_procedure_takes_two_presses() {
         })),
     );
     assert_eq!(typed(&mut app, "Q"), [Effect::Quit]);
+}
+
+#[test]
+fn the_doctor_proposes_no_takeover_of_an_own_restart() {
+    let findings = |app: &App| diagnose(&app.cluster, &app.link, app.now_ms, app.utc);
+    let mut app = fixture::clean_restart();
+    assert_eq!(findings(&app)[0].operations().count(), 2, "finish or abort");
+    let running = app.cluster.procedure_under_way(app.now_ms);
+    let mut progress = Progress {
+        procedure: running.map(|running| running.procedure.id),
+        ..app.ctx.progress.clone().expect("one runs")
+    };
+    update(&mut app, Msg::Progress(Box::new(progress.clone())));
+    let own = &findings(&app)[0];
+    assert_eq!(own.title, "Clean restart by this console is under way");
+    assert!(own.commands().is_empty(), "{own:?}");
+
+    progress.outcome = Some(Ok("done".to_owned()));
+    let effects = update(&mut app, Msg::Progress(Box::new(progress)));
+    assert_eq!(effects, [Effect::RetryNow], "the statuses are outdated");
+    assert!(findings(&app).iter().all(|f| f.title != own.title));
 }
 
 /// An answer that was on its way when the restart ended still names it.
