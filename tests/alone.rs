@@ -1,6 +1,8 @@
 //! Overload: excess requests are rejected early with `Retry-After`, memory stays limited, and
-//! admitted requests stay fast. These tests load the machine, so each runs alone. By their name they run
-//! first, when they need not wait for others to end; `tests/run` selects them by it.
+//! admitted requests stay fast. These tests load the machine or measure times, so each runs alone. By their name
+//! they run first, when they need not wait for others to end; `tests/run` selects them by it.
+
+mod restart_outage;
 
 mod busy_machine;
 
