@@ -145,7 +145,7 @@ fn describe(event: &MembershipEvent, cluster: &ClusterId) -> Line {
             EventCode::MemberStopped,
             Info,
             Some(id),
-            format!("{id} stopped on purpose"),
+            format!("{id} announced its shutdown"),
             Value::Null,
         ),
         MembershipEvent::Left { id } => line(

@@ -188,7 +188,7 @@ fn of_member(input: &HealthInput, member: &MemberView) -> Option<Finding> {
         MemberStatus::Stopped if in_ring => (
             ProblemCode::MemberStopped,
             Severity::Warning,
-            format!("{id} was stopped on purpose and holds partitions of the ring"),
+            format!("{id} is stopped and holds partitions of the ring"),
         ),
         MemberStatus::Alive if member.state.lifecycle == Lifecycle::Recovering => (
             ProblemCode::MemberRecovering,

@@ -53,9 +53,7 @@ pub fn choose(views: &[MemberView], own: &NodeId, most: usize) -> Chosen {
             MemberStatus::Dead => 1,
             MemberStatus::Alive => 2,
             MemberStatus::Stopped | MemberStatus::Left => {
-                chosen
-                    .silent
-                    .push((id.clone(), "it was stopped on purpose"));
+                chosen.silent.push((id.clone(), "it is stopped"));
                 continue;
             }
         };
