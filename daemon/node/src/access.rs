@@ -103,6 +103,11 @@ impl Access {
         self.login.as_ref()?.tokens.load().find(secret, now)
     }
 
+    /// The [summary](Tokens::summary) of the tokens in use.
+    pub fn token_summary(&self) -> Option<String> {
+        Some(self.login.as_ref()?.tokens.load().summary().to_owned())
+    }
+
     /// Records a request that the token of its client does not allow.
     pub fn note_refused(&self, token: Option<&str>, from: Option<IpAddr>, missing: Missing) {
         if let Some(login) = &self.login {

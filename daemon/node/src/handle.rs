@@ -47,6 +47,7 @@ use crate::{
         metrics::{Metrics, rates::Summary},
         paths::{FailedPath, Paths},
         pauses::PauseLog,
+        uniform,
         view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
     },
 };
@@ -145,6 +146,7 @@ impl Node {
             program_replaced: false,
             restart_missed: false,
             access: access.snapshot(&config),
+            uniform: uniform::of(&config, &access, encryption.as_ref()),
         };
         let processes = Arc::new(identity.processes());
         let mut history = HealthHistory::default();
@@ -236,6 +238,7 @@ impl Node {
             program_replaced: self.program.is_replaced(),
             restart_missed: self.leases.missed_restart(&self.facts.id),
             access: self.access.snapshot(&self.config),
+            uniform: uniform::of(&self.config, &self.access, self.encryption.as_ref()),
         }
     }
 

@@ -6,5 +6,6 @@ pub mod metrics;
 pub mod paths;
 pub(crate) mod pauses;
 pub(crate) mod poller;
+pub(crate) mod uniform;
 pub mod view;
 pub(crate) mod wrong_clock;

@@ -82,5 +82,6 @@ pub fn look(topology: Option<Topology>, members: Option<Vec<MemberView>>) -> Nod
         program_replaced: false,
         restart_missed: false,
         access: AccessSnapshot::default(),
+        uniform: std::collections::BTreeMap::new(),
     }
 }

@@ -3,7 +3,10 @@
 //! It has a table for each token, with the hash of the token and its rights. The hash is looked up, so no secret
 //! is compared byte by byte. Tokens are long and random, so a slow hash would protect nothing.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use ring::digest::{SHA256, digest};
@@ -11,8 +14,12 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use toml::{Table, Value, value::Datetime};
 
+use crate::status::uniform::{fingerprint, set};
+
 /// Far more than a cluster has clients.
 const TOKENS_MAX: usize = 10_000;
+/// The summary of more tokens names none of them, as it is part of every status.
+const NAMED_MAX: usize = 32;
 const NAME_MAX: usize = 64;
 /// With which each token begins.
 const PREFIX: &str = "ringmaster_";
@@ -83,9 +90,46 @@ type Hash = [u8; 32];
 #[derive(Debug, Default)]
 pub struct Tokens {
     by_hash: HashMap<Hash, Arc<Token>>,
+    summary: String,
+}
+
+impl Rights {
+    /// Each right once, without those that another one includes.
+    fn canonical(&self) -> BTreeSet<String> {
+        if self.operate {
+            return ["operate".to_owned()].into();
+        }
+        let writes = shortest(&self.write);
+        let mut reads = shortest(self.read.iter().chain(&self.write));
+        reads.retain(|prefix| !writes.contains(prefix));
+        let reads = reads.iter().map(|prefix| format!("read {prefix}"));
+        let writes = writes.iter().map(|prefix| format!("write {prefix}"));
+        reads.chain(writes).collect()
+    }
+}
+
+/// The prefixes that do not begin with another one.
+fn shortest<'a>(prefixes: impl IntoIterator<Item = &'a String>) -> Vec<&'a String> {
+    let mut sorted = Vec::from_iter(prefixes);
+    sorted.sort();
+    sorted.dedup_by(|later, kept| later.starts_with(kept.as_str()));
+    sorted
 }
 
 impl Token {
+    /// `NAME:FINGERPRINT`, of its hash, its rights and its expiry.
+    fn summary(&self, hash: &Hash) -> String {
+        let expires = self.expires.map(|end| end.as_second().to_string());
+        let mut parts = vec![hash.to_vec(), expires.unwrap_or_default().into_bytes()];
+        parts.extend(self.rights.canonical().into_iter().map(String::into_bytes));
+        // the lengths keep the parts apart
+        let framed = parts.iter().flat_map(|part| {
+            let length = (part.len() as u64).to_be_bytes();
+            length.into_iter().chain(part.iter().copied())
+        });
+        format!("{}:{}", self.name, fingerprint(&framed.collect::<Vec<_>>()))
+    }
+
     fn is_same(&self, other: &Self) -> bool {
         (&self.name, &self.rights, self.expires) == (&other.name, &other.rights, other.expires)
     }
@@ -137,7 +181,16 @@ impl Tokens {
                 return Err(TokensError::Twice(other.name.clone(), name));
             }
         }
-        Ok(Self { by_hash })
+        let mut summary = set(by_hash.iter().map(|(hash, token)| token.summary(hash)));
+        if by_hash.len() > NAMED_MAX {
+            summary = format!("*:{}", fingerprint(summary.as_bytes()));
+        }
+        Ok(Self { by_hash, summary })
+    }
+
+    /// Equal for files that allow the same, however they are written. It shows no token and no hash of one.
+    pub fn summary(&self) -> &str {
+        &self.summary
     }
 
     /// The token of a client, unless it has expired.
@@ -324,6 +377,52 @@ mod tests {
             let why = refused(&text).to_string();
             assert!(!why.contains("c2Vj"), "{why}");
         }
+    }
+
+    fn summary(text: &str) -> String {
+        Tokens::parse(text).expect(text).summary().to_owned()
+    }
+
+    #[test]
+    fn the_summary_follows_what_a_file_allows_and_not_its_spelling() {
+        let other = ABC.replace('b', "c");
+        let a = |rights: &str| format!("[a]\nsha256 = \"{ABC}\"\n{rights}\n");
+        let b = format!("[b]\nsha256 = \"{other}\"\noperate = true\n");
+        let rights = "read = ['x', 'y']\nwrite = ['w']";
+        let plain = summary(&(a(rights) + &b));
+        let verbose = "operate = false\nwrite = ['w1', 'w']\nread = ['y', 'w2', 'x', 'xx', 'y']";
+        let verbose = a(verbose).replace(ABC, &ABC.to_uppercase());
+        assert_eq!(
+            summary(&format!("# ours\n{b}read = ['z']\n{verbose}")),
+            plain
+        );
+        assert!(!plain.contains(&ABC[..8]), "{plain}");
+
+        let changed = [
+            a(rights),
+            a(rights).replace(ABC, &ABC.replace('a', "d")) + &b,
+            a(rights).replace("[a]", "[c]") + &b,
+            a("read = ['x']\nwrite = ['w', 'y']") + &b,
+            a("read = ['xread y']\nwrite = ['w']") + &b,
+            a("read = ['x', 'y', 'w']") + &b,
+            a("operate = true") + &b,
+            a(&format!("{rights}\nexpires = 2027-06-30")) + &b,
+        ];
+        let mut seen = BTreeSet::from([plain]);
+        for text in changed {
+            assert!(seen.insert(summary(&text)), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_summary_of_many_tokens_is_short() {
+        let of = |count: usize| {
+            let tables = (0..count).map(|n| format!("[t{n}]\nsha256 = \"{n:064}\""));
+            summary(&tables.collect::<Vec<_>>().join("\n"))
+        };
+        assert_eq!(of(NAMED_MAX).split(' ').count(), NAMED_MAX);
+        assert_eq!(of(500).split(' ').count(), 1);
+        assert_ne!(of(500), of(501));
     }
 
     #[test]

@@ -120,6 +120,8 @@ pub struct NodeSnapshot {
     /// A rolling restart ended before it came to this process.
     pub restart_missed: bool,
     pub access: AccessSnapshot,
+    /// What must be equal on all nodes.
+    pub uniform: BTreeMap<String, String>,
 }
 
 /// The three responses that make up the live feed.
@@ -335,7 +337,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         restart_missed: look.restart_missed,
         procedure: look.procedure.clone(),
         pauses: look.pauses,
-        uniform: BTreeMap::new(),
+        uniform: look.uniform.clone(),
     }
 }
 

@@ -106,6 +106,8 @@ pub struct Certificates {
     pub(super) to_nodes: Arc<ClientConfig>,
     pub(super) verifier: Arc<NodeVerifier>,
     own: CertificateDer<'static>,
+    /// The trusted CAs.
+    pub authorities: Vec<CertificateDer<'static>>,
     /// The first and the last second in which the certificate is valid, Unix time.
     pub validity: RangeInclusive<u64>,
 }
@@ -118,8 +120,9 @@ impl Certificates {
         let chain = certificates(CERTIFICATE, &files.certificate)?;
         let key = pem::private_key(&files.key).map_err(|why| files.error(KEY, why))?;
         let mut roots = RootCertStore::empty();
-        for ca in certificates(CA, &files.ca)? {
-            let added = roots.add(ca);
+        let authorities = certificates(CA, &files.ca)?;
+        for ca in &authorities {
+            let added = roots.add(ca.clone());
             added.map_err(|e| files.refused(CA, explain::error(&e)))?;
         }
         let provider = provider();
@@ -166,6 +169,7 @@ impl Certificates {
             validity: verifier.validity(&own),
             verifier,
             own,
+            authorities,
         })
     }
 
