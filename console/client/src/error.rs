@@ -198,6 +198,11 @@ impl Error {
         self.is_temporary() && self.code().is_none()
     }
 
+    /// 401 or 403. The request had no effect, and each node has its own tokens and host names.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self.status(), Some(401 | 403)) && self.outcome() == Outcome::NotStored
+    }
+
     /// For the keys of a batch that come after a request that failed with this error.
     pub(crate) fn of_later_keys(&self) -> Self {
         let why = format!("not sent, because an earlier request failed: {self}");
@@ -250,19 +255,27 @@ impl Error {
         is_of_this_node && self.outcome() == Outcome::NotStored
     }
 
-    /// Keeps the newer failure, except that a refusal is more informative than a closed port. Of several
-    /// endpoints that do not answer, all are named.
+    /// Keeps the newer failure, unless the older one is more informative. Of several endpoints that do not
+    /// answer, or deny access for the same reason, all are named.
     pub fn keep_more_informative(&mut self, mut newer: Self) {
         let old = self.endpoint();
-        if self.is_unreachable()
-            && newer.is_unreachable()
-            && old != NO_ENDPOINT
-            && old != newer.endpoint()
-        {
+        let is_alike = (self.is_unreachable() && newer.is_unreachable())
+            || (self.is_denied() && newer.is_denied() && self.why() == newer.why());
+        if is_alike && old != NO_ENDPOINT && old != newer.endpoint() {
             newer.0.endpoint = format!("{old}, {}", newer.endpoint());
         }
-        if self.is_unreachable() || !newer.is_unreachable() {
+        if newer.information() >= self.information() {
             *self = newer;
+        }
+    }
+
+    /// A node that accepts the token ranks first, as its error may pass and is then repeated.
+    fn information(&self) -> u8 {
+        match self.kind() {
+            ErrorKind::Unreachable => 0,
+            _ if self.is_denied() => 2,
+            ErrorKind::InvalidResponse => 1,
+            _ => 3,
         }
     }
 

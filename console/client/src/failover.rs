@@ -21,6 +21,11 @@ use crate::{
 
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The request had no effect, and another node may serve it. A new token reaches the nodes one after the other.
+fn is_for_next_node(error: &Error) -> bool {
+    error.may_try_next_node() || error.is_denied()
+}
+
 /// See [`crate::admin`].
 #[doc(hidden)]
 impl Client {
@@ -63,7 +68,7 @@ impl Client {
     {
         let mut last = Error::no_endpoint();
         let accept = |address, response: Result<T>| match self.note(address, response) {
-            Err(error) if error.reached_no_node() || error.may_try_next_node() => {
+            Err(error) if error.reached_no_node() || is_for_next_node(&error) => {
                 if error.is_timeout() {
                     self.retry.report(&error.to_string());
                 }
@@ -92,7 +97,7 @@ impl Client {
                 }
             };
             match self.note(address, request(self.node(address)).await) {
-                Err(error) if error.may_try_next_node() => last.keep_more_informative(error),
+                Err(error) if is_for_next_node(&error) => last.keep_more_informative(error),
                 response => return response,
             }
             left.retain(|other| *other != address);

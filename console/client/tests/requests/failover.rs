@@ -136,6 +136,49 @@ async fn a_lasting_refusal_is_not_repeated() {
 }
 
 #[tokio::test]
+async fn a_token_that_one_node_refuses_is_tried_at_the_next() {
+    for code in [ErrorCode::NotAuthenticated, ErrorCode::NotAllowed] {
+        let strict = FakeNode::prepared(vec![refused(code, "no"); 2]).await;
+        let reader = FakeNode::start(|_, _| read(&json!(7))).await;
+        let entry = client(&[&strict.address, &reader.address])
+            .get::<u8>("k")
+            .await;
+        assert_eq!(entry.expect("read").expect("a value").value, 7);
+        let writer = FakeNode::prepared(vec![written()]).await;
+        let put = patient(&[&strict.address, &writer.address])
+            .put("k", &1)
+            .await;
+        assert_eq!(put.expect("written").as_str(), "written");
+    }
+}
+
+#[tokio::test]
+async fn a_token_that_all_nodes_refuse_is_the_error() {
+    let refusing = || FakeNode::prepared(vec![refused(ErrorCode::NotAuthenticated, "unknown")]);
+    let (a, b) = (refusing().await, refusing().await);
+    let proxy = FakeNode::start(|_, _| Reply::text(502, "<html>")).await;
+    let client = patient(&[&a.address, &b.address, &proxy.address, &nobody()]);
+    let error = client.get::<u8>("k").await.expect_err("refused");
+    assert!(error.is(ErrorCode::NotAuthenticated), "{error:?}");
+    let text = error.to_string();
+    assert!(
+        text.contains(&a.address) && text.contains(&b.address),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_node_that_accepts_the_token_is_waited_for() {
+    let starting = vec![refused(ErrorCode::NotServing, "starting"), written()];
+    let starting = FakeNode::prepared(starting).await;
+    let strict = FakeNode::prepared(vec![refused(ErrorCode::NotAuthenticated, "no"); 2]).await;
+    let put = patient(&[&starting.address, &strict.address])
+        .put("k", &1)
+        .await;
+    assert_eq!(put.expect("written").as_str(), "written");
+}
+
+#[tokio::test]
 async fn when_the_time_is_over_the_reason_of_a_node_is_returned() {
     // then it closes its port
     let node = FakeNode::prepared(vec![refused(ErrorCode::QuorumNotMet, "alone")]).await;
