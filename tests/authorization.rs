@@ -6,3 +6,4 @@ mod proxy;
 mod renewal;
 mod rights;
 mod switch;
+mod uniform;

@@ -23,3 +23,4 @@ mod values;
 mod vanish;
 mod verbs;
 mod wait;
+mod way_out;

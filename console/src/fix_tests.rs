@@ -18,6 +18,7 @@ use strum::EnumCount;
 
 use crate::{
     cli::args::{BatchVerb, Cli, RingVerb, Verb},
+    config::endpoint::take_https,
     tui::{
         command::Command,
         fixture::{self, id},
@@ -37,6 +38,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::Repair,
         Operation::AcceptLoss(id("n1")),
         Operation::CleanRestart,
+        Operation::RollingRestart,
         Operation::RestartOutdated,
         Operation::FinishRestart,
         Operation::AbortRestart,
@@ -102,10 +104,11 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
             Command::Order(NodeOrder::Resume { reason }, args.nodes)
         }
         BatchVerb::Start(args) => Command::Order(NodeOrder::Start, args.nodes),
-        BatchVerb::Adopt(args) => Command::Merge(Sides {
-            losing: args.losing,
-            into: args.into,
-        }),
+        BatchVerb::Adopt(args) => {
+            let (mut losing, mut into) = (args.losing, args.into);
+            assert_eq!(take_https(&mut losing), take_https(&mut into));
+            Command::Merge(Sides { losing, into })
+        }
         _ => return None,
     })
 }

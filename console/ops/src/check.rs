@@ -102,7 +102,7 @@ pub fn describe(finding: &Finding) -> String {
     if !evidence.is_empty() {
         text = format!("{text} ({})", evidence.join("; "));
     }
-    let own = finding.fix.iter().find(|fix| fix.operation().is_some());
+    let own = finding.proposed().find(|fix| fix.operation().is_some());
     if let Some(command) = own.and_then(Fix::command) {
         text = format!("{text}: `{command}`");
     }
@@ -146,6 +146,17 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
                 "every node requires TLS and tokens".to_owned()
             } else {
                 "TLS and tokens are not set up".to_owned()
+            }
+        }
+        Check::SettingsAgree => {
+            let nodes = cluster.nodes.values();
+            let statuses = nodes.filter_map(|node| node.status.as_ref());
+            match statuses
+                .filter(|s| !s.value.node.uniform.is_empty())
+                .count()
+            {
+                0 | 1 => "fewer than two nodes report settings to compare".to_owned(),
+                n => format!("{n} nodes agree on tokens, CAs, gossip keys and shared settings"),
             }
         }
         Check::NoRestart => "no restart or upgrade is unfinished".to_owned(),

@@ -22,7 +22,9 @@ mod quorum_rules;
 mod ring_rules;
 mod storage_rules;
 mod trouble_rules;
+mod uniform_rules;
 pub mod verdict;
+mod way_out;
 
 #[cfg(test)]
 mod tests;
@@ -47,6 +49,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     trouble_rules::check(&case, &mut found);
     gossip_rules::check(&case, &mut found);
     access_rules::check(&case, &mut found);
+    uniform_rules::check(&case, &mut found);
     problem_rules::check(&case, &mut found);
     procedure_rules::check(&case, &mut found);
     // the sort is stable: within one severity, rules run in order of urgency

@@ -36,6 +36,10 @@ impl Proposal {
                 let label = format!("preview a {}", kind.title().to_lowercase());
                 (label, Command::Restart(Job::Begin(kind)))
             }
+            Operation::RollingRestart => (
+                "preview a rolling restart".to_owned(),
+                Command::Restart(Job::Begin(ProcedureKind::RollingRestart)),
+            ),
             Operation::RestartOutdated => (
                 "continue the upgrade: preview".to_owned(),
                 Command::Restart(Job::Upgrade),

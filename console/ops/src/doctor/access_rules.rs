@@ -21,10 +21,24 @@ const REMEMBERED: Duration = Duration::from_secs(3600);
 /// Lines of evidence in the finding.
 const NAMED_MAX: usize = 12;
 
+pub(super) const ADD_THE_TOKEN: &str = "If the token should be valid, copy the tokens file that \
+                                        has it to all nodes. Otherwise use another one \
+                                        (--token-file).";
+
+/// Whether a request of this console failed with 401. Bundles store a failure only as its message.
+pub(super) fn is_token_refusal(message: &str) -> bool {
+    let refusals = [
+        "the token is unknown",
+        "this node requires a valid token",
+        "answered HTTP 401",
+    ];
+    refusals.iter().any(|start| message.starts_with(start))
+}
+
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(certificates_expire(case));
     let not_loaded = case.reporting(ProblemCode::FileNotLoaded);
-    let advice = "Put new files in place; the nodes load them within 20 seconds.";
+    let advice = "Correct or replace the named files; the nodes load them within 20 seconds.";
     found.extend(files_finding(Code::FileNotLoaded, &not_loaded).map(|f| f.advise(advice)));
     found.extend(not_enforced(case));
 }

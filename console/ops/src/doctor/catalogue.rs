@@ -7,6 +7,10 @@ impl Code {
     /// Markdown; links are relative to `docs/reference/`.
     pub const fn explanation(self) -> (&'static str, &'static str) {
         match self {
+            Self::AccessDiffers => (
+                "The nodes have different tokens, trusted CAs or gossip keys.",
+                "[Nodes differ](../operations/runbook.md#nodes-differ-in-tokens-or-settings).",
+            ),
             Self::AccessNotEnforced => (
                 "Some nodes have certificates, and still accept connections without TLS or a \
                  token.",
@@ -122,7 +126,8 @@ impl Code {
             ),
             Self::NodeUnreachable => (
                 "The members consider a node alive, but it does not answer the console.",
-                "Check its advertised address, and the firewalls between it and the console.",
+                "Follow the error: check the token, the certificate, or the network between the \
+                 console and the node.",
             ),
             Self::NodeUnstable => (
                 "A node is suspected again and again.",
@@ -188,6 +193,10 @@ impl Code {
             Self::SeedUnreachable => (
                 "A seed that is not a member does not answer.",
                 "Start a node at that address, or give the nodes other seeds.",
+            ),
+            Self::SettingsDiffer => (
+                "A setting that must be equal on all nodes is not.",
+                "[Nodes differ](../operations/runbook.md#nodes-differ-in-tokens-or-settings).",
             ),
             Self::SiblingsMany => (
                 "A key has 25 siblings or more.",

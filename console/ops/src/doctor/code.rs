@@ -7,6 +7,7 @@ use strum::{Display, EnumIter, IntoStaticStr};
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
 pub enum Code {
+    AccessDiffers,
     AccessNotEnforced,
     CandidateWaiting,
     CertificateExpires,
@@ -52,6 +53,7 @@ pub enum Code {
     RingChangeStalled,
     RingFork,
     SeedUnreachable,
+    SettingsDiffer,
     SiblingsMany,
     SplitBrain,
     StoragePoisoned,
@@ -85,6 +87,7 @@ pub enum Check {
     NodesKeepUp,
     NoRestart,
     AccessEnforced,
+    SettingsAgree,
     /// Also fails for warnings without a check of their own.
     NoOtherProblem,
 }
@@ -130,6 +133,7 @@ impl Code {
             Self::AccessNotEnforced | Self::CertificateExpires | Self::FileNotLoaded => {
                 Check::AccessEnforced
             }
+            Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
             Self::ClockSkew | Self::DiskNearlyFull | Self::SiblingsMany => Check::NoOtherProblem,
             Self::CandidateWaiting
             | Self::ConsoleDisconnected

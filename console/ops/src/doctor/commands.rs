@@ -15,6 +15,18 @@ use super::{
 use crate::format::shell_word;
 
 const KEYRING_FLAG: &str = "--gossip-keyring-file=";
+/// The flags that a new node does not take over from the one that it replaces.
+const OWN_FLAGS: [&str; 6] = [
+    "--node-id",
+    "--port",
+    "--data-dir",
+    "--bind",
+    "--advertise",
+    "--join",
+];
+
+/// Ends the advice about a wrong clock.
+pub const SET_THE_CLOCK: &str = "Set the clock, and turn on NTP. Keep the node's data directory.";
 
 impl Case<'_> {
     /// A command of the console that reaches this cluster.
@@ -74,16 +86,20 @@ impl Case<'_> {
         for id in ids {
             match (self.advice_if_running(id), self.hung_process(id)) {
                 (Some(advice), _) => steps.extend(advice),
-                (None, Some(pid)) => steps.extend([
-                    self.on_machine(
-                        id,
-                        ", look whether its process is there; state T means paused:",
-                    ),
-                    Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
-                    Fix::Shell(format!("kill -CONT {pid}")),
-                    Fix::advice("If it is not there, start it again:"),
-                    self.start_command(id),
-                ]),
+                (None, Some(pid)) => steps.extend(
+                    [
+                        self.on_machine(
+                            id,
+                            ", look whether its process is there; state T means paused:",
+                        ),
+                        Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
+                        Fix::Shell(format!("kill -CONT {pid}")),
+                        Fix::advice("If it is not there, start it again:"),
+                        self.start_command(id),
+                    ]
+                    .into_iter()
+                    .chain(self.if_service_fails(id)),
+                ),
                 (None, None) => down.push(id),
             }
         }
@@ -96,8 +112,49 @@ impl Case<'_> {
                 steps.push(self.on_machine(id, ":"));
             }
             steps.push(self.start_command(id));
+            steps.extend(self.if_service_fails(id));
         }
         steps
+    }
+
+    /// A service reports to its journal why it does not start; a node in a terminal prints it.
+    fn if_service_fails(&self, id: &NodeId) -> Vec<Fix> {
+        let process = self.process_of(id).unwrap_or_default();
+        let Some(unit) = &process.unit else {
+            return Vec::new();
+        };
+        let mut steps = vec![
+            Fix::advice("If it does not start, or a restart has failed, find the reason:"),
+            Fix::Shell(format!("journalctl -u {} -n 50", shell_word(unit))),
+        ];
+        if !process.start_flags.is_empty() {
+            let ringd = shell_word(process.program.as_deref().unwrap_or("ringd"));
+            let flags: Vec<_> = process.start_flags.iter().map(|f| shell_word(f)).collect();
+            steps.push(Fix::Shell(format!("{ringd} --check {}", flags.join(" "))));
+        }
+        steps
+    }
+
+    /// The command that starts `new` with an empty data directory, and otherwise like the member `lost`.
+    /// Under another ID it waits as a candidate.
+    pub fn new_node_command(&self, lost: &NodeId, new: &NodeId) -> Fix {
+        let mut flags = vec![format!("--node-id={new}")];
+        let address = self.address_of(lost);
+        if is_local(address) {
+            flags.push("--port=<a free port>".to_owned());
+        } else {
+            flags.push(format!("--port={}", port_of(address)));
+            flags.push("--bind=<its address>".to_owned());
+        }
+        flags.push("--data-dir=<an empty directory>".to_owned());
+        let is_inherited = |flag: &String| {
+            let name = flag.trim_start_matches('\'').split('=').next();
+            !name.is_some_and(|name| OWN_FLAGS.contains(&name))
+        };
+        flags.extend(self.flags_of(lost).into_iter().filter(is_inherited));
+        flags.extend((new != lost).then(|| "--join=manual".to_owned()));
+        let (flags, seed) = (flags.join(" "), self.seed_for(lost));
+        Fix::Shell(format!("ringd {flags} --seed-node={seed}"))
     }
 
     /// The address of a seed for `id`, which must be in its cluster: a serving node that answers, else one
@@ -129,13 +186,18 @@ impl Case<'_> {
         if let Some(unit) = &process.unit {
             return Fix::Shell(format!("systemctl start {}", shell_word(unit)));
         }
-        let flags = match &process.start_flags[..] {
-            [] => self.guessed_flags(id),
-            reported => reported.iter().map(|flag| shell_word(flag)).collect(),
-        };
+        let flags = self.flags_of(id);
         let ringd = shell_word(process.program.as_deref().unwrap_or("ringd"));
         let (flags, seed) = (flags.join(" "), self.seed_for(id));
         Fix::Shell(format!("{ringd} {flags} --seed-node={seed}"))
+    }
+
+    /// The flags of the last process of `id`, quoted for a shell.
+    fn flags_of(&self, id: &NodeId) -> Vec<String> {
+        match &self.process_of(id).unwrap_or_default().start_flags[..] {
+            [] => self.guessed_flags(id),
+            reported => reported.iter().map(|flag| shell_word(flag)).collect(),
+        }
     }
 
     /// For a node that never answered: flags derived from its address and from the other nodes.

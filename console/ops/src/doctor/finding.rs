@@ -28,7 +28,7 @@ pub struct Finding {
 impl Finding {
     /// The first group of suggested commands; the later ones are alternatives.
     pub fn commands(&self) -> Vec<String> {
-        let steps = self.fix.iter().map(Fix::command);
+        let steps = self.proposed().map(Fix::command);
         let first = steps.skip_while(Option::is_none);
         first.map_while(|command| command).collect()
     }
@@ -44,7 +44,13 @@ impl Finding {
 
     /// The suggested commands of the console itself, in order.
     pub fn operations(&self) -> impl Iterator<Item = &Operation> {
-        self.fix.iter().filter_map(Fix::operation)
+        self.proposed().filter_map(Fix::operation)
+    }
+
+    /// The steps before the [last resort](Fix::LastResort).
+    pub fn proposed(&self) -> impl Iterator<Item = &Fix> {
+        let steps = self.fix.iter();
+        steps.take_while(|step| !matches!(step, Fix::LastResort(_)))
     }
 
     pub(super) fn new(severity: Severity, code: Code, title: impl Into<String>) -> Self {

@@ -16,6 +16,8 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fix {
     Advice(String),
+    /// Advice that opens the last resort. The steps after it are shown, but never proposed.
+    LastResort(String),
     /// A command of another program.
     Shell(String),
     /// A command of the console.
@@ -34,7 +36,7 @@ impl Fix {
     /// The command line; `None` for advice.
     pub fn command(&self) -> Option<String> {
         match self {
-            Self::Advice(_) => None,
+            Self::Advice(_) | Self::LastResort(_) => None,
             Self::Shell(command) => Some(command.clone()),
             Self::Run(operation, connection) => Some(operation.command_line(connection)),
         }
@@ -43,7 +45,7 @@ impl Fix {
     pub fn operation(&self) -> Option<&Operation> {
         match self {
             Self::Run(operation, _) => Some(operation),
-            Self::Advice(_) | Self::Shell(_) => None,
+            Self::Advice(_) | Self::LastResort(_) | Self::Shell(_) => None,
         }
     }
 }
@@ -51,7 +53,7 @@ impl Fix {
 impl fmt::Display for Fix {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
-            Self::Advice(text) => f.write_str(text),
+            Self::Advice(text) | Self::LastResort(text) => f.write_str(text),
             Self::Shell(command) => write!(f, "$ {command}"),
             Self::Run(operation, via) => write!(f, "$ {}", operation.command_line(via)),
         }
@@ -78,6 +80,7 @@ pub enum Operation {
     Repair,
     AcceptLoss(NodeId),
     CleanRestart,
+    RollingRestart,
     RestartOutdated,
     FinishRestart,
     AbortRestart,
@@ -101,17 +104,17 @@ pub enum Operation {
 
 impl Operation {
     fn command_line(&self, Connection { endpoint, access }: &Connection) -> String {
+        // a CA file implies TLS
+        let needs_scheme = access.https && access.ca_file.is_none();
+        let scheme = if needs_scheme { "https://" } else { "" };
         let mut words = vec!["ringmaster".to_owned()];
-        words.extend(self.arguments());
+        words.extend(self.arguments(scheme));
         let endpoints = match self {
             Self::OpenDashboard(all) | Self::Diagnose(all) => Some(all.join(",")),
             Self::ReadCanary(one) => Some(one.clone()),
             Self::Merge { .. } => None,
             _ => endpoint.clone(),
         };
-        // a CA file implies TLS
-        let needs_scheme = access.https && access.ca_file.is_none();
-        let scheme = if needs_scheme { "https://" } else { "" };
         words.extend(endpoints.map(|at| format!("--endpoint {scheme}{at}")));
         let (ca_file, token_file) = access_files(access);
         words.extend(ca_file.map(|file| format!("--ca-file {file}")));
@@ -123,7 +126,7 @@ impl Operation {
     }
 
     /// The verb with its own arguments; the dashboard has none.
-    fn arguments(&self) -> Option<String> {
+    fn arguments(&self, scheme: &str) -> Option<String> {
         let list = |ids: &[NodeId]| ids.iter().map(NodeId::as_str).collect::<Vec<_>>().join(" ");
         Some(match self {
             Self::OpenDashboard(_) => return None,
@@ -134,6 +137,7 @@ impl Operation {
             Self::Repair => "repair".to_owned(),
             Self::AcceptLoss(node) => format!("refill {node} --accept-loss"),
             Self::CleanRestart => "restart --clean".to_owned(),
+            Self::RollingRestart => "restart --rolling".to_owned(),
             Self::RestartOutdated => "restart --rolling --outdated".to_owned(),
             Self::FinishRestart => "restart --finish".to_owned(),
             Self::AbortRestart => "restart --abort".to_owned(),
@@ -147,7 +151,7 @@ impl Operation {
             Self::CancelChange => "ring plan cancel".to_owned(),
             Self::Merge { losing, into } => {
                 let (losing, into) = (losing.join(","), into.join(","));
-                format!("adopt --endpoints {losing} --into {into}")
+                format!("adopt --endpoints {scheme}{losing} --into {scheme}{into}")
             }
         })
     }

@@ -131,7 +131,8 @@ fn local_health(case: &Case) -> Option<Finding> {
         .advise(format!("On the machine of {worst}:"))
         .shell("top -b -n 1 | head -20")
         .shell("nstat -az UdpRcvbufErrors UdpInErrors")
-        .step(case.curl(&["-s"], &target));
+        .step(case.curl(&["-s"], &target))
+        .advise("Take other load off that machine, or move the node to another one.");
     Some(finding.since(newest.map(|e| e.time)))
 }
 

@@ -6,8 +6,10 @@ use jiff::Timestamp;
 use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
 use super::{
+    access_rules::{ADD_THE_TOKEN, is_token_refusal},
     case::{Case, waiting_line},
     code::Code,
+    commands::SET_THE_CLOCK,
     finding::Finding,
     fix::{Fix, Operation},
 };
@@ -89,7 +91,7 @@ fn fallback(case: &Case) -> Finding {
         .step(case.curl(&["-i"], &format!("{at}/ws")))
         .advise(
             "The expected answer is 426 UPGRADE_REQUIRED; anything else comes from a proxy in \
-             between.",
+             between. Let it forward WebSocket upgrades, or connect to a node directly.",
         )
         .since(state_since(case))
 }
@@ -98,7 +100,12 @@ fn disconnected(case: &Case) -> Finding {
     let endpoints = &case.link.endpoints;
     let first = endpoints.first().map_or("localhost:8081", |e| &e.address);
     let mut fix = vec![case.curl_status(first)];
-    let (title, known) = if case.link.last_data_ms.is_none() {
+    let mut errors = endpoints.iter().filter_map(|e| e.last_error.as_deref());
+    let (title, known) = if errors.any(is_token_refusal) {
+        fix = vec![Fix::advice(ADD_THE_TOKEN)];
+        let known = "A node that refuses the token runs: do not start it again.";
+        ("No node accepts the token of this console", known)
+    } else if case.link.last_data_ms.is_none() {
         fix.push(Fix::advice(
             "Check the address, or connect to another node:",
         ));
@@ -144,5 +151,6 @@ fn clock_skew(case: &Case) -> Option<Finding> {
             )
             .shell("timedatectl status")
             .shell("chronyc tracking")
+            .advise(SET_THE_CLOCK)
     })
 }

@@ -10,10 +10,12 @@ use ringmaster_shared::{
 };
 
 use super::{
+    access_rules::{ADD_THE_TOKEN, is_token_refusal},
     case::{CONVERGENCE_MS, Case, waiting_line},
     code::Code,
+    commands::SET_THE_CLOCK,
     finding::{Finding, has_code},
-    fix::Operation,
+    fix::{Fix, Operation},
     quorum_rules::replace_quorum_finding,
 };
 use crate::{
@@ -21,11 +23,6 @@ use crate::{
     format,
     link::LinkState,
 };
-
-/// A member that has been dead for this long may be lost: the fix then offers to remove it.
-const LONG_GONE_MS: u64 = 600_000;
-
-const START_AGAIN: &str = "On its machine, start it again with any seed:";
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(
@@ -60,8 +57,14 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         .evidence([format!("{id}: joining, total_members 1")])
         .evidence([format!("waiting for: {waiting}")])
         .step(case.curl(&[], &format!("{}/gossip/status", case.seed_for(id))))
-        .advise("Or stop it (Ctrl+C) and start it with that seed:")
-        .step(case.start_command(id));
+        .steps(if is_service(case, id) {
+            let advice = "Or name that seed in its settings, and restart its service.";
+            vec![Fix::advice(advice)]
+        } else {
+            let advice = "Or stop it (Ctrl+C) and start it with that seed:";
+            vec![Fix::advice(advice), case.start_command(id)]
+        })
+        .advise("If a seed refuses it, look up the code under Node does not join in the runbook.");
     Some(finding.since(status.node.start_time))
 }
 
@@ -97,6 +100,18 @@ fn members_down(case: &Case, found: &mut Vec<Finding>) {
     }
 }
 
+fn is_service(case: &Case, id: &NodeId) -> bool {
+    case.process_of(id).is_some_and(|p| p.unit.is_some())
+}
+
+fn start_again(case: &Case, id: &NodeId) -> &'static str {
+    if is_service(case, id) {
+        "Start its service:"
+    } else {
+        "On its machine, start it again with any seed:"
+    }
+}
+
 /// As the node itself reports it now.
 fn lifecycle_of(case: &Case, id: &NodeId) -> Option<Lifecycle> {
     case.answer_of(id).map(|own| own.node.lifecycle)
@@ -117,7 +132,7 @@ fn dead_outside_ring(case: &Case, m: &MemberInfo) -> Finding {
              others need, and misses no writes.",
         )
         .evidence(reason_line(m))
-        .steps(case.start_advice(START_AGAIN, [id]))
+        .steps(case.start_advice(start_again(case, id), [id]))
         .advise("Or do nothing: the members forget it an hour after it ended.")
 }
 
@@ -138,14 +153,15 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         MemberStatus::Stopped => {
             let title = match lifecycle_of(case, id) {
                 Some(Lifecycle::Joining) => format!("{id} is starting again; {quorum}"),
-                _ => format!("{id} was stopped on purpose; {quorum}"),
+                _ => format!("{id} is stopped; {quorum}"),
             };
             Finding::warning(Code::MemberStopped, title)
                 .explain(
-                    "It announced its shutdown and is expected back. Its partitions have one \
-                     replica fewer; the writes that it misses are kept as hints.",
+                    "It announced its shutdown, for a stop or a restart, and has not returned. Its \
+                     partitions have one replica fewer; the writes that it misses are kept as \
+                     hints.",
                 )
-                .steps(case.start_advice(START_AGAIN, [id]))
+                .steps(case.start_advice(start_again(case, id), [id]))
         }
         _ => dead(case, m, quorum),
     };
@@ -157,6 +173,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let hints: u64 = hints
         .filter_map(|(_, s)| s.storage.hints_owed.get(id))
         .sum();
+    let finding = finding.steps(case.way_out([id]));
     finding.evidence([seen]).evidence(reason_line(m)).evidence(
         (hints > 0).then(|| format!("{} pending for it", format::plural(hints as usize, "hint"))),
     )
@@ -165,8 +182,8 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
 fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let id = &m.node_id;
     let finding = Finding::warning(Code::MemberDead, format!("{id} is dead; {quorum}"))
-        .steps(case.start_advice(START_AGAIN, [id]));
-    let finding = match case.hung_process(id) {
+        .steps(case.start_advice(start_again(case, id), [id]));
+    match case.hung_process(id) {
         Some(pid) => finding.explain(format!(
             "No connection to it is refused, so its machine is unreachable, or its process {pid} \
              exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
@@ -177,13 +194,7 @@ fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
              have one replica fewer, and the writes that it misses are kept as hints. Once \
              started, it catches up by itself.",
         ),
-    };
-    if case.advice_if_running(id).is_some() || case.ms_since(m.status_since) <= LONG_GONE_MS {
-        return finding;
     }
-    finding
-        .advise("Or, if it will not come back, let the others take over its partitions:")
-        .step(case.run(Operation::Remove(id.clone())))
 }
 
 /// One finding for all nodes in standby, because they share the cause.
@@ -224,14 +235,33 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
     if !is_alive || case.is_in_cut(id) || case.is_unstable(id) {
         return None;
     }
-    let title = format!("{id} does not answer this console; the members consider it alive");
-    let finding = Finding::warning(Code::NodeUnreachable, title)
+    let of = |title: String| Finding::warning(Code::NodeUnreachable, title);
+    let finding = if is_token_refusal(&error.message) {
+        of(format!("{id} refuses the token of this console"))
+            .explain(
+                "Other nodes accept it, so the tokens files differ. The console can neither \
+                 examine this node nor give it orders.",
+            )
+            .advise(ADD_THE_TOKEN)
+    } else if error.message.starts_with("its certificate") {
+        of(format!("This console refuses the certificate of {id}"))
+            .explain("The node runs, but clients with the same CA and address refuse it, too.")
+            .advise(
+                "Give the node a valid certificate for this address (`ringmaster cert create`), or \
+                 add its CA to the console's CA file.",
+            )
+    } else {
+        of(format!(
+            "{id} does not answer this console; the members consider it alive"
+        ))
         .explain(
             "If it has just ended, they mark it dead within seconds. Otherwise its advertised \
-             address may not work from here, or a firewall blocks this machine.",
+                 address may not work from here, or a firewall blocks this machine.",
         )
-        .evidence([format!("{}: {}", node.address, error.message)]);
-    Some(finding.step(case.curl_status(&node.address)))
+        .step(case.curl_status(&node.address))
+        .advise("If it stays, open its port for this machine, or correct its --advertise.")
+    };
+    Some(finding.evidence([format!("{}: {}", node.address, error.message)]))
 }
 
 /// A node that an operator has drained.
@@ -265,9 +295,23 @@ fn recovering(case: &Case, found: &mut Vec<Finding>) {
                  its partitions have one replica fewer.",
             )
             .evidence(waits.map(|what| waiting_line(id, what)))
-            .advise("Wait. It copies its data from the other replicas by itself.");
+            .steps(recovery_steps(case, id, waits));
         found.push(finding.since(member.status_since));
     }
+}
+
+fn recovery_steps(case: &Case, id: &NodeId, waits: Option<&String>) -> Vec<Fix> {
+    if waits.is_some_and(|what| what.starts_with("its clock")) {
+        let status = Fix::shell("timedatectl status");
+        return vec![case.on_machine(id, ":"), status, Fix::advice(SET_THE_CLOCK)];
+    }
+    let mut down = case.unavailable(case.ring_members());
+    down.retain(|other| case.advice_if_running(other).is_none());
+    let wait = "Wait. It copies its data from the other replicas by itself.";
+    let how = "It may need the data of the members that are down; start them:";
+    let mut steps = vec![Fix::advice(wait)];
+    steps.extend(case.start_or_replace(how, &down));
+    steps
 }
 
 /// Nodes whose clocks differ from those of the others, whichever this console is connected to.
@@ -294,6 +338,7 @@ fn clocks(case: &Case) -> Option<Finding> {
         .evidence(events.iter().map(|e| e.message.clone()))
         .steps(wrong.first().map(|id| case.on_machine(id, ":")))
         .shell("timedatectl status")
-        .shell("chronyc tracking");
+        .shell("chronyc tracking")
+        .advise(SET_THE_CLOCK);
     Some(finding.since(events.first().map(|e| e.time)))
 }

@@ -22,7 +22,8 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         let target = format!("{}/api/v1/status | jq .cluster.problems", node.address);
         let finding = Finding::new(problem.severity, Code::Reported, title)
             .explain(explanation)
-            .step(case.curl(&["-s"], &target));
+            .step(case.curl(&["-s"], &target))
+            .advise("Look up the code in the API reference of that node's release.");
         found.push(finding.since(problem.since));
     }
 }

@@ -6,7 +6,7 @@ use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{cluster::restart::LEASE_SECONDS, format};
 
 /// Findings about nodes that are down or have just started.
-const CAUSED_BY_RESTART: [Code; 13] = [
+const CAUSED_BY_RESTART: [Code; 14] = [
     Code::ConsoleSeesOne,
     Code::EpochsDiffer,
     Code::InconsistentViews,
@@ -18,6 +18,7 @@ const CAUSED_BY_RESTART: [Code; 13] = [
     Code::NodeWontJoin,
     Code::QuorumLost,
     Code::Reported,
+    Code::SettingsDiffer,
     Code::SplitBrain,
     Code::ViewsConverging,
 ];

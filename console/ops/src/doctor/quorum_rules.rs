@@ -52,10 +52,7 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     }
     fix.extend(case.start_advice("", missing.iter().copied()));
     let members = || missing.iter().filter_map(|id| case.cluster.member(id));
-    if members().all(|m| m.status == MemberStatus::Dead) {
-        let advice = "Only if their disks are lost for good, see Most nodes lost in the runbook.";
-        fix.push(Fix::advice(advice));
-    }
+    fix.extend(case.way_out(missing.iter().copied()));
     let (which, others) = match counts.quorum {
         0 => ("any partition", ""),
         _ => ("these partitions", " The other partitions work."),
@@ -113,6 +110,7 @@ fn write_quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
         .evidence([format!("read-only: {full}")])
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
         .advise(format!("Free space on the disks of {full}."))
-        .steps(case.start_advice("Or start the missing replicas:", missing.iter().copied()));
+        .steps(case.start_advice("Or start the missing replicas:", missing.iter().copied()))
+        .steps(case.way_out(missing.iter().copied()));
     Some(finding)
 }

@@ -51,7 +51,7 @@ fn stalled(case: &Case) -> Option<Finding> {
     };
     let down = BTreeSet::from_iter(case.unavailable(case.ring_members()));
     let how = "Start the unreachable nodes; the ring change resumes automatically:";
-    let mut fix = case.start_advice(how, down.into_iter().take(STARTS_MAX));
+    let mut fix = case.start_advice(how, down.iter().copied().take(STARTS_MAX));
     if under_way.is_some() {
         let advice = "Or cancel it; the ring stays as it was (shows the plan first):";
         fix.extend([Fix::advice(advice), case.run(Operation::CancelChange)]);
@@ -64,6 +64,7 @@ fn stalled(case: &Case) -> Option<Finding> {
              that no write is lost between two epochs. Reads and writes continue as before.",
         )
         .evidence(events.iter().map(|e| e.message.clone()));
+    fix.extend(case.way_out(down));
     Some(finding.steps(fix).since(oldest.time))
 }
 

@@ -73,6 +73,7 @@ fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
         .step(case.disk_command(id))
         .advise("then stop the node (Ctrl+C) and start it again:")
         .step(case.start_command(id))
+        .advise("If the disk is broken, start it with an empty data directory on another one.")
         .since(event.time)
 }
 
@@ -128,7 +129,8 @@ fn slow_disk(case: &Case, id: &NodeId) -> Option<Finding> {
         )
         .evidence([format!("syncs of the others take {usual_ms} ms")])
         .step(case.on_machine(id, ", look for other programs that use the disk:"));
-    Some(finding.shell("iostat -x 1 3"))
+    let replace = "If the disk is failing, move the node to another one, or replace the node.";
+    Some(finding.shell("iostat -x 1 3").advise(replace))
 }
 
 /// Hints or dirty partitions that one node has for another.
@@ -170,7 +172,7 @@ fn hints(case: &Case) -> Option<Finding> {
     let targets = targets(&pending);
     let (total, names) = (format::count(total), format::names(&targets));
     let how = "Start the node; its hints are delivered automatically:";
-    let mut fix = case.start_advice(how, case.unavailable(targets));
+    let mut fix = case.start_or_replace(how, &case.unavailable(targets));
     if fix.is_empty() {
         let advice = "They are being delivered; the number should fall within minutes.";
         fix.push(Fix::advice(advice));
@@ -224,7 +226,7 @@ fn dirty_partitions(case: &Case) -> Option<Finding> {
     let targets = targets(&dirty);
     let names = format::names(&targets);
     let how = "Start the node; the comparison starts automatically:";
-    let mut fix = case.start_advice(how, case.unavailable(targets));
+    let mut fix = case.start_or_replace(how, &case.unavailable(targets));
     let severity = if fix.is_empty() {
         let advice = "They are being compared; the number should fall within minutes.";
         fix.push(Fix::advice(advice));
@@ -267,13 +269,7 @@ fn tombstones(case: &Case) -> Option<Finding> {
         let advice = "It is running; comparing the replicas usually resolves this:";
         fix.extend([Fix::advice(advice), case.run(Operation::Repair)]);
     }
-    if let Some(&down) = away.iter().find(|id| case.advice_if_running(id).is_none()) {
-        let advice = "Or, if it will not come back, remove it from the ring:";
-        fix.extend([
-            Fix::advice(advice),
-            case.run(Operation::Remove(down.clone())),
-        ]);
-    }
+    fix.extend(case.way_out(away));
     let title = format!("Tombstones cannot be dropped: {names} does not confirm");
     let finding = Finding::warning(Code::TombstonesBlocked, title)
         .explain(
@@ -315,13 +311,14 @@ fn blocked_recovery(case: &Case, found: &mut Vec<Finding>) {
              lost, and only you can accept that."
         ))
         .evidence([report.message.clone()])
-        .steps(case.start_advice(how, down))
+        .steps(case.start_advice(how, down.iter().copied()))
         .advise(
             "If the old data directory of one of them still exists, stop that node and start it \
              there.",
         )
         .advise("Otherwise accept the loss on one of them; the others follow:")
-        .step(case.run(Operation::AcceptLoss(first.clone())));
+        .step(case.run(Operation::AcceptLoss(first.clone())))
+        .steps(case.way_out(down));
     found.push(finding.since(blocked.values().map(|event| event.time).min()));
 }
 
@@ -353,9 +350,8 @@ fn overloaded(case: &Case) -> Option<Finding> {
              nodes; if this persists, the cluster is too small.",
         )
         .evidence(events.iter().map(|e| e.message.clone()))
-        .advise(
-            "Compare the nodes' rates and latency on Overview (1): does one get more requests?",
-        );
+        .advise("Compare the nodes' rates and latency on Overview (1): does one get more requests?")
+        .advise("If so, spread the clients over all nodes. Otherwise add a node.");
     Some(finding.since(newest.time))
 }
 

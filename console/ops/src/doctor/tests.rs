@@ -6,6 +6,8 @@ mod commands;
 mod proposals;
 mod split_brain;
 mod troubles;
+mod uniform;
+mod way_out;
 
 use std::ops::Deref;
 
@@ -207,9 +209,9 @@ fn a_node_that_does_not_join() {
     assert_eq!(found.len(), 1, "{found:?}");
     assert_eq!(found[0].code, Code::NodeWontJoin);
     assert!(found[0].evidence[1].contains("localhost:9999 refuses"));
-    let last = found[0].fix.last().expect("a command");
-    assert!(last.contains("--node-id=node-4 --port=8084"), "{last}");
-    assert!(last.ends_with("--seed-node=localhost:8081"), "{last}");
+    let start = &found[0].fix[2];
+    assert!(start.contains("--node-id=node-4 --port=8084"), "{start}");
+    assert!(start.ends_with("--seed-node=localhost:8081"), "{start}");
 }
 
 #[test]

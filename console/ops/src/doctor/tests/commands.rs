@@ -56,7 +56,6 @@ fn a_recovering_node_is_not_to_be_started() {
         "node-2 runs and is recovering: do not start it again."
     );
     assert!(fix[1].starts_with("$ ringd --node-id=node-3"), "{fix:?}");
-    assert_eq!(fix.len(), 2, "its disk is not lost");
 }
 
 /// Two processes must not use one data directory, or one id.
@@ -255,7 +254,7 @@ fn a_new_console_has_the_right_command_too() {
     assert!(remember(None).contains(start));
     let unit = remember(Some("ringd@3.service"));
     assert!(unit.contains("$ systemctl start ringd@3.service"), "{unit}");
-    assert!(!unit.contains("$ ringd"), "{unit}");
+    assert!(!unit.contains(start), "{unit}");
     let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
     node.error = Some(NodeError::new(NO_ANSWER, 0));
     let hangs = findings(&scene)[0].fix.join("\n");
@@ -384,4 +383,81 @@ fn the_advice_for_hints_names_what_holds_them_up() {
     assert!(advice(&scene).starts_with("Free space on the disks of node-3"));
     fixture::cut(&mut scene.cluster, "node-1", "node-3", 40);
     assert!(advice(&scene).contains("network"));
+}
+
+#[test]
+fn a_service_that_does_not_return_has_its_journal_and_settings_checked() {
+    let mut scene = fixture::healthy();
+    status_of(&mut scene, "node-3", MemberStatus::Stopped);
+    change_status(&mut scene, "node-3", |s| {
+        s.node.unit = Some("ringd.service".to_owned());
+        s.node.start_flags = vec!["--config=/etc/ringd/ringd.toml".to_owned()];
+    });
+    let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+    node.error = Some(NodeError::new("connection refused", 0));
+    let stopped = &findings(&scene)[0];
+    assert_eq!(stopped.title, "node-3 is stopped; quorum holds");
+    assert_eq!(stopped.commands(), ["systemctl start ringd.service"]);
+    assert_eq!(
+        stopped.fix[3..5],
+        [
+            "$ journalctl -u ringd.service -n 50",
+            "$ ringd --check --config=/etc/ringd/ringd.toml"
+        ]
+    );
+}
+
+#[test]
+fn a_merge_uses_tls_without_a_ca_file() {
+    let mut scene = fixture::changes::two_clusters();
+    scene.link.access.https = true;
+    let merge = findings(&scene)[0].commands().remove(0);
+    assert!(merge.contains("adopt --endpoints https://"), "{merge}");
+}
+
+#[test]
+fn the_advice_for_an_unreachable_node_follows_the_error() {
+    for (error, advice) in [
+        (
+            "the token is unknown to this node, or has expired",
+            "tokens file",
+        ),
+        ("its certificate is not for db3, but for db4", "cert create"),
+        (NO_ANSWER, "open its port"),
+    ] {
+        let mut scene = fixture::healthy();
+        let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
+        node.error = Some(NodeError::new(error, 0));
+        let found = &findings(&scene)[0];
+        assert_eq!(found.code, Code::NodeUnreachable);
+        assert!(
+            found.fix.last().expect("a step").contains(advice),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn a_console_whose_token_is_refused_starts_no_node() {
+    let mut scene = fixture::disconnected();
+    for endpoint in &mut scene.link.endpoints {
+        endpoint.last_error = Some("answered HTTP 401 instead of the feed".to_owned());
+    }
+    let found = &findings(&scene)[0];
+    assert_eq!(found.title, "No node accepts the token of this console");
+    assert!(found.commands().is_empty(), "{found:?}");
+}
+
+#[test]
+fn waiting_does_not_correct_a_clock() {
+    let mut scene = fixture::healthy();
+    let members = &mut scene.cluster.members.as_mut().expect("members").value;
+    let member = members.cluster_members.get_mut(&id("node-3"));
+    member.expect("a member").lifecycle = Lifecycle::Recovering;
+    change_status(&mut scene, "node-3", |s| {
+        s.node.waiting_for = Some("its clock to be corrected: 2 years".to_owned());
+    });
+    let found = &findings(&scene)[0];
+    assert_eq!(found.code, Code::NodeRecovering);
+    assert_eq!(found.commands(), ["timedatectl status"]);
 }

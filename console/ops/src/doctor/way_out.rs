@@ -1,0 +1,164 @@
+//! The last resort of every finding about members that are down: what to do if they will not come back.
+//!
+//! The steps are those that the cluster accepts in its state. A member that runs or may run gets none.
+
+use std::collections::BTreeSet;
+
+use ringmaster_shared::{
+    id::NodeId,
+    member::Lifecycle,
+    quorum::{partition_counts, quorum_size},
+    topology::Topology,
+};
+
+use super::{
+    case::Case,
+    fix::{Fix, Operation},
+};
+use crate::change::candidates;
+
+impl Case<'_> {
+    /// The steps for those of `ids` that are down. They come last in a finding.
+    pub fn way_out<'i>(&self, ids: impl IntoIterator<Item = &'i NodeId>) -> Vec<Fix> {
+        let is_down = |id: &&NodeId| self.is_in_ring(id) && self.advice_if_running(id).is_none();
+        let named: Vec<&NodeId> = ids.into_iter().filter(is_down).collect();
+        let (Some(ring), Some(first)) = (&self.cluster.topology, named.first()) else {
+            return Vec::new();
+        };
+        let down: Vec<&NodeId> = self.ring_members().filter(is_down).collect();
+        let voters = ring.voters();
+        let voting = voters.iter().filter(|id| !down.contains(id)).count();
+        let has_majority = voting >= ring.voter_majority();
+        if has_majority && self.keeps_quorums_without(ring, &down) {
+            self.replace_or_remove(ring, first, named.len())
+        } else if has_majority || down.len() == 1 {
+            self.rebuild(&down)
+        } else {
+            most_nodes_lost()
+        }
+    }
+
+    /// [`Self::start_advice`], and then the way out.
+    pub fn start_or_replace(&self, how: &str, ids: &[&NodeId]) -> Vec<Fix> {
+        let mut steps = self.start_advice(how, ids.iter().copied());
+        steps.extend(self.way_out(ids.iter().copied()));
+        steps
+    }
+
+    /// A ring change copies each partition from a quorum of replicas that have their data.
+    fn keeps_quorums_without(&self, ring: &Topology, down: &[&NodeId]) -> bool {
+        let is_recovering = |id: &NodeId| {
+            let member = self.cluster.member(id);
+            member.is_some_and(|m| m.lifecycle == Lifecycle::Recovering)
+        };
+        let members = self.ring_members();
+        let sources = members.filter(|id| !down.contains(id) && !is_recovering(id));
+        partition_counts(ring, &sources.cloned().collect()).unavailable == 0
+    }
+
+    fn replace_or_remove(&self, ring: &Topology, id: &NodeId, down: usize) -> Vec<Fix> {
+        let change = ring.transition.as_ref();
+        if down == 1 && change.is_some_and(|change| change.leaving.contains(id)) {
+            let advice = "If it will not come back, let the ring change finish: it takes the node \
+                          out of the ring.";
+            return vec![Fix::LastResort(advice.to_owned())];
+        }
+        let opening = match down {
+            1 => "If it will not come back, replace it".to_owned(),
+            _ => format!("If they will not come back, replace one after the other, first {id}"),
+        };
+        let when = change.map_or("", |_| " once the ring change has ended or is cancelled");
+        let plan = "(shows the plan; --yes applies it):";
+        let waiting = candidates(self.cluster).into_iter().next();
+        let with = waiting.clone().unwrap_or_else(|| self.unused_id());
+        let mut steps = if waiting.is_some() {
+            let advice = format!("{opening}{when}. {with} waits as a candidate {plan}");
+            vec![Fix::LastResort(advice)]
+        } else {
+            vec![
+                Fix::LastResort(format!(
+                    "{opening}{when}. Start a new node{}:",
+                    self.needs()
+                )),
+                self.new_node_command(id, &with),
+                Fix::Advice(format!("Then give it the partitions of {id} {plan}")),
+            ]
+        };
+        let dead = id.clone();
+        steps.extend([
+            self.run(Operation::Replace { dead, with }),
+            Fix::Advice(removal(ring, id)),
+            self.run(Operation::Remove(id.clone())),
+        ]);
+        steps
+    }
+
+    /// Without a quorum the ring cannot change, but a member can start again without its data.
+    fn rebuild(&self, down: &[&NodeId]) -> Vec<Fix> {
+        let (they, each) = match down {
+            [_] => ("it", "a new node under its ID"),
+            _ => ("they", "new nodes under their IDs"),
+        };
+        let mut steps = vec![Fix::LastResort(format!(
+            "If {they} will not come back, start {each}{}. Writes that no other replica has are \
+             lost:",
+            self.needs()
+        ))];
+        for id in down {
+            steps.push(self.new_node_command(id, id));
+        }
+        steps.push(Fix::advice(
+            "Then ask the doctor again: recovery may wait until you accept that loss.",
+        ));
+        steps
+    }
+
+    /// What a new node needs beside its flags.
+    fn needs(&self) -> &'static str {
+        let mut access = self.answering().filter_map(|(_, s)| s.access.as_ref());
+        if access.any(|access| access.tls) {
+            ", with a certificate, the tokens and the keyring"
+        } else {
+            ""
+        }
+    }
+
+    /// The first of `node-4`, `node-5`, .. that the cluster does not know.
+    fn unused_id(&self) -> NodeId {
+        let listed = self.members().map(|member| &member.node_id);
+        let used: BTreeSet<&NodeId> = listed.chain(self.ring_members()).collect();
+        let numbers = used.len() + 1..=2 * used.len() + 1;
+        let mut ids = numbers.filter_map(|n| NodeId::new(&format!("node-{n}")).ok());
+        let unused = ids.find(|id| !used.contains(id));
+        unused.expect("there are more numbers than nodes")
+    }
+}
+
+/// The advice before `remove`, with its cost.
+fn removal(ring: &Topology, id: &NodeId) -> String {
+    let (wanted, left) = (
+        usize::from(ring.replication_factor),
+        ring.settled_members().count().saturating_sub(1),
+    );
+    if left >= wanted {
+        return format!("Or remove {id}; the other members take over its partitions:");
+    }
+    let cost = if quorum_size(wanted, left) >= left {
+        ", and one more failure stops reads and writes"
+    } else {
+        ""
+    };
+    format!("Or remove {id}. Each key then has only {left} of {wanted} copies{cost}:")
+}
+
+fn most_nodes_lost() -> Vec<Fix> {
+    let opening = "If they will not come back, no ring change can replace or remove them: it needs \
+                   a majority. Start as many as you can.";
+    vec![
+        Fix::LastResort(opening.to_owned()),
+        Fix::advice(
+            "If that restores no quorum, stop the remaining nodes and save their data directories. \
+             Then follow Most nodes lost in the runbook (docs/operations/runbook.md).",
+        ),
+    ]
+}
