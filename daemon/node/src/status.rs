@@ -1,6 +1,7 @@
 //! What a node reports about itself and its cluster: views, problems and metrics.
 
 pub(crate) mod announce;
+pub(crate) mod backlog;
 pub mod health;
 pub mod metrics;
 pub mod paths;

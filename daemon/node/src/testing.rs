@@ -79,6 +79,7 @@ pub fn look(topology: Option<Topology>, members: Option<Vec<MemberView>>) -> Nod
         pauses: None,
         processes: Arc::default(),
         refused_per_s: 0,
+        failures: None,
         program_replaced: false,
         restart_missed: false,
         access: AccessSnapshot::default(),

@@ -262,6 +262,8 @@ pub struct RepairStatus {
     pub tombstones_wait_for: Vec<NodeId>,
     /// Tombstones that were old enough for removal at the last check, but are still needed.
     pub tombstones_waiting: u64,
+    /// More tombstones are due than this node collects at once.
+    pub is_collector_behind: bool,
     pub traffic: Traffic,
     /// Why re-replication of lost data waits for an operator's decision, if it does.
     pub refill_blocked: Option<String>,
@@ -432,6 +434,7 @@ impl Coordinator {
             dirty: dirty.map(|(id, p)| (id, p.len() as u64)).collect(),
             tombstones_wait_for,
             tombstones_waiting,
+            is_collector_behind: self.tombstones.is_behind(),
             traffic: self.inner.ctx.client.meter.read(),
             refill_blocked: stuck.map(|stuck| stuck.sentence(self.inner.ctx.me())),
             copying: self.scans.progress(),

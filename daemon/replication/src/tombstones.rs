@@ -50,17 +50,29 @@ const ROWS_A_ROUND: usize = 20_000;
 const KEYS_A_CHECK: usize = 256;
 /// Minimum time between comparisons requested for members that hold another version.
 const NUDGE_EVERY: Duration = Duration::from_secs(5);
+/// Grace periods for which a full check shows that the collector is behind. The last check of a pass through a
+/// partition is not full, so this covers two of them.
+const BEHIND_FOR: u32 = 4;
 
 /// What the worker waits for. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Collector {
     waiting: Arc<Mutex<(Vec<NodeId>, u64)>>,
+    /// When a partition last had as many due tombstones as a check takes.
+    full: Arc<Mutex<Option<Instant>>>,
+    grace: Duration,
 }
 
 impl Collector {
     /// The members that block collection, and the number of blocked tombstones.
     pub fn waiting(&self) -> (Vec<NodeId>, u64) {
         self.waiting.lock().clone()
+    }
+
+    /// Whether it has lately found more due tombstones than it collects at once.
+    pub fn is_behind(&self) -> bool {
+        let full = *self.full.lock();
+        full.is_some_and(|at| at.elapsed() < self.grace.saturating_mul(BEHIND_FOR))
     }
 
     fn set_waiting(&self, waiting: (Vec<NodeId>, u64)) {
@@ -70,7 +82,10 @@ impl Collector {
 
 /// Starts the worker; it ends with the stop token.
 pub fn start(ctx: Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
-    let collector = Collector::default();
+    let collector = Collector {
+        grace: ctx.settings.tombstone_grace,
+        ..Collector::default()
+    };
     let mut worker = Worker {
         book: CheckedTombstones::new(ctx.settings.grace_ms()),
         shown: collector.clone(),
@@ -195,6 +210,9 @@ impl Worker {
             }
             if let Some(next) = page.next {
                 self.position.after.insert(partition, next);
+            }
+            if page.found.len() >= KEYS_A_CHECK {
+                *self.shown.full.lock() = Some(Instant::now());
             }
             if !page.found.is_empty() {
                 found.push((partition, page.found));

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use super::{
     announce::update_place,
+    backlog,
     health::{QuorumChange, QuorumSummary, QuorumWatch},
     view::{Views, same_members, same_status},
     wrong_clock,
@@ -92,6 +93,7 @@ impl Poller {
             if let Some(running) = stage.running() {
                 running.gossip.set_load(load);
                 self.check_clock(running);
+                backlog::sample(&self.node);
             }
         }
         if read || self.built.is_none_or(|at| is_due(at, IDLE_BUILD_INTERVAL)) {

@@ -16,8 +16,9 @@ use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
         health::{
-            ClusterStatus, CopyProgress, GossipHealth, NodeStatus, Pauses, ProcessInfo,
-            ReplicationStatus, StatusResponse, StorageStatus, UnreachedMember,
+            ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, Pauses,
+            ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
+            UnreachedMember,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -87,6 +88,7 @@ pub struct StoreSnapshot {
     pub poisoned: Option<String>,
     pub dirty: BTreeMap<NodeId, u64>,
     pub tombstones_wait_for: Vec<NodeId>,
+    pub stalled: Vec<StalledBacklog>,
 }
 
 /// Everything the views are built from, at one moment.
@@ -116,6 +118,7 @@ pub struct NodeSnapshot {
     /// The last known processes of the other members.
     pub processes: Arc<BTreeMap<NodeId, ProcessInfo>>,
     pub refused_per_s: u32,
+    pub failures: Option<FailedRequests>,
     pub program_replaced: bool,
     /// A rolling restart ended before it came to this process.
     pub restart_missed: bool,
@@ -355,7 +358,7 @@ fn storage_status(store: &StoreSnapshot) -> StorageStatus {
         sync_us: store.stats.recent_sync_us,
         dirty_partitions: store.dirty.clone(),
         tombstones_wait_for: store.tombstones_wait_for.clone(),
-        stalled: Vec::new(),
+        stalled: store.stalled.clone(),
     }
 }
 
@@ -377,7 +380,7 @@ fn replication(facts: &NodeFacts, look: &NodeSnapshot) -> ReplicationStatus {
         partitions: PartitionCounts::default(),
         copying: look.copying,
         refused_per_s: look.refused_per_s,
-        failures: None,
+        failures: look.failures.clone(),
         replica_latency_us: BTreeMap::new(),
         replica_fastest_us: BTreeMap::new(),
     }

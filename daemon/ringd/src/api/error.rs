@@ -38,6 +38,7 @@ struct Inner {
     close: bool,
     /// Admission control refused the request.
     overloaded: bool,
+    for_forwarder: bool,
 }
 
 impl ApiError {
@@ -51,6 +52,7 @@ impl ApiError {
             headers: Vec::new(),
             close: false,
             overloaded: false,
+            for_forwarder: false,
         }))
     }
 
@@ -93,6 +95,17 @@ impl ApiError {
 
     pub fn is_overloaded(&self) -> bool {
         self.0.overloaded
+    }
+
+    /// The node that forwarded the request gets this error, and tries another node.
+    #[must_use]
+    pub fn for_forwarder(mut self) -> Self {
+        self.0.for_forwarder = true;
+        self
+    }
+
+    pub fn reaches_client(&self) -> bool {
+        !self.0.for_forwarder
     }
 
     /// Adds to the details.

@@ -24,7 +24,7 @@ use axum::{
 };
 use bytes::Bytes;
 use rand::seq::SliceRandom;
-use ringd_base::{backoff::Backoff, identity::RememberedMember, time::unix_ms};
+use ringd_base::{backoff::Backoff, identity::RememberedMember};
 use ringd_gossip::MemberView;
 use ringd_node::Node;
 use ringd_rpc::{frames::MemberState, peers::handshake::Hello};
@@ -100,7 +100,11 @@ impl Forwarder {
     }
 
     pub fn is_needed(&self, route: &str) -> bool {
-        !serves(&self.state.node) && self.routes.contains(route)
+        !serves(&self.state.node) && self.is_for_keys(route)
+    }
+
+    pub fn is_for_keys(&self, route: &str) -> bool {
+        self.routes.contains(route)
     }
 
     /// Answers through another node, or through `next` once this node serves.
@@ -108,11 +112,7 @@ impl Forwarder {
         match forward_or_wait(&self.state, request).await {
             Ok(Forwarded::Answered(answer)) => answer,
             Ok(Forwarded::Here(request)) => next.run(request).await,
-            Err(refusal) => {
-                let rates = &self.state.node.metrics.rates;
-                rates.refuse(unix_ms() / 1000);
-                refusal.into_response()
-            }
+            Err(refusal) => refusal.into_response(),
         }
     }
 }
@@ -159,6 +159,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
                 let request = Request::from_parts(parts, Body::from(body));
                 return Ok(Forwarded::Here(request));
             }
+            Course::Refuse if forwarded => return Err(not_serving(node).for_forwarder()),
             Course::Refuse => return Err(not_serving(node)),
             Course::Forward => {
                 if let Some(answer) = forward(state, &targets, &parts, &body).await? {

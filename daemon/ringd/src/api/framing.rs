@@ -15,6 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::FutureExt;
+use ringd_base::time::unix_ms;
 use ringd_node::status::metrics::Metrics;
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, HEADER_RING_EPOCH},
@@ -105,12 +106,19 @@ async fn around(State(frame): State<Arc<Frame>>, mut request: Request, next: Nex
             ErrorCode::Internal,
             format!("a bug in ringd; its log says more about request {request_id}"),
         )
-        .render(request_id)
+        .into_response()
     });
-    let overloaded = response
-        .extensions()
-        .get()
-        .is_some_and(ApiError::is_overloaded);
+    let error = response.extensions().get::<ApiError>();
+    let overloaded = error.is_some_and(ApiError::is_overloaded);
+    // a response that this node only passes on has no `ApiError`: its coordinator has counted it
+    if let Some(error) = error.filter(|error| error.reaches_client())
+        && frame
+            .forwarder
+            .as_ref()
+            .is_some_and(|f| f.is_for_keys(route))
+    {
+        frame.metrics.rates.record_error(unix_ms(), error.code());
+    }
     let mut response = in_one_format(response, request_id);
     let headers = response.headers_mut();
     headers.insert(REQUEST_ID, id.clone());

@@ -97,7 +97,7 @@ impl Server {
         let connections = TaskTracker::new();
         let acceptor = Acceptor {
             router,
-            places: ConnectionSlots::new(limits.clients, limits.newcomers),
+            places: ConnectionSlots::new(limits.clients, limits.newcomers, parts.metrics.clone()),
             header_timeout: limits.header_timeout,
             metrics: parts.metrics.clone(),
             tls: parts.tls,

@@ -1,13 +1,17 @@
 //! Requests per second and their 99th percentile over the last ten seconds. Requests that failed count apart, as
-//! some end at once and others by their timeout.
+//! some end at once and others by their timeout. They are kept for longer, so that rare ones show.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
+use ringd_base::time::timestamp_of_ms;
+use ringmaster_shared::{api::health::FailedRequests, error::ErrorCode};
 
 /// Whole seconds in the window; the current one does not count.
 const WINDOW_S: u64 = 10;
-const SLOTS: usize = WINDOW_S as usize + 1;
+/// Seconds for which a failed request is reported, the current one included.
+const FAILURES_S: u64 = 30;
+const SLOTS: usize = FAILURES_S as usize;
 /// Steps per doubling: an error of at most a fifth.
 const STEPS: u32 = 4;
 const BANDS: usize = 27 * STEPS as usize;
@@ -32,7 +36,9 @@ struct Slot {
     second: u64,
     puts: u32,
     gets: u32,
-    refused: u32,
+    failed: Vec<(ErrorCode, u32)>,
+    /// When the latest of them failed, Unix time.
+    failed_ms: u64,
     bands: [u32; BANDS],
 }
 
@@ -42,7 +48,8 @@ impl Slot {
             second,
             puts: 0,
             gets: 0,
-            refused: 0,
+            failed: Vec::new(),
+            failed_ms: 0,
             bands: [0; BANDS],
         }
     }
@@ -72,9 +79,38 @@ impl Rates {
         });
     }
 
-    /// A request that this node could not carry out.
-    pub fn refuse(&self, now_s: u64) {
-        self.count(now_s, |slot| slot.refused += 1);
+    /// A client request, or one key of a batch, that ended with an error. The client's own errors do not count.
+    pub fn record_error(&self, now_ms: u64, code: ErrorCode) {
+        if code != ErrorCode::TooBusy && code.http_status() < 500 {
+            return;
+        }
+        self.count(now_ms / 1000, |slot| {
+            slot.failed_ms = slot.failed_ms.max(now_ms);
+            match slot.failed.iter_mut().find(|(known, _)| *known == code) {
+                Some((_, count)) => *count += 1,
+                None => slot.failed.push((code, 1)),
+            }
+        });
+    }
+
+    /// `None` if no request has failed lately.
+    pub fn failures(&self, now_s: u64) -> Option<FailedRequests> {
+        let slots = self.slots.lock();
+        let is_recent = |s: &&Slot| s.second <= now_s && s.second + FAILURES_S > now_s;
+        let recent = || slots.iter().filter(is_recent);
+        let failed = || recent().filter(|s| !s.failed.is_empty());
+        let last = timestamp_of_ms(failed().map(|s| s.failed_ms).max()?);
+        let mut by_code = BTreeMap::new();
+        for (code, count) in failed().flat_map(|s| &s.failed) {
+            let name = serde_json::json!(code).as_str().map(str::to_owned);
+            *by_code.entry(name.unwrap_or_default()).or_default() += u64::from(*count);
+        }
+        Some(FailedRequests {
+            by_code,
+            served: recent().map(|s| u64::from(s.puts + s.gets)).sum(),
+            seconds: FAILURES_S,
+            last,
+        })
     }
 
     fn count(&self, now_s: u64, add: impl FnOnce(&mut Slot)) {
@@ -106,7 +142,7 @@ impl Rates {
         Summary {
             puts_per_s: per_second(|s| s.puts),
             gets_per_s: per_second(|s| s.gets),
-            refused_per_s: per_second(|s| s.refused),
+            refused_per_s: per_second(|s| s.failed.iter().map(|(_, count)| count).sum()),
             p99_us: percentile_99(&bands),
         }
     }
@@ -164,7 +200,7 @@ mod tests {
             "the current second does not count"
         );
         for _ in 0..20 {
-            rates.refuse(101);
+            rates.record_error(101_000, ErrorCode::TooBusy);
         }
         let now = rates.summary(102);
         assert_eq!((now.puts_per_s, now.gets_per_s), (3, 1));
@@ -173,6 +209,29 @@ mod tests {
         let later = rates.summary(111);
         assert_eq!((later.puts_per_s, later.gets_per_s), (0, 1));
         assert_eq!(rates.summary(130), Summary::default());
+    }
+
+    #[test]
+    fn a_single_failure_is_reported_at_once_and_for_a_while() {
+        let rates = Rates::default();
+        rates.record(100, Kind::Get, Duration::ZERO);
+        rates.record_error(100_100, ErrorCode::KeyNotFound);
+        rates.record_error(100_200, ErrorCode::RequestTimeout);
+        assert_eq!(rates.failures(100), None, "errors of the client");
+        rates.record_error(100_300, ErrorCode::DeadlineExceeded);
+        assert!(rates.failures(100).is_some());
+        rates.record_error(107_400, ErrorCode::DeadlineExceeded);
+        rates.record_error(107_500, ErrorCode::TooBusy);
+        let counts = [("DEADLINE_EXCEEDED", 2), ("TOO_BUSY", 1)];
+        let want = FailedRequests {
+            by_code: counts.map(|(code, n)| (code.to_owned(), n)).into(),
+            served: 1,
+            seconds: 30,
+            last: timestamp_of_ms(107_500),
+        };
+        assert_eq!(rates.failures(129), Some(want));
+        assert_eq!(rates.failures(136).map(|f| f.served), Some(0));
+        assert_eq!(rates.failures(137), None);
     }
 
     #[test]

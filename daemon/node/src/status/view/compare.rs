@@ -16,6 +16,13 @@ pub fn same_status(a: &StatusResponse, b: &StatusResponse) -> bool {
         // they change with each request
         s.storage.sync_us = None;
         s.replication.refused_per_s = 0;
+        if let Some(failures) = &mut s.replication.failures {
+            failures.by_code.values_mut().for_each(|count| *count = 0);
+            (failures.served, failures.last) = (0, Timestamp::UNIX_EPOCH);
+        }
+        for backlog in &mut s.storage.stalled {
+            (backlog.count, backlog.was, backlog.seconds) = (0, 0, 0);
+        }
         if let Some(procedure) = &mut s.node.procedure {
             procedure.lease_ms = 0;
         }
@@ -42,13 +49,44 @@ pub fn same_members(a: &MembersResponse, b: &MembersResponse) -> bool {
 #[cfg(test)]
 mod tests {
     use ringd_gossip::testing::member_view;
-    use ringmaster_shared::member::{Lifecycle, MemberStatus};
+    use ringmaster_shared::{
+        api::health::{BacklogKind, FailedRequests, StalledBacklog},
+        member::{Lifecycle, MemberStatus},
+    };
 
     use super::*;
     use crate::{
         status::{health::history::HealthHistory, view::build},
         testing::{facts, look},
     };
+
+    #[test]
+    fn failures_and_stalled_backlogs_are_a_change_only_when_they_begin_or_end() {
+        let quiet = build(&facts(), &look(None, None), &mut HealthHistory::default()).status;
+        let failing = |n: u64| {
+            let mut status = quiet.clone();
+            status.replication.failures = Some(FailedRequests {
+                by_code: [("TOO_BUSY".to_owned(), n)].into(),
+                served: n,
+                seconds: 30,
+                last: Timestamp::from_second(n.cast_signed()).expect("valid"),
+            });
+            status
+        };
+        let stalled = |n: u64| {
+            let mut status = quiet.clone();
+            status.storage.stalled.push(StalledBacklog {
+                kind: BacklogKind::Tombstones,
+                node_id: None,
+                count: n,
+                was: n,
+                seconds: n,
+            });
+            status
+        };
+        assert!(same_status(&failing(1), &failing(2)) && !same_status(&quiet, &failing(1)));
+        assert!(same_status(&stalled(1), &stalled(2)) && !same_status(&quiet, &stalled(1)));
+    }
 
     #[test]
     fn time_alone_is_no_change() {

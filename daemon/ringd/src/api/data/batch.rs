@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, stream};
-use ringd_base::large::LARGE_BYTES;
+use ringd_base::{large::LARGE_BYTES, time::unix_ms};
 use ringd_node::{Node, SharedNode, access::tokens::Need};
 use ringd_replication::coordinator::{Condition, WriteRequest};
 use ringmaster_shared::{
@@ -278,7 +278,13 @@ impl<'a> Batch<'a> {
     fn result(&self, key: String, answer: ApiResult<Box<RawValue>>) -> KeyResult {
         let (status, answer) = match answer {
             Ok(answer) => (200, answer),
-            Err(error) => (error.code().http_status(), error.text(self.request_id)),
+            Err(error) => {
+                self.node
+                    .metrics
+                    .rates
+                    .record_error(unix_ms(), error.code());
+                (error.code().http_status(), error.text(self.request_id))
+            }
         };
         KeyResult {
             key,

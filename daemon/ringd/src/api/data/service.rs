@@ -56,10 +56,7 @@ impl<'a> DataService<'a> {
     }
 
     fn enter(&self, bytes: usize) -> ApiResult<AdmissionSlot> {
-        self.node.admission.enter(bytes).map_err(|overloaded| {
-            self.node.metrics.rates.refuse(time::unix_ms() / 1000);
-            overloaded.into()
-        })
+        Ok(self.node.admission.enter(bytes)?)
     }
 
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
@@ -104,13 +101,11 @@ impl<'a> DataService<'a> {
         self.node.config.limits.request_timeout
     }
 
+    /// Failures are counted where they become a response: in `framing`, or for the key of a batch.
     fn count(&self, kind: Kind, began: Instant, error: Option<&ReplicationError>) {
-        let now_s = time::unix_ms() / 1000;
-        let rates = &self.node.metrics.rates;
-        if error.is_some_and(|error| !is_answer(error)) {
-            rates.refuse(now_s);
-        } else {
-            rates.record(now_s, kind, began.elapsed());
+        if error.is_none_or(is_answer) {
+            let rates = &self.node.metrics.rates;
+            rates.record(time::unix_ms() / 1000, kind, began.elapsed());
         }
     }
 

@@ -19,6 +19,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use ringd_base::time::unix_ms;
+use ringd_node::status::metrics::Metrics;
+use ringmaster_shared::error::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +30,7 @@ pub struct ConnectionSlots {
     open: Arc<Semaphore>,
     clients_max: usize,
     taken: Mutex<Taken>,
+    metrics: Arc<Metrics>,
 }
 
 #[derive(Default)]
@@ -52,11 +56,12 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionSlots {
-    pub fn new(clients: usize, newcomers: usize) -> Arc<Self> {
+    pub fn new(clients: usize, newcomers: usize, metrics: Arc<Metrics>) -> Arc<Self> {
         Arc::new(Self {
             open: Arc::new(Semaphore::new(clients + newcomers.max(1))),
             clients_max: clients,
             taken: Mutex::default(),
+            metrics,
         })
     }
 
@@ -104,6 +109,8 @@ impl ConnectionSlot {
         }
         if taken.clients >= self.places.clients_max {
             let Some((_, oldest)) = taken.idle.pop_first() else {
+                let rates = &self.places.metrics.rates;
+                rates.record_error(unix_ms(), ErrorCode::TooBusy);
                 return false;
             };
             oldest.cancel();
@@ -160,7 +167,7 @@ mod tests {
 
     #[tokio::test]
     async fn newcomers_are_accepted_however_many_clients_there_are() {
-        let places = ConnectionSlots::new(2, 1);
+        let places = ConnectionSlots::new(2, 1, Arc::default());
         let clients = [(); 2].map(|()| enter(&places).expect("room"));
         assert!(clients.iter().all(ConnectionSlot::admit_client));
         assert!(
@@ -187,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_new_client_gets_the_slot_of_the_oldest_idle_one() {
-        let places = ConnectionSlots::new(3, 3);
+        let places = ConnectionSlots::new(3, 3, Arc::default());
         let [first, second, busy] = [(); 3].map(|()| enter(&places).expect("room"));
         for client in [&first, &second, &busy] {
             assert!(client.admit_client());
@@ -214,7 +221,7 @@ mod tests {
 
     #[test]
     fn the_oldest_newcomer_is_dropped_and_cannot_become_a_client() {
-        let places = ConnectionSlots::new(2, 1);
+        let places = ConnectionSlots::new(2, 1, Arc::default());
         let newcomers = [(); 3].map(|()| enter(&places).expect("room"));
         assert!(enter(&places).is_none(), "all three are still open");
         let dropped = newcomers.each_ref();
