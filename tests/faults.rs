@@ -20,6 +20,7 @@ mod no_request_lost;
 mod old_disk;
 mod orders;
 mod partition;
+mod progress;
 mod recipes;
 mod resurrection;
 mod returning;

@@ -1,4 +1,7 @@
-//! The findings of the doctor by named check. All checks pass exactly if the verdict is healthy. Pure.
+//! The findings of the doctor by named check. Pure.
+//!
+//! All checks pass exactly if the verdict is healthy, and the operator has no step left of an upgrade or of the
+//! change to TLS.
 
 use ringmaster_shared::{
     api::{health::ClusterStatus, membership::MemberInfo},
@@ -45,7 +48,7 @@ pub fn result(check: Check, cluster: &Cluster, findings: &[Finding]) -> CheckRes
     let counts = cluster.partition_counts().unwrap_or_default();
     let mut failures: Vec<String> = findings
         .iter()
-        .filter(|f| f.check() == Some(check))
+        .filter(|f| f.code.reminder().or(f.check()) == Some(check))
         .map(describe)
         .collect();
     // another finding may explain what fails this check, too

@@ -5,6 +5,7 @@
 //! console) and what the cluster's metrics and events report.
 
 mod access_rules;
+mod backlog_rules;
 mod case;
 mod catalogue;
 mod cluster_rules;
@@ -19,6 +20,7 @@ mod path_rules;
 mod problem_rules;
 mod procedure_rules;
 mod quorum_rules;
+mod request_rules;
 mod ring_rules;
 mod storage_rules;
 mod trouble_rules;
@@ -45,6 +47,8 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     quorum_rules::check(&case, &mut found);
     node_rules::check(&case, &mut found);
     storage_rules::check(&case, &mut found);
+    backlog_rules::check(&case, &mut found);
+    request_rules::check(&case, &mut found);
     ring_rules::check(&case, &mut found);
     trouble_rules::check(&case, &mut found);
     gossip_rules::check(&case, &mut found);

@@ -17,6 +17,11 @@ impl Code {
                 "Finish the steps for [a running \
                  cluster](../operations/access.md#a-running-cluster).",
             ),
+            Self::BacklogStalled => (
+                "Hints or dirty partitions for a node that runs do not shrink, or tombstones pile \
+                 up.",
+                "[A backlog does not shrink](../operations/runbook.md#a-backlog-does-not-shrink).",
+            ),
             Self::CandidateWaiting => (
                 "A node with `--join=manual` waits to be added to the ring.",
                 "[Add it](../operations/maintenance.md#add-a-node), or [replace a dead \
@@ -43,6 +48,10 @@ impl Code {
                 "The connected node is starting, stopping or in standby, and does not know the \
                  state of the others.",
                 "Name the other nodes as endpoints.",
+            ),
+            Self::DeadOutsideRing => (
+                "A node that is not in the ring is marked dead. It holds no data.",
+                "Start it again, or do nothing: the members forget it after an hour.",
             ),
             Self::DiskNearlyFull => (
                 "Less than 1 GB is free on the disk of a node.",
@@ -171,7 +180,7 @@ impl Code {
             ),
             Self::RequestsRefused => (
                 "Requests fail at a node, and no other finding explains it.",
-                "Read a key through that node; the error names the cause.",
+                "[Requests fail](../operations/runbook.md#requests-fail).",
             ),
             Self::RestartUnderWay => (
                 "A rolling or clean restart is in progress.",
@@ -292,7 +301,8 @@ mod tests {
         codes.sort_by_key(|code| <&str>::from(*code));
         let mut table = "| code | check | meaning | what to do |\n|---|---|---|---|\n".to_owned();
         for code in codes {
-            let check = code.check().map_or(String::new(), |c| format!("`{c}`"));
+            let check = code.reminder().or(code.check());
+            let check = check.map_or(String::new(), |c| format!("`{c}`"));
             let (meaning, action) = code.explanation();
             writeln!(table, "| `{code}` | {check} | {meaning} | {action} |").expect("a string");
         }

@@ -9,12 +9,14 @@ use strum::{Display, EnumIter, IntoStaticStr};
 pub enum Code {
     AccessDiffers,
     AccessNotEnforced,
+    BacklogStalled,
     CandidateWaiting,
     CertificateExpires,
     ClockSkew,
     ConsoleDisconnected,
     ConsoleFallback,
     ConsoleSeesOne,
+    DeadOutsideRing,
     DiskNearlyFull,
     DiskSlow,
     EpochsDiffer,
@@ -93,7 +95,8 @@ pub enum Check {
 }
 
 impl Code {
-    /// The check that every finding with this code fails.
+    /// The check that every finding with this code fails. Without a warning the cluster is then settling, so the
+    /// rule must bound the finding in time, or require progress.
     pub(super) fn check(self) -> Option<Check> {
         Some(match self {
             Self::MemberDead
@@ -110,7 +113,8 @@ impl Code {
                 Check::NoRingChange
             }
             Self::QuorumLost | Self::WriteQuorumLost => Check::Quorum,
-            Self::HintsPending
+            Self::BacklogStalled
+            | Self::HintsPending
             | Self::HintsPilingUp
             | Self::PartitionsDirty
             | Self::TombstonesBlocked => Check::NoHintsOwed,
@@ -127,25 +131,34 @@ impl Code {
             | Self::NodeUnstable
             | Self::Overloaded
             | Self::RequestsRefused => Check::NodesKeepUp,
-            Self::RestartUnderWay | Self::RestartUnfinished | Self::UpgradeUnfinished => {
-                Check::NoRestart
-            }
-            Self::AccessNotEnforced | Self::CertificateExpires | Self::FileNotLoaded => {
-                Check::AccessEnforced
-            }
+            Self::RestartUnderWay | Self::RestartUnfinished => Check::NoRestart,
+            Self::CertificateExpires | Self::FileNotLoaded => Check::AccessEnforced,
             Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
             Self::ClockSkew | Self::DiskNearlyFull | Self::SiblingsMany => Check::NoOtherProblem,
-            Self::CandidateWaiting
+            Self::AccessNotEnforced
+            | Self::CandidateWaiting
             | Self::ConsoleDisconnected
             | Self::ConsoleFallback
             | Self::ConsoleSeesOne
+            | Self::DeadOutsideRing
             | Self::FewCopies
             | Self::NodeWontJoin
             | Self::Reported
             | Self::SeedUnreachable
+            | Self::UpgradeUnfinished
             | Self::VersionsMixed
             | Self::ZoneLossStops => return None,
         })
+    }
+
+    /// The check that fails until the operator takes a step that is not urgent. Such a finding does not end by
+    /// itself, so the cluster is not settling.
+    pub(crate) fn reminder(self) -> Option<Check> {
+        match self {
+            Self::AccessNotEnforced => Some(Check::AccessEnforced),
+            Self::UpgradeUnfinished => Some(Check::NoRestart),
+            _ => None,
+        }
     }
 
     /// About the connection of this console, which says nothing about the cluster.

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use ringmaster_shared::{
-    api::health::ProblemCode,
+    api::health::{CopyProgress, ProblemCode},
     event::EventCode,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
@@ -24,6 +25,8 @@ use crate::{
 
 /// Nodes whose start commands one finding lists.
 const STARTS_MAX: usize = 3;
+/// A change may take this long, and as long again for each partition that a node has copied.
+const STEP_MAX_MS: u64 = 300_000;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(acceptor_state_lost(case));
@@ -40,7 +43,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 /// A change in progress that waits for members, or one that cannot begin.
 fn stalled(case: &Case) -> Option<Finding> {
     let events = case.recent_events(EventCode::RingChangeStalled);
-    let oldest = events.last()?;
+    let since = events.last().map(|e| e.time).or_else(|| overdue(case))?;
     let under_way = change::transition(case.cluster);
     let mut alive = case.members().filter(|m| m.status == MemberStatus::Alive);
     let is_joining = alive.any(|m| m.lifecycle == Lifecycle::Joining);
@@ -63,9 +66,31 @@ fn stalled(case: &Case) -> Option<Finding> {
             "Each step waits until a quorum of every partition's replicas has confirmed it, so \
              that no write is lost between two epochs. Reads and writes continue as before.",
         )
-        .evidence(events.iter().map(|e| e.message.clone()));
+        .evidence(events.iter().map(|e| e.message.clone()))
+        .evidence(case.answering().filter_map(|(id, status)| {
+            let CopyProgress {
+                copied,
+                partitions,
+                since,
+            } = status.replication.copying?;
+            let took = case.age_of(since);
+            Some(format!(
+                "{id} has copied {copied} of {partitions} partitions in {took}"
+            ))
+        }));
     fix.extend(case.way_out(down));
-    Some(finding.steps(fix).since(oldest.time))
+    Some(finding.steps(fix).since(since))
+}
+
+/// The beginning of a change that takes longer than its copies explain. The nodes log a stall only once.
+fn overdue(case: &Case) -> Option<Timestamp> {
+    change::transition(case.cluster)?;
+    let reports = case.reporting(ProblemCode::RingChange);
+    let began = reports.iter().map(|(_, problem)| problem.since).min()?;
+    let mut copies = case.answering().filter_map(|(_, s)| s.replication.copying);
+    let is_copying =
+        copies.any(|copy| case.ms_since(copy.since) / STEP_MAX_MS <= copy.copied as u64);
+    (!is_copying && case.ms_since(began) > STEP_MAX_MS).then_some(began)
 }
 
 /// A change that makes progress.

@@ -3,6 +3,7 @@
 mod acceptors;
 mod access;
 mod commands;
+mod progress;
 mod proposals;
 mod split_brain;
 mod troubles;

@@ -58,16 +58,6 @@ fn crashes_are_reported_but_not_restarts() {
 }
 
 #[test]
-fn requests_that_failed_until_a_member_returned_are_no_finding() {
-    let mut scene = fixture::healthy();
-    change_status(&mut scene, "node-2", |s| s.replication.refused_per_s = 400);
-    let members = &mut scene.cluster.members.as_mut().expect("members").value;
-    let member = members.cluster_members.get_mut(&id("node-3"));
-    member.expect("a member").status_since = before(5);
-    assert_eq!(findings(&scene), []);
-}
-
-#[test]
 fn a_zone_with_most_replicas_of_a_partition_is_reported() {
     let mut scene = fixture::healthy();
     scene.cluster = fixture::cluster(6);

@@ -1,0 +1,214 @@
+//! Client requests that fail at a node, however few, until their cause has ended.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use ringmaster_shared::{
+    api::{health::StatusResponse, procedure::ProcedureKind},
+    error::ErrorCode,
+    event::{Event, EventCode, Severity},
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
+};
+
+use super::{
+    case::{Case, names_of},
+    code::Code,
+    finding::Finding,
+    fix::Operation,
+};
+use crate::format;
+
+/// The nodes learn at different moments that a cause has ended.
+const NOTICED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
+/// A request that began before the end of its cause times out after it, with the default `limits.request_timeout`.
+const TIMED_OUT_WITHIN: SignedDuration = SignedDuration::from_secs(6);
+/// `refused_per_s` covers the ten whole seconds before the current one.
+const RATE_COVERS: SignedDuration = SignedDuration::from_secs(11);
+/// A cause that ends so often within [`RELAPSES_WITHIN_MS`] has not ended.
+const RELAPSES: usize = 3;
+const RELAPSES_WITHIN_MS: u64 = 60_000;
+
+/// Runs after the rules whose findings may explain the failures.
+pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    found.extend(overloaded(case));
+    found.extend(failing(case, found));
+}
+
+fn overloaded(case: &Case) -> Option<Finding> {
+    let events = case.recent_events(EventCode::Overloaded);
+    let newest = events.first()?;
+    let nodes = format::names(&events.iter().map(|e| &e.reporter).collect::<Vec<_>>());
+    let title = format!("{nodes} refused requests: too many at once");
+    let finding = Finding::warning(Code::Overloaded, title)
+        .explain(
+            "Beyond its limit a node refuses requests at once (429 with Retry-After) instead of \
+             queueing them. A refused request has no effect. Clients should back off and use all \
+             nodes; if this persists, the cluster is too small.",
+        )
+        .evidence(events.iter().map(|e| e.message.clone()))
+        .advise("Compare the nodes' rates and latency on Overview (1): does one get more requests?")
+        .advise("If so, spread the clients over all nodes. Otherwise add a node.");
+    Some(finding.since(newest.time))
+}
+
+/// The failed requests of one node.
+struct Failures {
+    /// `None`: a code of a later release, or a node of an earlier release, which reports no codes.
+    codes: Vec<Option<ErrorCode>>,
+    /// The latest failure was not before this time.
+    last: Timestamp,
+    summary: String,
+}
+
+impl Failures {
+    fn of(case: &Case, status: &StatusResponse) -> Option<Self> {
+        let Some(failed) = &status.replication.failures else {
+            let rate = status.replication.refused_per_s;
+            return (rate > 0).then(|| Self {
+                codes: vec![None],
+                last: case.utc - RATE_COVERS,
+                // the node rounds up
+                summary: format!("up to {} a second", format::count(rate.into())),
+            });
+        };
+        let parse = |code: &String| serde_json::from_value(code.as_str().into()).ok();
+        let counts = failed.by_code.iter();
+        let counts = counts.map(|(code, n)| format!("{} {code}", format::count(*n)));
+        Some(Self {
+            codes: failed.by_code.keys().map(parse).collect(),
+            last: failed.last,
+            summary: format!(
+                "{} in {}, the last {} ago; {} served",
+                format::printable(&counts.collect::<Vec<_>>().join(", ")),
+                format::age(Duration::from_secs(failed.seconds)),
+                case.age_of(failed.last),
+                format::count(failed.served),
+            ),
+        })
+    }
+
+    fn ended_with(&self, recovery: Timestamp) -> bool {
+        let within = if self.codes.contains(&Some(ErrorCode::DeadlineExceeded)) {
+            TIMED_OUT_WITHIN
+        } else {
+            NOTICED_WITHIN
+        };
+        self.last.duration_since(recovery) <= within
+    }
+}
+
+/// Requests that fail without a finding that explains why.
+fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
+    let restart = case.cluster.procedure_under_way(case.now_ms);
+    if restart.is_some_and(|r| r.procedure.kind == ProcedureKind::CleanRestart) {
+        return None;
+    }
+    let all = case.answering();
+    let all = all.filter_map(|(id, status)| Some((id, Failures::of(case, status)?)));
+    let mut failing: Vec<(&NodeId, Failures)> = all.collect();
+    failing.retain(|(id, failures)| {
+        let is_explained = |code| found.iter().any(|f| explains(case, f, id, code));
+        let has_ended = last_recovery(case, id).is_some_and(|at| failures.ended_with(at));
+        !has_ended && !failures.codes.iter().copied().all(is_explained)
+    });
+    let (first, _) = failing.first()?;
+    let mut advice: Vec<&str> = Vec::new();
+    let codes = failing.iter().flat_map(|(_, failures)| &failures.codes);
+    for line in codes.filter_map(|code| advice_for((*code)?)) {
+        if !advice.contains(&line) {
+            advice.push(line);
+        }
+    }
+    let title = format!("Requests fail at {}", names_of(&failing));
+    let finding = Finding::warning(Code::RequestsRefused, title)
+        .explain(
+            "The node refuses them, or they time out. A refused request had no effect; a write \
+             that timed out may have been stored. This finding ends half a minute after the last \
+             failure.",
+        )
+        .evidence(failing.iter().map(|(id, f)| format!("{id}: {}", f.summary)));
+    let finding = advice.into_iter().fold(finding, Finding::advise);
+    let read = Operation::ReadCanary(case.address_of(first).to_owned());
+    let advice = "The errors that clients get name the cause; try a read through that node:";
+    Some(finding.advise(advice).step(case.run(read)))
+}
+
+fn advice_for(code: ErrorCode) -> Option<&'static str> {
+    Some(match code {
+        ErrorCode::DeadlineExceeded => {
+            "Replicas answer too late: check their disks, the network and its MTU, and \
+             limits.request_timeout of that node."
+        }
+        ErrorCode::QuorumNotMet => {
+            "That node reaches too few replicas: start those that are down, and check its network."
+        }
+        ErrorCode::TooBusy => {
+            "That node is at a limit: let clients back off and use all nodes, or add a node."
+        }
+        ErrorCode::ReadOnly => "Replicas take no writes: free space on their disks.",
+        ErrorCode::Internal | ErrorCode::StorageUnavailable => "Read the log of that node.",
+        _ => return None,
+    })
+}
+
+/// Whether `finding` is the cause of the failures with this code at the node `id`.
+fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>) -> bool {
+    let may_be = |other| code.is_none_or(|code| code == other);
+    let is_overloaded = || {
+        let events = case.recent_events(EventCode::Overloaded);
+        events.iter().any(|event| event.reporter == *id)
+    };
+    match finding.code {
+        Code::QuorumLost | Code::WriteQuorumLost => true,
+        // as an error, it takes the place of the finding about the quorum
+        Code::NodeStandby | Code::RefillBlocked => finding.severity == Severity::Error,
+        Code::HandshakeRefused | Code::LargeMessagesLost | Code::PathCut => case.is_in_cut(id),
+        Code::Overloaded => may_be(ErrorCode::TooBusy) && is_overloaded(),
+        Code::StorageReadOnly => may_be(ErrorCode::ReadOnly),
+        Code::StoragePoisoned => may_be(ErrorCode::StorageUnavailable),
+        _ => false,
+    }
+}
+
+/// When a cause of failures at the node `id` last ended: a replica or the quorum returned, or a disk had space again.
+fn last_recovery(case: &Case, id: &NodeId) -> Option<Timestamp> {
+    let is_fresh = |event: &&Event| case.ms_since(event.time) <= RELAPSES_WITHIN_MS;
+    let events = case.cluster.events.iter().filter(is_fresh);
+    let events: Vec<&Event> = events.filter(|e| is_recovery(case, e, id)).collect();
+    let relapses = |event: &Event| {
+        let same = events.iter().filter(|other| {
+            (other.code, &other.reporter, &other.subject)
+                == (event.code, &event.reporter, &event.subject)
+        });
+        same.count() >= RELAPSES
+    };
+    let flaps = |member: &NodeId| {
+        let mut about = events.iter().filter(|e| e.subject.as_ref() == Some(member));
+        case.is_unstable(member) || about.any(|event| relapses(event))
+    };
+    let returned = case.members().filter(|m| {
+        m.status == MemberStatus::Alive && case.is_in_ring(&m.node_id) && !flaps(&m.node_id)
+    });
+    let lasting = events
+        .iter()
+        .filter(|event| !relapses(event) && !event.subject.as_ref().is_some_and(flaps));
+    let times = returned.map(|member| member.status_since);
+    times.chain(lasting.map(|event| event.time)).max()
+}
+
+fn is_recovery(case: &Case, event: &Event, id: &NodeId) -> bool {
+    let is_of_replica = event.subject.as_ref().is_some_and(|id| case.is_in_ring(id));
+    match event.code {
+        EventCode::QuorumRegained => event.reporter == *id,
+        EventCode::RingChanged => true,
+        EventCode::DiskWritable | EventCode::MemberRestarted | EventCode::MemberReturned => {
+            is_of_replica
+        }
+        // the event has the state only in its text
+        EventCode::LifecycleChanged => {
+            is_of_replica && event.message.ends_with(Lifecycle::Serving.as_str())
+        }
+        _ => false,
+    }
+}
