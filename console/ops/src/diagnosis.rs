@@ -1,9 +1,6 @@
 //! Runs the doctor without a dashboard. The rules are the same, so commands, gates and screens judge a state alike.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
 use jiff::Timestamp;
@@ -67,7 +64,7 @@ impl Diagnosis {
     /// Asks the endpoints, and then the members of their cluster, which also probe their paths. An error only if no
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
-        let (snapshot, newest) = ask_endpoints(client).await?;
+        let (newest, nodes) = ask_all(client, Paths::Probe).await?;
         let viewer = newest.status.node.address.clone();
         let mut diagnosis = Self {
             cluster: Cluster::default(),
@@ -81,26 +78,7 @@ impl Diagnosis {
             client: client.with_timeout(ANSWER_TIMEOUT),
             began: Instant::now(),
         };
-        diagnosis.round(&snapshot, Vec::new()).await;
-        let now_ms = elapsed_ms(diagnosis.began);
-        let nodes = diagnosis.cluster.nodes.values();
-        let nodes = nodes.filter_map(|node| Some((node.address.as_str(), node.answer(now_ms)?)));
-        let failed = probe_paths_as_observer(&diagnosis.client, nodes.clone()).await;
-        let known = nodes.flat_map(|(_, status)| {
-            let unreached = status.gossip.iter().flat_map(|gossip| &gossip.unreached);
-            let probed = unreached.filter(|path| path.cause.is_some());
-            probed.map(|path| (status.node.id.clone(), path.node_id.clone()))
-        });
-        let known: BTreeSet<_> = known.collect();
-        let failed: BTreeSet<_> = failed
-            .into_iter()
-            .map(|path| (path.from, path.to))
-            .collect();
-        // members that are down are not probed, so only their paths may be known and not have failed
-        let has_healed = |(_, to): &(_, _)| diagnosis.cluster.available().contains(to);
-        if !failed.is_subset(&known) || known.difference(&failed).any(has_healed) {
-            diagnosis.another_round().await;
-        }
+        diagnosis.judge(nodes).await;
         Ok(diagnosis)
     }
 
@@ -115,40 +93,28 @@ impl Diagnosis {
             }
             // a fixed pause would meet a node that pauses regularly at the same point each time
             sleep(ROUND_PAUSE.mul_f64(rand::random_range(0.5..1.5))).await;
-            diagnosis.another_round().await;
+            // without an answer, the last round counts
+            if let Ok((newest, nodes)) = ask_all(&diagnosis.client, Paths::AsKnown).await {
+                diagnosis.newest = newest;
+                diagnosis.judge(nodes).await;
+            }
         }
         Ok(diagnosis)
     }
 
-    /// Without an answer, the last round counts.
-    async fn another_round(&mut self) {
-        // not after the view: a node that has just answered is not paused
-        let timed = self.cluster.nodes.values();
-        let timed = join_all(timed.map(|node| probe(&self.client, &node.address)));
-        if let (Ok((snapshot, newest)), timed) = join(ask_endpoints(&self.client), timed).await {
-            self.newest = newest;
-            self.round(&snapshot, timed).await;
-        }
-    }
-
-    /// `timed` are the status requests that were made already.
-    async fn round(&mut self, snapshot: &Snapshot, timed: Vec<NodeReport>) {
-        let addresses = addresses_to_probe(snapshot);
+    /// Adds one round of statuses, with the events of their nodes.
+    async fn judge(&mut self, nodes: Vec<NodeReport>) {
         // the next round must not depend on the endpoints alone: they may be what fails
         let mut endpoints = self.client.endpoints().to_vec();
-        for address in &addresses {
-            if !endpoints.contains(address) {
-                endpoints.push(address.clone());
+        for node in &nodes {
+            if !endpoints.contains(&node.address) {
+                endpoints.push(node.address.clone());
             }
         }
         self.client = self.client.with_endpoints(&endpoints);
-        let nodes = addresses.iter();
-        let nodes = join_all(
-            nodes.map(|address| status_and_events(&self.client, snapshot, &timed, address)),
-        );
+        let events = join_all(nodes.iter().map(|node| events_of(&self.client, node)));
         let viewer = self.client.node(&self.newest.status.node.address);
-        let (nodes, observations) = join(nodes, viewer.observations(ObservationScope::All)).await;
-        let (nodes, events): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
+        let (events, observations) = join(events, viewer.observations(ObservationScope::All)).await;
         let at = Arrival {
             now_ms: elapsed_ms(self.began),
             utc: Timestamp::now(),
@@ -183,6 +149,72 @@ impl Diagnosis {
         let states = states.collect::<Vec<_>>().join("; ");
         format!("no node that answers knows a cluster that serves: {states}")
     }
+}
+
+/// What the statuses say about the paths between the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Paths {
+    /// The nodes probe them first.
+    Probe,
+    AsKnown,
+}
+
+/// The newest view, and the status of each member and of each other endpoint that answers.
+async fn ask_all(
+    client: &Client,
+    paths: Paths,
+) -> Result<(ClusterResponse, Vec<NodeReport>), ClientError> {
+    let quick = &client.with_timeout(ANSWER_TIMEOUT);
+    let others = async {
+        let (snapshot, newest) = ask_endpoints(client).await?;
+        let addresses = addresses_to_probe(&snapshot);
+        let others = addresses
+            .iter()
+            .filter(|at| !client.endpoints().contains(at));
+        let others = join_all(others.map(|at| status_of(quick, at, paths))).await;
+        Ok((newest, addresses, others))
+    };
+    // Not after the views: the timeouts would add up, and a node that has just answered is not paused.
+    let endpoints = join_all(
+        client
+            .endpoints()
+            .iter()
+            .map(|at| status_of(quick, at, paths)),
+    );
+    let (mut nodes, others) = join(endpoints, others).await;
+    let (mut newest, addresses, others) = others?;
+    nodes.retain(|node| addresses.contains(&node.address));
+    nodes.extend(others);
+    let viewer = &newest.status;
+    let has_probed = |node: &&NodeReport| {
+        node.result.as_ref().is_ok_and(|later| {
+            later.node.id == viewer.node.id
+                && later.replication.partitions != viewer.replication.partitions
+        })
+    };
+    if let Some(viewer) = nodes.iter().find(has_probed) {
+        newest = quick
+            .node(&viewer.address)
+            .cluster()
+            .await
+            .unwrap_or(newest);
+    }
+    Ok((newest, nodes))
+}
+
+async fn status_of(client: &Client, address: &str, paths: Paths) -> NodeReport {
+    let mut report = probe(client, address).await;
+    if let (Paths::Probe, Ok(status)) = (paths, &report.result) {
+        let had_failed = status
+            .gossip
+            .as_ref()
+            .is_some_and(|gossip| !gossip.unreached.is_empty());
+        let failed = probe_paths_as_observer(client, [(address, status)].into_iter()).await;
+        if had_failed || !failed.is_empty() {
+            report.result = probe(client, address).await.result;
+        }
+    }
+    report
 }
 
 /// The answers of the endpoints, and the newest view. An error only if no endpoint answers.
@@ -246,34 +278,14 @@ pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
     }
 }
 
-async fn status_and_events(
-    client: &Client,
-    snapshot: &Snapshot,
-    timed: &[NodeReport],
-    address: &str,
-) -> (NodeReport, Vec<Event>) {
-    let timed = timed.iter().find(|report| report.address == address);
-    let report = match (
-        timed,
-        snapshot.answer_at(address).map(|answer| &answer.view),
-    ) {
-        (Some(report), _) => report.clone(),
-        // a second timeout would add nothing
-        (None, Some(Err(error))) => NodeReport {
-            address: address.to_owned(),
-            result: Err(error.reason().to_owned()),
-            rtt_ms: 0,
-            interval_ms: INTERVAL_MS,
-        },
-        _ => probe(client, address).await,
-    };
+async fn events_of(client: &Client, report: &NodeReport) -> Vec<Event> {
     let Ok(status) = &report.result else {
-        return (report, Vec::new());
+        return Vec::new();
     };
-    let node = client.node(address);
+    let node = client.node(&report.address);
     let events = node.events(status.node.generation, EventMark::default());
     let (events, _) = events.await.unwrap_or_default();
-    (report, events)
+    events
 }
 
 fn elapsed_ms(since: Instant) -> u64 {

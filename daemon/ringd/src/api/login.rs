@@ -275,7 +275,8 @@ mod tests {
                 let expected = match (path.as_str(), &method) {
                     ("/healthz" | "/readyz", _) => vec![Right::None],
                     _ if is_data => vec![Right::Read, Right::Write],
-                    (_, &Method::GET) => vec![Right::Observe],
+                    // probes change nothing
+                    ("/api/v1/admin/paths", _) | (_, &Method::GET) => vec![Right::Observe],
                     _ => vec![Right::Operate],
                 };
                 assert!(expected.contains(right), "{method} {path}: {right:?}");
