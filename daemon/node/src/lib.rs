@@ -14,7 +14,6 @@ mod handle;
 pub mod keys;
 pub mod membership;
 pub mod peer_server;
-pub mod plural;
 pub mod restart;
 pub mod stage;
 pub mod start;

@@ -24,7 +24,7 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::Rng;
-use ringd_base::failpoints::broken;
+use ringd_base::{failpoints::broken, plural::plural};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
     event::{EventCode, Severity},
@@ -397,10 +397,10 @@ fn shared_with(topology: &Topology, me: &NodeId) -> BTreeMap<NodeId, Vec<Partiti
 
 fn report(ctx: &ReplicationContext, peer: &NodeId, tally: Tally) {
     let what = format!(
-        "compared with {peer}: pulled {} keys and pushed {} in {} partitions ({} bytes)",
-        tally.pulled,
+        "compared with {peer}: pulled {} and pushed {} in {} ({} bytes)",
+        plural(tally.pulled, "key"),
         tally.pushed,
-        tally.partitions,
+        plural(tally.partitions, "partition"),
         tally.traffic.total()
     );
     let details = json!({

@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use ringd_base::{backoff::Backoff, failpoints::broken, time::unix_ms};
+use ringd_base::{backoff::Backoff, failpoints::broken, plural::plural, time::unix_ms};
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -333,7 +333,7 @@ impl Hints {
             .replay_from(target, topology, from.clone(), &mut refused, &mut sent)
             .await;
         if sent > 0 {
-            let what = format!("replayed {sent} hints to {target}");
+            let what = format!("replayed {} to {target}", plural(sent, "hint"));
             self.ctx
                 .events
                 .info(EventCode::HintsReplayed, Some(target), what);

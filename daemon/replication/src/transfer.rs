@@ -23,7 +23,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use ringd_base::{backoff::Backoff, list};
+use ringd_base::{backoff::Backoff, list, plural::plural};
 use ringmaster_shared::{
     event::EventCode,
     id::{Epoch, NodeId, PartitionId},
@@ -238,7 +238,8 @@ async fn bootstrap(
     let identity = ctx.replica.identity.clone();
     set_off_thread(move || Ok(identity.set_filled_epoch(epoch)?)).await?;
     if gained > 0 {
-        let what = format!("bootstrapped {gained} partitions of epoch {epoch} ({keys} keys)");
+        let (gained, keys) = (plural(gained, "partition"), plural(keys, "key"));
+        let what = format!("bootstrapped {gained} of epoch {epoch} ({keys})");
         ctx.events.info(EventCode::PartitionsFilled, None, what);
     }
     Ok(())
@@ -316,9 +317,8 @@ async fn recover(
     .await?;
     decision.observe(None);
     let held = ctx.replica.store.stats().keys;
-    let what = format!(
-        "recovered the lost data of {wanted} partitions: copied {keys} keys, and has {held} in all"
-    );
+    let (wanted, keys) = (plural(wanted, "partition"), plural(keys, "key"));
+    let what = format!("recovered the lost data of {wanted}: copied {keys}, and has {held} in all");
     ctx.events.info(EventCode::PartitionsFilled, None, what);
     Ok(())
 }

@@ -8,10 +8,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringd_base::failure::Failure;
+use ringd_base::{failure::Failure, plural::plural};
 use ringmaster_shared::id::NodeId;
-
-use crate::plural::plural;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinRefusal {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringd_base::{failure::Failure, identity::ClusterMerge, time::unix_ms};
+use ringd_base::{failure::Failure, identity::ClusterMerge, plural::plural, time::unix_ms};
 use ringd_replication::{settings::RepairSettings, transfer::dropping::drop_old_copies};
 use ringd_storage::{Store, StoreConfig};
 use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
@@ -10,7 +10,6 @@ use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 use crate::{
     SharedNode,
     data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
-    plural::plural,
 };
 
 /// Of the current ring or, during a merge, of the old cluster whose records are still stored.

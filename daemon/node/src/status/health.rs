@@ -11,7 +11,7 @@ mod quorum_watch;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use jiff::Timestamp;
-use ringd_base::{lifecycle::LifecycleState, list};
+use ringd_base::{lifecycle::LifecycleState, list, plural::plural};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
     api::health::ProblemCode,
@@ -21,7 +21,7 @@ use ringmaster_shared::{
     topology::{Step, Topology},
 };
 
-use crate::{access::AccessSnapshot, plural::plural, status::paths::FailedPath};
+use crate::{access::AccessSnapshot, status::paths::FailedPath};
 
 pub use quorum_summary::QuorumSummary;
 pub use quorum_watch::{QuorumChange, QuorumWatch, SETTLE_MS};

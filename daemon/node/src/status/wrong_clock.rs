@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 
+use ringd_base::plural::plural;
 use ringmaster_shared::{clock::MAX_DRIFT_MS, id::NodeId, topology::Topology};
-
-use crate::plural::plural;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 

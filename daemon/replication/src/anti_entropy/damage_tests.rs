@@ -402,7 +402,7 @@ async fn a_lost_body_found_by_a_push_is_reported_as_a_damaged_record() {
         .map(|e| e.message.as_str())
         .unwrap_or_default();
     assert!(
-        message.starts_with("1 damaged records were read"),
+        message.starts_with("1 damaged record was read"),
         "{message}"
     );
     assert!(reports.next().is_none());

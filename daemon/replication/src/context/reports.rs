@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ringd_base::plural::{plural, plural_of};
 use ringd_storage::StorageError;
 use ringmaster_shared::{
     clock::Hlc,
@@ -75,8 +76,13 @@ impl ReplicationContext {
         if damaged == 0 || !self.replica.store.scan_at_next_start() {
             return;
         }
+        let damaged = plural_of(
+            damaged,
+            "damaged record was read; it is",
+            "damaged records were read; they are",
+        );
         let what = format!(
-            "{damaged} damaged records were read; they are being repaired from the other replicas, if \
+            "{damaged} being repaired from the other replicas, if \
              there are any. Check the disk: records that have not been read yet may be damaged as well"
         );
         self.events.error(EventCode::TableDamaged, None, what);
@@ -141,10 +147,10 @@ impl UnrepairedRecords {
 
     fn sentence(&self, partition: PartitionId, hash: &str) -> String {
         let mut text = format!(
-            "{} damaged records could not be repaired yet (the first: a key of partition \
+            "{} could not be repaired yet (the first: a key of partition \
              {partition}, hash {hash}): {}. Until then this node fails reads of them and does \
              not copy their partitions to other nodes.",
-            self.waiting + self.nowhere,
+            plural(self.waiting + self.nowhere, "damaged record"),
             self.asked
         );
         if self.waiting > 0 {

@@ -1,7 +1,7 @@
 //! Drops partitions that this node does not hold any more, and old copies of those that it gains again.
 
 use futures_util::future::try_join_all;
-use ringd_base::time::unix_ms;
+use ringd_base::{plural::plural, time::unix_ms};
 use ringd_storage::Store;
 use ringd_topology::BeforeGaining;
 use ringmaster_shared::{id::PartitionId, topology::Topology};
@@ -23,9 +23,8 @@ pub fn drop_old_copies(store: Store, settings: RepairSettings) -> BeforeGaining 
             // even the empty ones: this also waits for an earlier drop that is still queued
             try_join_all(partitions.iter().map(|p| store.drop_partition(*p))).await?;
             if dropped > 0 {
-                tracing::info!(
-                    "dropped old copies of {dropped} partitions that this node gains again"
-                );
+                let dropped = plural(dropped, "partition");
+                tracing::info!("dropped old copies of {dropped} that this node gains again");
             }
             Ok(())
         })
@@ -58,7 +57,8 @@ pub async fn drop_moved_partitions(
         dropped += 1;
     }
     if dropped > 0 {
-        tracing::info!("dropped {dropped} partitions that moved to other nodes");
+        let dropped = plural(dropped, "partition");
+        tracing::info!("dropped {dropped} that moved to other nodes");
     }
     Ok(())
 }

@@ -6,12 +6,11 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use ringd_base::{lifecycle::facts::ProcessPhase, list, time};
+use ringd_base::{lifecycle::facts::ProcessPhase, list, plural::plural, time};
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
     membership::merge::{self, Declined},
-    plural::plural,
     restart::{orders::Order, ticket::StandbyTicket},
 };
 use ringmaster_shared::{

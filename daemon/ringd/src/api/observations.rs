@@ -15,11 +15,12 @@ use axum::{
 };
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
+use ringd_base::plural::plural;
 use ringd_gossip::{
     MemberView,
     view_diff::{self, PeerView},
 };
-use ringd_node::{Node, SharedNode, plural::plural};
+use ringd_node::{Node, SharedNode};
 use ringd_rpc::{
     frames::{Request as PeerRequest, Response as PeerResponse, ViewDigest},
     peers::Class,

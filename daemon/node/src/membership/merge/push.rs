@@ -11,7 +11,7 @@
 mod damaged;
 mod record_pusher;
 
-use ringd_base::{failure::Failure, identity::MergeRoute};
+use ringd_base::{failure::Failure, identity::MergeRoute, plural::plural};
 use ringd_storage::{StorageError, Store};
 use ringmaster_shared::{event::EventCode, key::Key};
 use tokio::time::sleep;
@@ -29,7 +29,6 @@ use crate::{
     SharedNode,
     data_dir::on_disk,
     membership::seeds::{BACKOFF, WaitReporter},
-    plural::plural,
 };
 
 /// Bytes of records read at once; a single larger record still fits.

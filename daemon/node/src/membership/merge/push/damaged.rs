@@ -7,7 +7,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use ringd_base::failure::Failure;
+use ringd_base::{failure::Failure, plural::plural_of};
 use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
@@ -22,7 +22,7 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 use super::record_pusher::{CALL_TIMEOUT, RecordPusher, thousands};
-use crate::{SharedNode, plural::plural_of};
+use crate::SharedNode;
 
 /// Damaged records that are remembered; the rest is only counted.
 const MAX: usize = 10_000;
