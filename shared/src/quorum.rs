@@ -1,4 +1,4 @@
-//! Quorum arithmetic and partition health. Only this module counts replicas.
+//! Quorum arithmetic and partition health. Only this module says how many replicas suffice.
 
 use std::collections::BTreeSet;
 
@@ -192,64 +192,6 @@ impl LostQuorums {
     }
 }
 
-/// The nodes that answer, and those of them that take writes: a node with a full disk only serves reads.
-#[derive(Debug, Clone, Default)]
-pub struct Serving {
-    reads: BTreeSet<NodeId>,
-    writes: BTreeSet<NodeId>,
-}
-
-impl Serving {
-    pub fn new(available: BTreeSet<NodeId>, is_read_only: impl Fn(&NodeId) -> bool) -> Self {
-        let mut writes = available.clone();
-        writes.retain(|id| !is_read_only(id));
-        Self {
-            reads: available,
-            writes,
-        }
-    }
-
-    fn without(mut self, nodes: &[NodeId]) -> Self {
-        for set in [&mut self.reads, &mut self.writes] {
-            set.retain(|id| !nodes.contains(id));
-        }
-        self
-    }
-
-    /// How many partitions can be read, but not written.
-    pub fn read_only_partitions(&self, topology: &Topology) -> u16 {
-        // the usual case
-        if self.reads.len() == self.writes.len() {
-            return 0;
-        }
-        let partitions = 0..topology.partition_count();
-        let read_only = partitions.filter(|p| self.quorums(topology, *p) == (true, false));
-        read_only.map(|_| 1).sum()
-    }
-
-    /// What would be lost if `nodes` stopped.
-    pub fn lost_without(&self, topology: &Topology, nodes: &[NodeId]) -> LostQuorums {
-        let left = self.clone().without(nodes);
-        let mut lost = LostQuorums::default();
-        for p in 0..topology.partition_count() {
-            let (now, then) = (self.quorums(topology, p), left.quorums(topology, p));
-            if now.0 != then.0 {
-                lost.all += 1;
-            } else if now.1 != then.1 {
-                lost.writes += 1;
-            }
-        }
-        lost
-    }
-
-    /// Whether reads and writes of a partition find a quorum.
-    fn quorums(&self, topology: &Topology, partition: PartitionId) -> (bool, bool) {
-        let quorum =
-            |nodes| partition_health(topology, partition, nodes) >= PartitionHealth::Quorum;
-        (quorum(&self.reads), quorum(&self.writes))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -315,26 +257,6 @@ mod tests {
             );
             assert_eq!(counts.health(), health, "{alive:?}");
         }
-    }
-
-    #[test]
-    fn replicas_that_only_serve_reads_do_not_count_for_writes() {
-        let t = topology();
-        let all = || set(&["a", "b", "c", "d"]);
-        let healthy = Serving::new(all(), |_| false);
-        assert_eq!(healthy.read_only_partitions(&t), 0);
-        let lost = |all, writes| LostQuorums { all, writes };
-        assert_eq!(healthy.lost_without(&t, &[id("b")]), lost(0, 0));
-        assert_eq!(healthy.lost_without(&t, &[id("a"), id("b")]), lost(1, 0));
-
-        // the replicas are a, b and c, and b, c and d
-        let full = Serving::new(all(), |node| *node == id("a"));
-        assert_eq!(full.read_only_partitions(&t), 0);
-        assert_eq!(full.lost_without(&t, &[id("b")]), lost(0, 1));
-        let left = full.without(&[id("b")]);
-        assert_eq!(left.read_only_partitions(&t), 1);
-        // a partition that takes no writes can still lose its reads
-        assert_eq!(left.lost_without(&t, &[id("a")]), lost(1, 0));
     }
 
     #[test]

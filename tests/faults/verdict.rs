@@ -7,6 +7,7 @@
 //!
 //! `RINGD_VERDICT_ROUNDS` draws every fault so many times; `RINGD_CAMPAIGN_SEED` draws other pairs.
 
+mod gates;
 mod site;
 
 use std::collections::BTreeSet;

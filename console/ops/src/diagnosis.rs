@@ -8,18 +8,26 @@ use ringmaster_client::{
     Client, Error as ClientError,
     admin::{EventMark, Node, ObservationScope},
 };
-use ringmaster_shared::{api::ring::ClusterResponse, event::Event, member::Lifecycle};
+use ringmaster_shared::{
+    api::{health::UnreachedMember, ring::ClusterResponse},
+    event::Event,
+    member::Lifecycle,
+};
 use tokio::time::sleep;
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, Report},
+    cluster::{Arrival, Cluster, NodeReport, Report, paths::add_failed_paths},
     doctor::{Finding, code::Code, diagnose, verdict::Verdict},
     link::LinkView,
-    snapshot::{Snapshot, members_of, probe_paths_as_observer, state_at, visibility::newest_of},
+    snapshot::{
+        Snapshot, members_of, probe_paths, probes_for_any_token, state_at, visibility::newest_of,
+    },
 };
 
 /// For one node to answer. A slower node has a problem.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Answers that lie further apart are requested again, because the doctor compares their clocks and views.
+const SPREAD_MAX: Duration = Duration::from_secs(1);
 /// Nothing gets stale while a command runs.
 pub(crate) const INTERVAL_MS: u64 = 60_000;
 /// A node that pauses now and then looks fine at most moments, and the members need seconds to mark one dead.
@@ -164,14 +172,14 @@ async fn ask_all(
     client: &Client,
     paths: Paths,
 ) -> Result<(ClusterResponse, Vec<NodeReport>), ClientError> {
-    let quick = &client.with_timeout(ANSWER_TIMEOUT);
+    let (quick, began) = (&client.with_timeout(ANSWER_TIMEOUT), Instant::now());
     let others = async {
         let (snapshot, newest) = ask_endpoints(client).await?;
         let addresses = addresses_to_probe(&snapshot);
         let others = addresses
             .iter()
             .filter(|at| !client.endpoints().contains(at));
-        let others = join_all(others.map(|at| status_of(quick, at, paths))).await;
+        let others = join_all(others.map(|at| ask_node(quick, at, paths))).await;
         Ok((newest, addresses, others))
     };
     // Not after the views: the timeouts would add up, and a node that has just answered is not paused.
@@ -179,42 +187,54 @@ async fn ask_all(
         client
             .endpoints()
             .iter()
-            .map(|at| status_of(quick, at, paths)),
+            .map(|at| ask_node(quick, at, paths)),
     );
     let (mut nodes, others) = join(endpoints, others).await;
     let (mut newest, addresses, others) = others?;
-    nodes.retain(|node| addresses.contains(&node.address));
+    nodes.retain(|(node, _)| addresses.contains(&node.address));
     nodes.extend(others);
-    let viewer = &newest.status;
-    let has_probed = |node: &&NodeReport| {
-        node.result.as_ref().is_ok_and(|later| {
-            later.node.id == viewer.node.id
-                && later.replication.partitions != viewer.replication.partitions
-        })
+    let has_news = |(node, failed): &(NodeReport, Vec<_>)| {
+        let known = node.result.iter().flat_map(|status| &status.gossip);
+        paths == Paths::Probe
+            && known.flat_map(|gossip| &gossip.unreached).count() + failed.len() > 0
     };
-    if let Some(viewer) = nodes.iter().find(has_probed) {
-        newest = quick
-            .node(&viewer.address)
-            .cluster()
-            .await
-            .unwrap_or(newest);
+    if began.elapsed() > SPREAD_MAX || nodes.iter().any(has_news) {
+        let viewer = nodes.iter().find(|(node, _)| {
+            node.result
+                .as_ref()
+                .is_ok_and(|status| status.node.id == newest.status.node.id)
+        });
+        let view = viewer.map(|(node, _)| node.address.clone());
+        let view = async { quick.node(&view?).cluster().await.ok() };
+        let answering = nodes.iter_mut().filter(|(node, _)| node.result.is_ok());
+        let again = join_all(answering.map(async |(node, _)| {
+            node.result = probe(quick, &node.address).await.result;
+        }));
+        newest = join(view, again).await.0.unwrap_or(newest);
     }
-    Ok((newest, nodes))
+    let with_paths = |(mut node, failed): (NodeReport, Vec<_>)| {
+        if let Ok(status) = &mut node.result {
+            add_failed_paths(status, &failed);
+        }
+        node
+    };
+    Ok((newest, nodes.into_iter().map(with_paths).collect()))
 }
 
-async fn status_of(client: &Client, address: &str, paths: Paths) -> NodeReport {
-    let mut report = probe(client, address).await;
-    if let (Paths::Probe, Ok(status)) = (paths, &report.result) {
-        let had_failed = status
-            .gossip
-            .as_ref()
-            .is_some_and(|gossip| !gossip.unreached.is_empty());
-        let failed = probe_paths_as_observer(client, [(address, status)].into_iter()).await;
-        if had_failed || !failed.is_empty() {
-            report.result = probe(client, address).await.result;
+/// Its status, and the paths that have failed their probes since.
+async fn ask_node(
+    client: &Client,
+    address: &str,
+    paths: Paths,
+) -> (NodeReport, Vec<UnreachedMember>) {
+    let report = probe(client, address).await;
+    let failed = match &report.result {
+        Ok(status) if paths == Paths::Probe && probes_for_any_token(status) => {
+            probe_paths(client, address, status).await
         }
-    }
-    report
+        _ => Vec::new(),
+    };
+    (report, failed)
 }
 
 /// The answers of the endpoints, and the newest view. An error only if no endpoint answers.

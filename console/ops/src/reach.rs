@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
     id::{NodeId, PartitionId},
+    member::Lifecycle,
     quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
     topology::Topology,
 };
@@ -30,6 +31,8 @@ pub struct Reach<'a> {
     views: Vec<View>,
     /// Their replicas serve reads only.
     read_only: Nodes,
+    /// They forward the requests of their clients to any node that serves.
+    drained: Nodes,
 }
 
 /// The nodes that reach the same replicas.
@@ -68,10 +71,14 @@ impl<'a> Reach<'a> {
         let mut alive = gossip.available();
         alive.retain(|id| topology.contains(id) && others.iter().all(|s| s.node.id != *id));
         let silent = &alive - &answering;
+        let drained = counting
+            .iter()
+            .filter(|s| s.node.lifecycle == Lifecycle::Draining);
+        let drained = drained.map(|s| s.node.id.clone()).collect();
         let mut views: BTreeMap<Nodes, Nodes> = BTreeMap::new();
         for status in counting {
             let replicas = replicas_of(status, topology, &alive, &answering);
-            // a node that only this console does not reach is presumed to be as well off
+            // a node that only this console does not reach is presumed to reach the same
             let presumed = &replicas & &silent;
             let coordinators = views.entry(replicas).or_default();
             coordinators.insert(status.node.id.clone());
@@ -89,6 +96,7 @@ impl<'a> Reach<'a> {
             topology,
             views: views.into_iter().map(view).collect(),
             read_only: members.filter(|id| is_read_only(id)).cloned().collect(),
+            drained,
         }
     }
 
@@ -164,6 +172,12 @@ impl<'a> Reach<'a> {
             let refused: u16 = refused.map(|_| 1).sum();
             let nodes = view.coordinators.iter().filter(|_| refused > 0);
             found.extend(nodes.map(|id| (id.clone(), refused)));
+        }
+        let serving = found.iter().filter(|(id, _)| !self.drained.contains(*id));
+        if let Some(worst) = serving.map(|(_, refused)| *refused).max() {
+            for id in &self.drained {
+                found.entry(id.clone()).or_insert(worst);
+            }
         }
         found
     }

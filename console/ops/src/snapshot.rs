@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
     api::{
-        health::StatusResponse,
+        health::{StatusResponse, UnreachedMember},
         membership::MembersResponse,
         ring::{ClusterResponse, RingNode, RingResponse, topology_from_response},
     },
@@ -25,7 +25,7 @@ use ringmaster_shared::{
 
 use self::{clusters::several_clusters, visibility::newest_of};
 use crate::{
-    cluster::paths::{CutPath, Runs, cut_paths, refusal, takes_part, uptime_s},
+    cluster::paths::{CutPath, Runs, add_failed_paths, cut_paths, refusal, takes_part, uptime_s},
     reach::Reach,
 };
 
@@ -94,15 +94,32 @@ impl Snapshot {
     /// [`Self::take`], and has every member probe its paths: an idle node does not notice a cut.
     pub async fn take_with_paths(client: &Client) -> Result<Self, ClientError> {
         let mut snapshot = Self::take(client).await?;
-        let members = snapshot.answering();
-        let members = members.map(|(target, view)| (target.address.as_str(), &view.status));
-        let mut failed = probe_paths(client, members).await;
-        failed.retain(|path| {
-            let status = snapshot.status_of(&path.to);
-            status.is_some_and(|status| takes_part(status.node.lifecycle))
-        });
-        snapshot.failed_paths = failed;
+        snapshot.probe_paths(client, |_| true).await;
         Ok(snapshot)
+    }
+
+    /// Has the chosen nodes probe their paths, and adds the failures to their statuses.
+    pub(crate) async fn probe_paths(
+        &mut self,
+        client: &Client,
+        is_chosen: fn(&StatusResponse) -> bool,
+    ) {
+        let probe = async |answer: &mut Answer| {
+            let status = &mut answer
+                .view
+                .as_mut()
+                .ok()
+                .filter(|view| is_chosen(&view.status))?
+                .status;
+            let failed = probe_paths(client, &answer.address, status).await;
+            add_failed_paths(status, &failed);
+            let failed = failed
+                .iter()
+                .map(|path| CutPath::new(&status.node.id, path));
+            Some(failed.collect::<Vec<_>>())
+        };
+        let failed = join_all(self.answers.iter_mut().map(probe)).await;
+        self.failed_paths = failed.into_iter().flatten().flatten().collect();
     }
 
     /// The first half of [`Self::take`].
@@ -202,8 +219,8 @@ impl Snapshot {
         topology_of(newest_of(self.answering().map(|(_, view)| view))?)
     }
 
-    /// What is lost while `nodes` serve nothing. A member that did not answer may have ended a moment ago, so no
-    /// order relies on it.
+    /// What is lost while `nodes` serve nothing. A member that did not answer may run or may have just ended; the worse
+    /// case counts.
     pub fn quorums_lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
         let newest = newest_of(self.answering().map(|(_, view)| view));
         let Some((newest, topology)) = newest.zip(self.topology()) else {
@@ -213,7 +230,10 @@ impl Snapshot {
         let reach = Reach::new(&topology, &newest.members, self.statuses(), is_read_only);
         let silent = self.members().filter(|(_, view)| view.is_err());
         let silent: Vec<NodeId> = silent.map(|(target, _)| target.id.clone()).collect();
-        reach.without(&silent).lost_without(nodes)
+        let if_ended = reach.without(&silent).lost_without(nodes);
+        std::cmp::max_by_key(if_ended, reach.lost_without(nodes), |lost| {
+            lost.partitions()
+        })
     }
 
     /// Names a cut path between the members, and what to do; `None` if all are open.
@@ -223,7 +243,18 @@ impl Snapshot {
             let for_s = uptime_s(status);
             takes_part(status.node.lifecycle).then_some(Runs::Answers { for_s })
         };
-        refusal(&self.failed_paths).or_else(|| refusal(&cut_paths(self.statuses(), runs)))
+        let probed = self.cut_path_to(|id| runs(id).is_some());
+        probed.or_else(|| refusal(&cut_paths(self.statuses(), runs)))
+    }
+
+    /// The same for the probes from members to these nodes, which need not be members.
+    pub fn cut_path_to(&self, is_target: impl Fn(&NodeId) -> bool) -> Option<String> {
+        let mut failed = self.failed_paths.clone();
+        failed.retain(|path| self.target(&path.from).is_some() && is_target(&path.to));
+        failed.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
+        // a node may have answered at two addresses
+        failed.dedup_by(|a, b| (&a.from, &a.to) == (&b.from, &b.to));
+        refusal(&failed)
     }
 
     /// For the case that no node that answered has a ring.
@@ -261,33 +292,26 @@ pub async fn find_targets(client: &Client) -> Result<Vec<Target>, ClientError> {
     Ok(snapshot.targets)
 }
 
-/// Has the nodes at these addresses probe their paths; returns those that fail. Afterwards their statuses
-/// have all results. Nodes that cannot be asked are left out.
-async fn probe_paths<'a>(
+/// Has a node probe its paths; returns those that fail. None if it cannot be asked.
+pub(crate) async fn probe_paths(
     client: &Client,
-    nodes: impl Iterator<Item = (&'a str, &'a StatusResponse)>,
-) -> Vec<CutPath> {
-    let nodes: Vec<_> = nodes
-        .filter(|(_, s)| takes_part(s.node.lifecycle))
-        .collect();
-    let probes = join_all(nodes.iter().map(|(at, _)| client.node(at).try_paths())).await;
-    let mut failed = Vec::new();
-    for ((_, from), probed) in nodes.iter().zip(&probes) {
-        let unreached = probed.iter().flat_map(|probed| &probed.unreached);
-        failed.extend(unreached.map(|path| CutPath::new(&from.node.id, path)));
+    address: &str,
+    status: &StatusResponse,
+) -> Vec<UnreachedMember> {
+    if !takes_part(status.node.lifecycle) {
+        return Vec::new();
     }
-    failed
+    let probed = client.node(address).try_paths().await;
+    probed.map(|probed| probed.unreached).unwrap_or_default()
 }
 
-/// [`probe_paths`] for verbs that any token may use. Earlier releases require the right to operate for it; while access
-/// is introduced, they would report the token as insufficient.
-pub(crate) async fn probe_paths_as_observer<'a>(
-    client: &Client,
-    nodes: impl Iterator<Item = (&'a str, &'a StatusResponse)>,
-) -> Vec<CutPath> {
-    let is_introduced =
-        |s: &StatusResponse| s.access.as_ref().is_some_and(|a| a.login && !a.enforced);
-    probe_paths(client, nodes.filter(|(_, s)| !is_introduced(s))).await
+/// Whether a verb that any token may use can ask this node for probes. Earlier releases require the right to operate;
+/// while access is introduced, they would report the token as insufficient.
+pub(crate) fn probes_for_any_token(status: &StatusResponse) -> bool {
+    status
+        .access
+        .as_ref()
+        .is_none_or(|access| access.enforced || !access.login)
 }
 
 async fn ask(client: &Client, address: String, is_endpoint: bool) -> Answer {

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use self::readiness::{Goal, Readiness, readiness};
 use crate::{
     link::backoff_ms,
-    snapshot::{Snapshot, probe_paths_as_observer},
+    snapshot::{Snapshot, probes_for_any_token},
 };
 
 /// A node that is slower than this is not ready.
@@ -50,10 +50,10 @@ pub async fn wait(
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let client = client.with_timeout(left.clamp(ANSWER_TIMEOUT_LAST, ANSWER_TIMEOUT));
-            let snapshot = take_snapshot(&client).await;
+            let mut snapshot = take_snapshot(&client).await;
             found = readiness(&snapshot, goal);
             if found.is_ready() {
-                found = with_paths(&client, &snapshot, goal, deadline).await;
+                found = with_paths(&client, &mut snapshot, goal, deadline).await;
             }
             if found.is_ready() {
                 return State::Ready;
@@ -81,20 +81,19 @@ pub async fn wait(
 /// The readiness after the nodes have probed their paths: an idle node does not notice a cut.
 async fn with_paths(
     client: &Client,
-    snapshot: &Snapshot,
+    snapshot: &mut Snapshot,
     goal: Goal,
     deadline: Instant,
 ) -> Readiness {
-    let nodes = snapshot.views().map(|(at, view)| (at, &view.status));
     let deadline = deadline.max(Instant::now() + ANSWER_TIMEOUT_LAST);
-    match timeout_at(deadline, probe_paths_as_observer(client, nodes)).await {
-        Ok(failed) if failed.is_empty() => readiness(snapshot, goal),
-        Ok(_) => readiness(&take_snapshot(client).await, goal),
-        Err(_) => Readiness {
-            missing: vec!["the probes between the nodes have not ended".to_owned()],
-            ..readiness(snapshot, goal)
-        },
+    let probed = timeout_at(deadline, snapshot.probe_paths(client, probes_for_any_token)).await;
+    let mut found = readiness(snapshot, goal);
+    if probed.is_err() {
+        found
+            .missing
+            .push("the probes between the nodes have not ended".to_owned());
     }
+    found
 }
 
 /// Leaves out members that have answered at an endpoint: behind forwarded ports their own addresses would time out.

@@ -44,7 +44,7 @@ use super::{
 pub use self::{
     connection::{Fault, Pending},
     error::{PeerError, SetBack},
-    probe::ProbeFailure,
+    probe::{Pooled, ProbeFailure},
 };
 
 /// Attempts of one call when each connection closes before the request is queued.
@@ -148,7 +148,7 @@ struct Inner {
     slots: Mutex<HashMap<(NodeId, Class), Arc<Slot>>>,
     /// What each member said in its last handshake, and when.
     greetings: Mutex<HashMap<NodeId, (RemotePeer, Instant)>>,
-    /// Members to which the pool could not connect, until [`Peers::take_troubled`].
+    /// Members to which the pool could not connect, until [`Peers::take_failing`].
     not_connected: Mutex<HashSet<NodeId>>,
     written: RwLock<Option<OwnWritten>>,
     marks: Arc<WrittenMarks>,

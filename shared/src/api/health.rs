@@ -111,10 +111,10 @@ pub struct UnreachedMember {
     pub since: Timestamp,
     /// The latest error.
     pub error: String,
-    /// Why the probes of this path fail. Absent if only gossip misses the member, and from 0.3.0 and earlier.
+    /// Why the probes of this path fail. Absent if only gossip misses the member, and from 0.2.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<PathFault>,
-    /// Only new connections fail: one that was opened earlier still carries requests.
+    /// Only new connections fail: those that were opened earlier still carry small and large requests.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub connected: bool,
 }
@@ -199,7 +199,7 @@ pub struct NodeStatus {
     /// The running restart procedure that includes this node, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub procedure: Option<ProcedureStatus>,
-    /// How often the process stood still in the last ten seconds. Absent if it never did.
+    /// The pauses of the process in the last ten seconds. Absent without any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pauses: Option<Pauses>,
     /// What must be equal on all nodes, by name: a setting's value, or a digest that reveals no secret.

@@ -21,8 +21,8 @@ use test_support::{
 use tokio::time::timeout;
 
 pub const NODES: usize = 3;
-/// The sizes of values: one that fits a packet, and one that does not.
-const SIZES: [usize; 2] = [10, 6_000];
+/// The sizes of values: within a packet, beyond it, and so large that they have a connection of their own.
+const SIZES: [usize; 3] = [10, 6_000, 70_000];
 /// Longer than the request timeout of the nodes. A paused node never answers.
 const PATIENCE: Duration = Duration::from_secs(4);
 
@@ -113,7 +113,7 @@ impl Site {
         let mut disks = Vec::new();
         for node in 0..NODES {
             // above the gigabyte below which the doctor warns; only what is written takes memory
-            disks.push(SmallDisk::mount(cluster.data_dir(node), 1_140)?);
+            disks.push(SmallDisk::mount(cluster.data_dir(node), 1_200)?);
             cluster.nodes[node].enforce_access(&files, node + 1);
             let seed = if node == 0 {
                 Vec::new()

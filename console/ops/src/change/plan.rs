@@ -36,12 +36,19 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
 }
 
 fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {
+    // during the change, writes need a quorum of the new replicas, too
+    let cut = |joining: &[NodeId]| {
+        let to_joining = || snapshot.cut_path_to(|id| joining.contains(id));
+        snapshot.cut_path_message().or_else(to_joining)
+    };
     match change {
         Change::Cancel {} => None,
-        Change::Remove { node } | Change::Replace { dead: node, .. } => still_runs(snapshot, node),
-        Change::Join { .. } | Change::Leave { .. } | Change::Rebalance {} => {
-            snapshot.cut_path_message()
+        Change::Remove { node } => still_runs(snapshot, node).or_else(|| cut(&[])),
+        Change::Replace { dead, with } => {
+            still_runs(snapshot, dead).or_else(|| cut(std::slice::from_ref(with)))
         }
+        Change::Join { nodes } => cut(nodes),
+        Change::Leave { .. } | Change::Rebalance {} => cut(&[]),
     }
 }
 
@@ -82,7 +89,7 @@ mod tests {
         assert!(obstacle(&three, &leave).is_some());
         assert_eq!(obstacle(&three, &Change::Cancel {}), None);
         let remove = Change::Remove { node: id("b") };
-        assert_eq!(obstacle(&three, &remove), None, "the node refuses the plan");
+        assert!(obstacle(&three, &remove).is_some());
         let view = three.answers[2].view.as_mut().expect("a view");
         let member = view.members.cluster_members.get_mut(&id("b"));
         member.expect("a member").status = MemberStatus::Dead;

@@ -75,6 +75,26 @@ pub fn stopped_paths(status: &StatusResponse) -> impl Iterator<Item = &Unreached
     })
 }
 
+/// Adds the results of probes to an earlier status. They count at once, also from releases that name no cause.
+pub fn add_failed_paths(status: &mut StatusResponse, failed: &[UnreachedMember]) {
+    let Some(gossip) = &mut status.gossip else {
+        return;
+    };
+    for path in failed {
+        let known = gossip
+            .unreached
+            .iter()
+            .position(|known| known.node_id == path.node_id);
+        let known = known.map(|at| gossip.unreached.remove(at));
+        gossip.unreached.push(UnreachedMember {
+            cause: path.cause.or(Some(PathFault::Unknown)),
+            since: known.as_ref().map_or(path.since, |known| known.since),
+            udp: path.udp || known.is_some_and(|known| known.udp),
+            ..path.clone()
+        });
+    }
+}
+
 /// How it is known that a member runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Runs {
@@ -127,7 +147,7 @@ pub fn takes_part(lifecycle: Lifecycle) -> bool {
     )
 }
 
-/// What to say instead of a plan that a cut path would spoil.
+/// The refusal of a plan that a cut path would spoil.
 pub fn refusal(cuts: &[CutPath]) -> Option<String> {
     let first = cuts.first()?;
     let more = match cuts.len() - 1 {
@@ -135,7 +155,7 @@ pub fn refusal(cuts: &[CutPath]) -> Option<String> {
         n => format!(" (and {})", format::plural(n, "more path")),
     };
     Some(format!(
-        "{}{more}. Open the path first, as `ringmaster doctor` says; the nodes reunite by themselves within seconds",
+        "{}{more}. Open the path first (`ringmaster doctor` has the steps); the nodes reconnect by themselves",
         first.sentence()
     ))
 }

@@ -24,7 +24,7 @@ const RETURNED_S: i64 = 15;
 const REQUESTS_MIN: u32 = 100;
 /// A process that is paused now and then answers some requests later than this.
 const PAUSE_MS: u64 = 250;
-/// A node that stands still so often, for so long in all, within ten seconds, is slow.
+/// A node that is paused so often, for so long in all, within ten seconds, is slow.
 const PAUSES_MIN: Pauses = Pauses {
     count: 3,
     ms: 2_000,
@@ -37,7 +37,7 @@ const DEAD_S: i64 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// Gossip considers it alive, but it lacks quorums that other nodes have.
+    /// It answers this console, but lacks quorums that other nodes have.
     CutOff,
     /// How often the others suspected it in the last minute.
     Unstable { times: usize },
@@ -57,7 +57,7 @@ pub enum Latency {
     Peers,
     /// The answer to a request of this console.
     Console,
-    /// How long the process stands still each time, as it measures itself.
+    /// The mean length of the pauses of the process, as it measures itself.
     Pauses,
 }
 
@@ -83,7 +83,9 @@ impl Cluster {
             .reach()
             .map(|reach| reach.cut_off())
             .unwrap_or_default();
-        let cut_off = cut_off.into_keys().filter(|id| self.is_serving(id));
+        let cut_off = cut_off
+            .into_keys()
+            .filter(|id| self.nodes.get(id).is_some_and(|n| n.error.is_none()));
         found.extend(cut_off.map(|id| (id, Trouble::CutOff)));
         let unstable = self.suspicions(now_s).into_iter();
         let unstable =
@@ -103,7 +105,7 @@ impl Cluster {
         self.troubles = found;
     }
 
-    /// The nodes that stand still again and again. All that share a busy machine do so alike, and none is named.
+    /// The nodes that are paused again and again. All that share a busy machine are paused alike, and none is named.
     fn stuttering(&self) -> BTreeMap<NodeId, Trouble> {
         let nodes = self.nodes.iter().filter(|(_, node)| node.error.is_none());
         let own =
@@ -437,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stands_still_again_and_again_is_slow_without_any_request() {
+    fn a_node_that_is_paused_again_and_again_is_slow_without_any_request() {
         let named = |pauses: [(u32, u32); 3]| {
             let cluster = sampled(|c| {
                 for (node, (count, ms)) in c.nodes.values_mut().zip(pauses) {

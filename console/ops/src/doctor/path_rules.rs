@@ -58,7 +58,7 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
             format!("Large messages are lost between {}", ends.between()),
             (
                 "Small messages pass, and gossip with them. Probably the MTU of an interface is larger than \
-                 that of the network. Small values may still work, until they wait behind a large one.",
+                 that of the network, or the network loses many packets. Small values may still work, until they wait behind a large one.",
                 mtu_advice(case, first),
             ),
         ),
@@ -67,7 +67,7 @@ fn finding(case: &Case, code: Code, cuts: &[&CutPath]) -> Option<Finding> {
     let (severity, effect) = effect(case, cuts);
     let finding = Finding::new(severity, code, title)
         .explain(format!(
-            "{why} {effect} The nodes reunite by themselves within seconds after the repair; a restart \
+            "{why} {effect} They reconnect by themselves within seconds after the repair; a restart \
              would not help."
         ))
         .evidence(cuts.iter().take(NAMED_MAX).map(|cut| {
@@ -83,11 +83,24 @@ fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
     let reach = case.cluster.reach();
     let counts = case.cluster.partition_counts().unwrap_or_default();
     let cut_off = reach.map(|reach| reach.cut_off()).unwrap_or_default();
+    // they run, but this console cannot ask what they reach
+    let mut unheard: Vec<&NodeId> = cuts.iter().map(|cut| &cut.to).collect();
+    unheard.retain(|id| case.answer_of(id).is_none());
+    unheard.sort();
+    unheard.dedup();
+    let (are_unheard, unheard) = (!unheard.is_empty(), format::names(&unheard));
     if counts.unavailable > 0 {
-        let (lost, total) = (counts.unavailable, counts.total);
-        let effect = format!(
-            "No node reaches a quorum for {lost} of {total} partitions, so reads and writes of their keys fail."
+        let lack = format!(
+            "a quorum for {} of {} partitions",
+            counts.unavailable, counts.total
         );
+        let effect = if are_unheard {
+            format!(
+                "No node that answers this console reaches {lack}. It is unknown whether {unheard} can serve them."
+            )
+        } else {
+            format!("No node reaches {lack}, so reads and writes of their keys fail.")
+        };
         (Severity::Error, effect)
     } else if !cut_off.is_empty() {
         let nodes = format::names(&cut_off.keys().collect::<Vec<_>>());
@@ -104,6 +117,11 @@ fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
             Severity::Error,
             "Every key can still be read, but not all can be written.".to_owned(),
         )
+    } else if are_unheard {
+        let effect = format!(
+            "The other nodes can read and write every key; requests through {unheard} probably fail."
+        );
+        (Severity::Warning, effect)
     } else {
         let effect = "Every key can still be read and written, with a replica fewer.";
         (Severity::Warning, effect.to_owned())
@@ -172,7 +190,7 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
             ],
         ),
         Some(PathFault::Name) => (
-            "They run, but the name of one does not resolve on the machine of the other.",
+            "The nodes run, but the name of one does not resolve on the machine of the other.",
             vec![
                 on_sender(":"),
                 Fix::Shell(format!("getent hosts {host}")),
@@ -186,7 +204,7 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
             let listens = format!("ss -ltn 'sport = :{}'", port_of(&first.address));
             let check = case.on_machine(&first.to, ", compare the address at which it listens:");
             (
-                "They run, but connections are refused. The node listens at another address, has too many \
+                "The nodes run, but connections are refused. The node listens at another address, has too many \
                  connections, or a firewall rejects them.",
                 [vec![check, Fix::Shell(listens)], open_firewalls()].concat(),
             )
@@ -218,7 +236,7 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
             PathFault::Blocked | PathFault::Tls | PathFault::LargeMessages | PathFault::Unknown,
         )
         | None => (
-            "They run, but the network between them drops their packets.",
+            "The nodes run, but the network between them drops their packets.",
             open_firewalls(),
         ),
     }

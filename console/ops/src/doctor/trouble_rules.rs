@@ -164,7 +164,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
             let pauses = case.last_status(id).and_then(|status| status.node.pauses);
             let times = pauses.map_or(0, |pauses| pauses.count);
             format!(
-                "the process of {id} stood still {times} times in the last 10 s, for {ms} ms or more each"
+                "the process of {id} was paused {times} times in the last 10 s, for {ms} ms or more each"
             )
         }
         Latency::Console => {

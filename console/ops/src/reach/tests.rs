@@ -48,6 +48,12 @@ fn a_replica_that_requests_do_not_reach_does_not_count() {
     let reach = cluster.reach().expect("a ring");
     assert_eq!(reach.cut_off(), [(id("node-3"), 256)].into());
     assert_eq!(reach.counted(), [id("node-1"), id("node-2")].into());
+    status(&mut cluster, "node-1").node.lifecycle = Lifecycle::Draining;
+    let cut_off = cluster.reach().expect("a ring").cut_off();
+    assert!(
+        cut_off.contains_key(&id("node-1")),
+        "it may forward to node-3"
+    );
     mark(&mut cluster, "node-2", MemberStatus::Stopped);
     silence(&mut cluster, "node-2");
     assert_eq!(figures(&cluster), ([0, 256], [0, 0, 0]));

@@ -130,3 +130,21 @@ async fn a_node_that_sees_only_itself_is_the_last_choice() {
     let nobody = best_view(&crate::fixture::client(&[silent])).await;
     assert!(nobody.expect_err("silence").is_unreachable());
 }
+
+#[test]
+fn a_silent_member_may_run_or_have_ended() {
+    let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+    let loses = |snapshot: &Snapshot| snapshot.quorums_lost_without(&[id("a")]).all > 0;
+    assert!(!loses(&three));
+    three.answers[2].view = Err("no answer".into());
+    assert!(loses(&three), "c may have ended");
+    three.answers[1].view = Err("no answer".into());
+    assert!(
+        !loses(&three),
+        "b and c both run, or there is nothing to lose"
+    );
+    let view = three.answers[0].view.as_mut().expect("a view");
+    let member = view.members.cluster_members.get_mut(&id("c"));
+    member.expect("a member").status = ringmaster_shared::member::MemberStatus::Dead;
+    assert!(loses(&three), "b may run");
+}

@@ -56,7 +56,7 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
     if args.yes {
         return send(client, nodes, order, output).await;
     }
-    let snapshot = Snapshot::take(client).await?;
+    let snapshot = Snapshot::take_with_paths(client).await?;
     let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
     let mut effects: Vec<String> = effects.collect();
     effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
@@ -71,7 +71,11 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
 /// Sends the order to `nodes`; without any, a start goes to all nodes in standby.
 async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Output) -> Result<Exit> {
     let mut nodes = nodes.to_vec();
-    let snapshot = Snapshot::take(client).await?;
+    let snapshot = if order.interrupts() {
+        Snapshot::take_with_paths(client).await?
+    } else {
+        Snapshot::take(client).await?
+    };
     if nodes.is_empty() {
         let held = snapshot.members().filter(|(_, view)| {
             let lifecycle = view.as_ref().map(|v| v.status.node.lifecycle);

@@ -48,7 +48,8 @@ fn lines(report: &quorum::Report) -> Vec<String> {
     }
     let mut missing: BTreeMap<String, usize> = BTreeMap::new();
     for s in &report.short {
-        let names: Vec<&str> = s.missing.iter().map(NodeId::as_str).collect();
+        let mut names: Vec<&str> = s.missing.iter().map(NodeId::as_str).collect();
+        names.sort_unstable();
         *missing.entry(names.join(", ")).or_default() += 1;
     }
     lines.extend(missing.iter().map(|(who, n)| {

@@ -18,22 +18,23 @@ use std::{
 use jiff::Timestamp;
 use ringd_gossip::MemberView;
 use ringd_replication::is_reachable;
-use ringd_rpc::peers::ProbeFailure;
+use ringd_rpc::peers::{Pooled, ProbeFailure};
 use ringmaster_shared::{
     api::health::PathFault,
     id::{Generation, NodeId},
 };
 
-/// Between the probes of a path that fails, or whose requests are in trouble.
+/// Between the probes of a path on which probes or requests fail.
 const AGAIN_AFTER: Duration = Duration::from_millis(900);
 /// Between the probes of a path that works, while the node is watched. One such probe begins in a round.
 const ROUTINE_AFTER: Duration = Duration::from_secs(5);
 /// The node is watched for this long after a request for its status.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
-/// A path that begins to fail so often within [`RELAPSE_WINDOW`] must work for [`PROBATION`] before it counts again.
-const RELAPSES: usize = 3;
-const RELAPSE_WINDOW: Duration = Duration::from_secs(30);
-const PROBATION: Duration = Duration::from_secs(10);
+/// A path flaps if it begins to fail so often within [`FLAP_WINDOW`]. It then counts only after [`HOLD_DOWN`] without a
+/// failure.
+const FLAPS: usize = 3;
+const FLAP_WINDOW: Duration = Duration::from_secs(30);
+const HOLD_DOWN: Duration = Duration::from_secs(10);
 /// Probes in flight.
 const AT_ONCE: usize = 32;
 
@@ -45,13 +46,14 @@ pub struct FailedPath {
 
 impl FailedPath {
     pub fn stops_requests(&self) -> bool {
-        !self.failure.connected
+        self.failure.pooled != Pooled::All
     }
 
     /// Whether even small requests fail, every time.
     pub fn stops_all_requests(&self) -> bool {
         use PathFault::{Intermittent, LargeMessages};
-        self.stops_requests() && !matches!(self.failure.cause, Intermittent | LargeMessages)
+        self.failure.pooled == Pooled::None
+            && !matches!(self.failure.cause, Intermittent | LargeMessages)
     }
 }
 
@@ -69,33 +71,33 @@ struct Path {
     /// When its latest probe ended; `None` if one is due.
     probed: Option<Instant>,
     failed: Option<FailedPath>,
+    /// Whether the latest probe failed.
+    is_failing: bool,
     /// When a probe last failed.
     failed_at: Option<Instant>,
     /// When it began to fail, recently.
-    relapses: Vec<Instant>,
+    flaps: Vec<Instant>,
 }
 
 impl Path {
     fn record(&mut self, result: Result<(), ProbeFailure>, now: Instant, utc: Timestamp) {
+        let was_failing = std::mem::replace(&mut self.is_failing, result.is_err());
         self.probed = Some(now);
-        self.relapses.retain(|at| now - *at < RELAPSE_WINDOW);
-        let Err(failure) = result else {
-            let is_recent = self.failed_at.is_some_and(|at| now - at < PROBATION);
-            match &mut self.failed {
-                Some(failed) if is_recent && self.relapses.len() >= RELAPSES => {
-                    failed.failure.cause = PathFault::Intermittent;
-                }
-                _ => self.failed = None,
-            }
-            return;
-        };
-        let before = self.failed.take();
-        let cause = before.as_ref().map(|failed| failed.failure.cause);
-        if cause.is_none_or(|cause| cause == PathFault::Intermittent) {
-            self.relapses.push(now);
+        self.flaps.retain(|at| now - *at < FLAP_WINDOW);
+        if let Err(failure) = result {
+            self.flaps.extend((!was_failing).then_some(now));
+            let since = self.failed.take().map_or(utc, |failed| failed.since);
+            (self.failed, self.failed_at) = (Some(FailedPath { since, failure }), Some(now));
         }
-        let since = before.map_or(utc, |failed| failed.since);
-        (self.failed, self.failed_at) = (Some(FailedPath { since, failure }), Some(now));
+        let is_recent = self.failed_at.is_some_and(|at| now - at < HOLD_DOWN);
+        match &mut self.failed {
+            // with packet loss, each step of a probe fails now and then
+            Some(failed) if is_recent && self.flaps.len() >= FLAPS => {
+                failed.failure.cause = PathFault::Intermittent;
+            }
+            _ if !self.is_failing => self.failed = None,
+            _ => {}
+        }
     }
 }
 
@@ -104,11 +106,11 @@ impl Paths {
         self.watched = Some(now);
     }
 
-    /// The members to probe now. Each is in flight until [`Self::landed`].
+    /// The members to probe now. Each is in flight until [`Self::finished`].
     pub fn take_due(
         &mut self,
         others: &[&MemberView],
-        troubled: &HashSet<NodeId>,
+        failing_requests: &HashSet<NodeId>,
         now: Instant,
     ) -> Vec<(NodeId, Generation)> {
         let listed: HashSet<&NodeId> = others.iter().map(|m| &m.state.id).collect();
@@ -123,7 +125,7 @@ impl Paths {
                 path.probed = None;
             } else if !path.is_in_flight {
                 let age = path.probed.map_or(Duration::MAX, |at| now - at);
-                let is_in_doubt = path.failed.is_some() || troubled.contains(id);
+                let is_in_doubt = path.failed.is_some() || failing_requests.contains(id);
                 if path.probed.is_none() || (is_in_doubt && age >= AGAIN_AFTER) {
                     due.push((path.probed, id));
                 } else if is_watched && age >= ROUTINE_AFTER {
@@ -144,7 +146,7 @@ impl Paths {
     }
 
     /// Ends a probe of [`Self::take_due`], with or without a result.
-    pub fn landed(&mut self, id: &NodeId, generation: Generation) {
+    pub fn finished(&mut self, id: &NodeId, generation: Generation) {
         let path = self.paths.get_mut(id);
         if let Some(path) = path.filter(|path| path.generation == generation) {
             path.is_in_flight = false;
@@ -158,7 +160,7 @@ impl Paths {
         (now, utc): (Instant, Timestamp),
     ) {
         let path = self.path_to(id, generation);
-        // the result for an earlier process says nothing
+        // the result for an earlier process is outdated
         if path.generation == generation {
             path.record(result, now, utc);
         }

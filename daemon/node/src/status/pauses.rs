@@ -1,4 +1,4 @@
-//! Notices when this process stands still, by timers that fire late. Pure.
+//! Notices pauses of this process, by timers that fire late. Pure.
 //!
 //! Requests and probes meet a pause only by chance, and one that follows an answer always finds the node running.
 

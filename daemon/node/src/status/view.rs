@@ -313,7 +313,7 @@ pub(super) fn unreached(
         since: failed.map_or(member.status_since, |f| f.since.max(member.status_since)),
         error: why.or_else(|| member.reason()).unwrap_or_default(),
         cause: failure.map(|failure| failure.cause),
-        connected: !is_gone && failure.is_some_and(|failure| failure.connected),
+        connected: !is_gone && failed.is_some_and(|failed| !failed.stops_requests()),
     })
 }
 
@@ -511,7 +511,7 @@ pub fn locate(
 #[cfg(test)]
 mod tests {
     use ringd_gossip::testing::{member_view, topology};
-    use ringd_rpc::peers::ProbeFailure;
+    use ringd_rpc::peers::{Pooled, ProbeFailure};
     use ringmaster_shared::{api::health::PathFault, quorum::ClusterHealth};
 
     use super::*;
@@ -541,19 +541,15 @@ mod tests {
     fn a_path_is_not_cut_while_its_member_was_away() {
         let mut back = member_view("b", MemberStatus::Alive, Lifecycle::Serving);
         back.status_since = Timestamp::from_second(99).expect("valid");
-        let found = unreached(&back, Some(&failed(PathFault::Refused, false)));
+        let found = unreached(&back, Some(&failed(PathFault::Refused, Pooled::None)));
         assert_eq!(found.expect("it fails").since.as_second(), 99);
     }
 
-    fn failed(cause: PathFault, connected: bool) -> FailedPath {
+    fn failed(cause: PathFault, pooled: Pooled) -> FailedPath {
         let why = "no answer".to_owned();
         FailedPath {
             since: Timestamp::UNIX_EPOCH,
-            failure: ProbeFailure {
-                cause,
-                why,
-                connected,
-            },
+            failure: ProbeFailure { cause, why, pooled },
         }
     }
 
@@ -564,8 +560,8 @@ mod tests {
         let members = members.map(|(name, status)| member_view(name, status, Lifecycle::Serving));
         let ring = topology(&["a", "b", "c"]);
         let mut look = look(Some(ring.clone()), Some(members.to_vec()));
-        for (connected, has_quorum) in [(false, false), (true, true)] {
-            let path = failed(PathFault::Tls, connected);
+        for (pooled, has_quorum) in [(Pooled::Small, false), (Pooled::All, true)] {
+            let path = failed(PathFault::Tls, pooled);
             look.failed_paths.insert(members[1].state.id.clone(), path);
             let status = build(&facts(), &look, &mut HealthHistory::default()).status;
             assert_eq!(status.replication.quorum_available, has_quorum);

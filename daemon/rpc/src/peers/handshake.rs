@@ -51,7 +51,7 @@ pub const HEADER_TIME: &str = "x-ring-time";
 pub const HEADER_WRITTEN: &str = "x-ring-written";
 /// How the process of the responder was started, in JSON; 0.1.0 sends none.
 pub const HEADER_PROCESS: &str = "x-ring-process";
-/// The responder answers `Request::Echo`; 0.3.0 and earlier would close the connection.
+/// The responder answers `Request::Echo`; 0.2.0 and earlier would close the connection.
 pub const HEADER_ECHO: &str = "x-ring-echo";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.

@@ -19,8 +19,15 @@ const OVERDUE: Duration = Duration::from_secs(1);
 pub struct ProbeFailure {
     pub cause: PathFault,
     pub why: String,
-    /// Only new connections fail: the pool has one for data that works.
-    pub connected: bool,
+    pub pooled: Pooled,
+}
+
+/// The requests that open connections still carry while new ones fail.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pooled {
+    None,
+    Small,
+    All,
 }
 
 impl From<PeerError> for ProbeFailure {
@@ -28,7 +35,7 @@ impl From<PeerError> for ProbeFailure {
         Self {
             cause: error.cause(),
             why: error.to_string(),
-            connected: false,
+            pooled: Pooled::None,
         }
     }
 }
@@ -40,7 +47,7 @@ impl Peers {
             Ok(connection) => connection,
             Err(error) => {
                 return Err(ProbeFailure {
-                    connected: self.echoes_in_pool(node).await,
+                    pooled: self.pooled(node).await,
                     ..error.into()
                 });
             }
@@ -63,23 +70,32 @@ impl Peers {
         Err(ProbeFailure {
             cause: PathFault::LargeMessages,
             why: format!("{address}: small messages pass, but one of {kib} KiB gets no answer"),
-            connected: false,
+            pooled: Pooled::None,
         })
     }
 
     /// The members whose requests have met a problem since the last call, or are overdue.
-    pub fn take_troubled(&self) -> HashSet<NodeId> {
-        let mut troubled = std::mem::take(&mut *self.inner.not_connected.lock());
+    pub fn take_failing(&self) -> HashSet<NodeId> {
+        let mut failing = std::mem::take(&mut *self.inner.not_connected.lock());
         for ((node, _), slot) in &*self.inner.slots.lock() {
             if slot.ready().is_some_and(|c| c.unanswered_for() >= OVERDUE) {
-                troubled.insert(node.clone());
+                failing.insert(node.clone());
             }
         }
-        troubled
+        failing
     }
 
-    async fn echoes_in_pool(&self, node: &NodeId) -> bool {
-        let pooled = self.slot(node, Class::Data).ready();
+    async fn pooled(&self, node: &NodeId) -> Pooled {
+        let echoes = |class| self.echoes_in_pool(node, class);
+        match tokio::join!(echoes(Class::Data), echoes(Class::Large)) {
+            (false, _) => Pooled::None,
+            (true, false) => Pooled::Small,
+            (true, true) => Pooled::All,
+        }
+    }
+
+    async fn echoes_in_pool(&self, node: &NodeId, class: Class) -> bool {
+        let pooled = self.slot(node, class).ready();
         let pooled = pooled.filter(|connection| connection.unanswered_for() < OVERDUE);
         let Some(Ok(echo)) = pooled.map(|connection| self.send_echo(&connection)) else {
             return false;

@@ -471,18 +471,18 @@ async fn a_member_tells_how_it_was_started_and_fails_probes_once_it_is_gone() {
     }
     let failure = peers.probe(&id("b")).await.expect_err("it is gone");
     assert_eq!(
-        (failure.cause, failure.connected),
-        (PathFault::Refused, false)
+        (failure.cause, failure.pooled),
+        (PathFault::Refused, Pooled::None)
     );
     assert_eq!(
         peers.process_of(&id("b")),
         Some(process("b")),
         "still known"
     );
-    assert!(peers.take_troubled().is_empty(), "no request has failed");
+    assert!(peers.take_failing().is_empty(), "no request has failed");
     ask(&peers, "k", GENEROUS).await.expect_err("it is gone");
-    assert_eq!(peers.take_troubled(), [id("b")].into());
-    assert!(peers.take_troubled().is_empty());
+    assert_eq!(peers.take_failing(), [id("b")].into());
+    assert!(peers.take_failing().is_empty());
     let _b = start_at("b", Some(OURS), &address).await;
     assert_eq!(peers.probe(&id("b")).await, Ok(()));
 }
@@ -498,7 +498,7 @@ async fn a_probe_tells_when_only_new_connections_fail() {
     }
     let failure = peers.probe(&id("b")).await.expect_err("it does not listen");
     assert_eq!(
-        (failure.cause, failure.connected),
-        (PathFault::Refused, true)
+        (failure.cause, failure.pooled),
+        (PathFault::Refused, Pooled::Small)
     );
 }

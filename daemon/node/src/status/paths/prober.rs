@@ -25,7 +25,7 @@ use crate::{Node, SharedNode, membership::processes, stage::Running, status::vie
 const ROUND: Duration = Duration::from_secs(1);
 /// Between two rounds while the member list changes.
 const ROUND_MIN: Duration = Duration::from_millis(200);
-/// A probe fails without fault of the path if this process stands still for so long.
+/// A probe fails without fault of the path if this process is paused for so long.
 const OWN_PAUSE: Duration = Duration::from_secs(1);
 
 /// So many requests for probes cause no more probes at a time than one.
@@ -41,7 +41,7 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
         tokio::select! {
             _ = rounds.tick() => {}
             Some(()) = probes.next() => {
-                // the handshake has told how the member was started
+                // the handshake has reported how the member was started
                 if probes.is_empty() {
                     processes::remember(&node, &running).await;
                 }
@@ -56,17 +56,17 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
             }
         }
         last_round = tokio::time::Instant::now();
-        let (members, troubled) = (running.gossip.members(), running.peers.take_troubled());
+        let (members, failing_requests) = (running.gossip.members(), running.peers.take_failing());
         let others = others(&node, &members);
         let due = node
             .paths
             .lock()
-            .take_due(&others, &troubled, Instant::now());
+            .take_due(&others, &failing_requests, Instant::now());
         for (id, generation) in due {
             let (node, running) = (&node, &running);
             probes.push(async move {
                 probe(node, running, &id, generation).await;
-                node.paths.lock().landed(&id, generation);
+                node.paths.lock().finished(&id, generation);
             });
         }
         processes::remember(&node, &running).await;
@@ -102,7 +102,7 @@ fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {
     others.collect()
 }
 
-/// A failure during a pause of this process says nothing, so the probe is repeated once.
+/// A failure during a pause of this process is no evidence, so the probe is repeated once.
 async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generation) {
     for _ in 0..2 {
         let (result, was_paused) = noting_pauses(running.peers.probe(id)).await;
@@ -113,7 +113,7 @@ async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generati
     }
 }
 
-/// The output of `work`, and whether this process stood still meanwhile.
+/// The output of `work`, and whether this process was paused meanwhile.
 async fn noting_pauses<T>(work: impl Future<Output = T>) -> (T, bool) {
     let (mut work, mut was_paused) = (pin!(work), false);
     loop {

@@ -26,17 +26,17 @@ impl Bench {
     }
 
     /// A second later; returns the members that were probed.
-    fn round(&mut self, troubled: &[&str], failing: &[&str]) -> String {
+    fn round(&mut self, requests_fail: &[&str], failing: &[&str]) -> String {
         self.now += Duration::from_secs(1);
-        let troubled = troubled.iter().map(|name| id(name)).collect();
+        let requests_fail = requests_fail.iter().map(|name| id(name)).collect();
         let others: Vec<_> = self.members.iter().collect();
-        let due = self.paths.take_due(&others, &troubled, self.now);
+        let due = self.paths.take_due(&others, &requests_fail, self.now);
         for (id, generation) in &due {
             let fails = failing.contains(&id.as_str());
             let result = if fails { Err(blocked()) } else { Ok(()) };
             let now = (self.now, Timestamp::UNIX_EPOCH);
             self.paths.record((id, *generation), result, now);
-            self.paths.landed(id, *generation);
+            self.paths.finished(id, *generation);
         }
         due.iter().map(|(id, _)| id.as_str()).collect()
     }
@@ -51,7 +51,7 @@ fn blocked() -> ProbeFailure {
     ProbeFailure {
         cause: PathFault::Blocked,
         why: "no answer".to_owned(),
-        connected: false,
+        pooled: Pooled::None,
     }
 }
 
@@ -86,7 +86,7 @@ fn a_path_that_fails_again_and_again_has_to_work_for_a_while() {
         bench.round(&[], &[]);
         bench.cause().is_none()
     });
-    assert_eq!(rounds, Some(PROBATION.as_secs() - 1));
+    assert_eq!(rounds, Some(HOLD_DOWN.as_secs() - 1));
 }
 
 #[test]

@@ -1,0 +1,57 @@
+//! Orders that would cost a quorum are refused, also if no request has met the cut yet.
+
+use test_support::{
+    cluster::{Cluster, FAST_PROBES},
+    command::{endpoints, ringmaster},
+    network::Traffic,
+    released::V0_2_0,
+};
+
+/// node-3 is what keeps a quorum for each of the others.
+async fn standby_of_the_last_link_is_refused(mut cluster: Cluster) {
+    cluster.network().cut(0, 1, Traffic::Tcp);
+    let all = endpoints(&cluster);
+    let refused = ringmaster(&all, &["standby", "node-3", "--yes"]).await;
+    assert_eq!(refused.code, Some(4), "{refused:?}");
+    assert!(
+        refused.err.contains("would lose their quorum"),
+        "{refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_standby_is_refused_right_after_a_cut() {
+    if let Some(cluster) = Cluster::in_namespaces(3, &[]).await {
+        standby_of_the_last_link_is_refused(cluster).await;
+    }
+}
+
+#[tokio::test]
+async fn so_it_is_among_nodes_of_the_last_release() {
+    let (Some(mut cluster), Some(old)) = (Cluster::empty_in_namespaces().await, V0_2_0.programs())
+    else {
+        return;
+    };
+    cluster.set_program(&old.ringd);
+    cluster.form(3).await;
+    standby_of_the_last_link_is_refused(cluster).await;
+}
+
+#[tokio::test]
+async fn a_candidate_that_a_member_does_not_reach_is_not_joined() {
+    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
+        return;
+    };
+    let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
+    let candidate = cluster.add(&flags).await;
+    for member in 0..3 {
+        cluster.sees_alive(member, 4).await;
+    }
+    cluster.network().cut(1, candidate, Traffic::Tcp);
+    let refused = ringmaster(&endpoints(&cluster)[..3], &["join", "node-4", "--yes"]).await;
+    assert_eq!(refused.code, Some(4), "{refused:?}");
+    assert!(
+        refused.err.contains("node-2 does not reach node-4"),
+        "{refused:?}"
+    );
+}
