@@ -82,6 +82,7 @@ fn crashes(case: &Case) -> impl Iterator<Item = Finding> {
             .evidence([seen])
             .steps([case.on_machine(id, ":"), read_log])
             .shell("dmesg | grep -i 'killed process'")
+            .advise("Remove that cause, or give the node more memory. The other nodes keep its missed writes.")
             .since(events[0].time)
     })
 }
