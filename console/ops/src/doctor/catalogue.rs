@@ -49,10 +49,6 @@ impl Code {
                  state of the others.",
                 "Name the other nodes as endpoints.",
             ),
-            Self::DeadOutsideRing => (
-                "A node that is not in the ring is marked dead. It holds no data.",
-                "Start it again, or do nothing: the members forget it after an hour.",
-            ),
             Self::DiskNearlyFull => (
                 "Less than 1 GB is free on the disk of a node.",
                 "[Disk full](../operations/runbook.md#disk-full).",
@@ -100,7 +96,7 @@ impl Code {
                 "Check the CPU load and the dropped UDP packets of its machine.",
             ),
             Self::MemberDead => (
-                "A member is marked dead.",
+                "A member is marked dead. One that is not in the ring holds no data, and fails no check.",
                 "[Node is down](../operations/runbook.md#node-is-down).",
             ),
             Self::MemberStopped => (

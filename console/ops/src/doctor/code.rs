@@ -16,7 +16,6 @@ pub enum Code {
     ConsoleDisconnected,
     ConsoleFallback,
     ConsoleSeesOne,
-    DeadOutsideRing,
     DiskNearlyFull,
     DiskSlow,
     EpochsDiffer,
@@ -140,7 +139,6 @@ impl Code {
             | Self::ConsoleDisconnected
             | Self::ConsoleFallback
             | Self::ConsoleSeesOne
-            | Self::DeadOutsideRing
             | Self::FewCopies
             | Self::NodeWontJoin
             | Self::Reported

@@ -126,7 +126,7 @@ fn reason_line(m: &MemberInfo) -> Option<String> {
 fn dead_outside_ring(case: &Case, m: &MemberInfo) -> Finding {
     let id = &m.node_id;
     let title = format!("{id} is dead; it was not in the ring");
-    Finding::info(Code::DeadOutsideRing, title)
+    Finding::info(Code::MemberDead, title)
         .explain(
             "It ended before it was admitted, or after it was removed. It holds no data that \
              others need, and misses no writes.",

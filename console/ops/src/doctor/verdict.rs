@@ -66,10 +66,11 @@ impl fmt::Display for Verdict {
 impl Finding {
     /// The check that it fails; `None` for a mere hint.
     pub fn check(&self) -> Option<Check> {
-        if self.code.is_about_this_console() {
+        let is_hint = self.severity == Severity::Info;
+        // a dead node is a hint only outside the ring
+        if self.code.is_about_this_console() || (is_hint && self.code == Code::MemberDead) {
             return None;
         }
-        let is_hint = self.severity == Severity::Info;
         let other = || (!is_hint).then_some(Check::NoOtherProblem);
         self.code.check().or_else(other)
     }

@@ -282,7 +282,7 @@ fn a_dead_node_outside_the_ring_leaves_the_cluster_healthy() {
     node.status = MemberStatus::Dead;
     let members = &mut scene.cluster.members.as_mut().expect("members").value;
     members.cluster_members.insert(id("node-4"), node);
-    assert_eq!(codes(&scene), [Code::DeadOutsideRing]);
+    assert_eq!(codes(&scene), [Code::MemberDead]);
     assert_eq!(verdict(&scene), Verdict::Healthy);
     assert!(passes(&scene, Check::MembersAnswer));
 }
