@@ -18,7 +18,7 @@ use serde_json::Value;
 use test_support::{
     cluster::id,
     command::LONG,
-    wait::{eventually, holds},
+    wait::{GENEROUS, eventually, holds},
 };
 
 use self::site::{FAULTS, Fault, NODES, Served, Site};
@@ -185,4 +185,24 @@ async fn the_verdict_agrees_with_the_clients() {
             "only {settled} of {all} verdicts settled"
         );
     }
+}
+
+/// It cannot rejoin, so gossip has no sign that it runs.
+#[tokio::test]
+async fn a_dead_node_that_returns_with_a_wrong_certificate_is_named() {
+    let Some(mut site) = Site::start().await else {
+        return;
+    };
+    for (fault, code) in [
+        (Fault::Kill, "MEMBER_DEAD"),
+        (Fault::Certificate, "HANDSHAKE_REFUSED"),
+    ] {
+        site.inject(fault, 1);
+        eventually(code, GENEROUS, async || {
+            let status = site.console(&["status"]).await;
+            holds(status.out.contains(code), format!("{status:?}"))
+        })
+        .await;
+    }
+    site.repair().await;
 }

@@ -14,7 +14,10 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::{sync::RwLock, task::JoinSet, time::sleep};
 
-use crate::client::{Api, Reply};
+use crate::{
+    client::{Api, Reply},
+    wait::{GENEROUS, eventually, holds},
+};
 
 /// Number of keys that each client reuses in turn.
 const KEYS: usize = 40;
@@ -85,6 +88,8 @@ struct Shared {
     apis: Vec<Api>,
     profile: Profile,
     is_over: AtomicBool,
+    /// Of all clients together.
+    rounds: AtomicUsize,
     /// Each client holds this for reading from the first attempt of a request to the last.
     requests: RwLock<()>,
 }
@@ -96,6 +101,7 @@ impl Load {
             apis: apis.to_vec(),
             profile,
             is_over: AtomicBool::new(false),
+            rounds: AtomicUsize::new(0),
             requests: RwLock::new(()),
         });
         let clients = (0..profile.clients).map(|first| client(first, shared.clone()));
@@ -116,11 +122,14 @@ impl Load {
         all
     }
 
-    /// Stops the clients. Panics if a request failed, or if they made few.
+    /// Stops the clients once they have made some requests, however quick the test was. Panics if one failed.
     pub async fn end_without_loss(self) {
-        let tally = self.stop().await;
-        assert!(tally.done > 100, "only {} requests were made", tally.done);
-        tally.assert_none_failed();
+        eventually("the clients make requests", GENEROUS, async || {
+            let rounds = self.shared.rounds.load(Ordering::Relaxed);
+            holds(rounds > 50, format!("only {rounds} rounds"))
+        })
+        .await;
+        self.stop().await.assert_none_failed();
     }
 }
 
@@ -133,6 +142,7 @@ async fn client(first: usize, shared: Arc<Shared>) -> Tally {
     let mut n = first;
     while !shared.is_over.load(Ordering::Relaxed) {
         n += 1;
+        shared.rounds.fetch_add(1, Ordering::Relaxed);
         let path = format!("/api/v1/data/load-{name}-{}", n % KEYS);
         let body = json!({ "value": n });
         let written = shared.send(n, Method::PUT, &path, Some(&body), &mut tally);

@@ -30,6 +30,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         let cuts = case.cuts.iter().filter(|cut| code_of(cut) == code);
         found.extend(finding(case, code, &cuts.collect::<Vec<_>>()));
     }
+    found.extend(refused_while_absent(case));
     if case.cuts.is_empty() {
         found.extend(recent_failure(case));
     }
@@ -145,6 +146,29 @@ fn certificate_advice(case: &Case, suspect: &NodeId) -> (&'static str, Vec<Fix>)
         Fix::advice("Copy the files to the node, which loads them within 20 seconds."),
     ];
     (why, fix)
+}
+
+/// A process answers at the address of a member that is marked dead or stopped. It may be another program, so the
+/// finding about that member stays.
+fn refused_while_absent(case: &Case) -> Option<Finding> {
+    let refused = case.answering().flat_map(|(from, status)| {
+        let paths = stopped_paths(status).filter(|path| path.cause == Some(PathFault::Tls));
+        paths.map(move |path| CutPath::new(from, path))
+    });
+    let refused: Vec<CutPath> = refused.filter(|path| !case.is_in_cut(&path.to)).collect();
+    let id = &refused.first()?.to;
+    let (why, fix) = certificate_advice(case, id);
+    let evidence = refused.iter().take(NAMED_MAX);
+    let finding = Finding::warning(
+        Code::HandshakeRefused,
+        format!("{id} cannot rejoin: TLS fails at its address"),
+    )
+    .explain(format!(
+        "{why} If {id} does not run there, another program has its address."
+    ))
+    .evidence(evidence.map(|path| format!("{}: {}", path.sentence(), path.error)))
+    .steps(fix);
+    Some(finding.since(refused.iter().map(|path| path.since).min()))
 }
 
 fn mtu_advice(case: &Case, cut: &CutPath) -> Vec<Fix> {

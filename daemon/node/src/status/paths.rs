@@ -1,8 +1,8 @@
 //! Whether the requests of this node reach each member. A replica counts for a quorum only if they do.
 //!
 //! Gossip cannot tell: it passes over UDP and through other members, in small packets. So the node probes a path when
-//! the member is new or returns, when a request meets a problem, and in turns while an operator watches. An idle node
-//! that no console watches sends nothing.
+//! the member is new or returns, when a request meets a problem, and in turns while an operator watches. In a healthy
+//! cluster, an idle node that no console watches sends nothing.
 //!
 //! This file decides and is pure; [`prober`] sends the probes.
 
@@ -28,6 +28,8 @@ use ringmaster_shared::{
 const AGAIN_AFTER: Duration = Duration::from_millis(900);
 /// Between the probes of a path that works, while the node is watched. One such probe begins in a round.
 const ROUTINE_AFTER: Duration = Duration::from_secs(5);
+/// Between the probes of a member that is marked dead or stopped. One such probe begins in a round.
+const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// The node is watched for this long after a request for its status.
 const WATCHED_FOR: Duration = Duration::from_secs(10);
 /// A path flaps if it begins to fail so often within [`FLAP_WINDOW`]. It then counts only after [`HOLD_DOWN`] without a
@@ -77,6 +79,14 @@ struct Path {
     failed_at: Option<Instant>,
     /// When it began to fail, recently.
     flaps: Vec<Instant>,
+    absence: Option<Absence>,
+}
+
+/// A member that restarts with a wrong certificate cannot rejoin, and looks like one that is down. Only a probe shows it.
+struct Absence {
+    /// When it began, or its latest probe did.
+    probed: Instant,
+    refused_tls: Option<FailedPath>,
 }
 
 impl Path {
@@ -123,7 +133,14 @@ impl Paths {
             if !is_reachable(member) {
                 // it is probed as soon as it returns
                 path.probed = None;
-            } else if !path.is_in_flight {
+                path.absence.get_or_insert(Absence {
+                    probed: now,
+                    refused_tls: None,
+                });
+                continue;
+            }
+            path.absence = None;
+            if !path.is_in_flight {
                 let age = path.probed.map_or(Duration::MAX, |at| now - at);
                 let is_in_doubt = path.failed.is_some() || failing_requests.contains(id);
                 if path.probed.is_none() || (is_in_doubt && age >= AGAIN_AFTER) {
@@ -143,6 +160,37 @@ impl Paths {
             Some((id.clone(), path.generation))
         };
         due.into_iter().filter_map(begin).collect()
+    }
+
+    /// The absent member to probe now, for [`Self::record_absent`].
+    pub fn take_absent(&mut self, now: Instant) -> Option<NodeId> {
+        let absent = self
+            .paths
+            .iter_mut()
+            .filter_map(|(id, path)| Some((id, path.absence.as_mut()?)));
+        let (id, absence) = absent.min_by_key(|(id, absence)| (absence.probed, *id))?;
+        (now - absence.probed >= ABSENT_AFTER).then(|| {
+            absence.probed = now;
+            id.clone()
+        })
+    }
+
+    /// Other failures are expected, and must not delay the member's return.
+    pub fn record_absent(&mut self, id: &NodeId, result: Result<(), ProbeFailure>, utc: Timestamp) {
+        if let Some(absence) = self
+            .paths
+            .get_mut(id)
+            .and_then(|path| path.absence.as_mut())
+        {
+            let since = absence
+                .refused_tls
+                .as_ref()
+                .map_or(utc, |failed| failed.since);
+            let failure = result
+                .err()
+                .filter(|failure| failure.cause == PathFault::Tls);
+            absence.refused_tls = failure.map(|failure| FailedPath { since, failure });
+        }
     }
 
     /// Ends a probe of [`Self::take_due`], with or without a result.
@@ -175,7 +223,16 @@ impl Paths {
     pub fn failed(&self, members: &[MemberView]) -> HashMap<NodeId, FailedPath> {
         let failed = members.iter().filter_map(|member| {
             let path = self.paths.get(&member.state.id)?;
-            let failed = path.failed.clone()?;
+            let failed = match path.absence.as_ref().filter(|_| !is_reachable(member)) {
+                Some(absence) => {
+                    let earlier = path
+                        .failed
+                        .clone()
+                        .filter(|f| f.failure.cause != PathFault::Tls);
+                    absence.refused_tls.clone().or(earlier)?
+                }
+                None => path.failed.clone()?,
+            };
             (path.generation == member.state.generation).then(|| (member.state.id.clone(), failed))
         });
         failed.collect()

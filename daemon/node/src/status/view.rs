@@ -16,8 +16,8 @@ use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
         health::{
-            ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, Pauses,
-            ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
+            ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, PathFault,
+            Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
             UnreachedMember,
         },
         membership::{MemberInfo, MembersResponse},
@@ -298,10 +298,10 @@ pub(super) fn unreached(
     let (state, evidence) = (&member.state, &member.evidence);
     let is_gone = matches!(state.status, MemberStatus::Dead | MemberStatus::Suspected);
     let should_answer = state.status == MemberStatus::Alive && state.lifecycle.replicates();
-    if !(is_gone || (should_answer && failed.is_some())) {
+    let failure = failed.map(|failed| &failed.failure);
+    if !is_gone && !failure.is_some_and(|f| should_answer || f.cause == PathFault::Tls) {
         return None;
     }
-    let failure = failed.map(|failed| &failed.failure);
     let why = failure.map(|failure| failure.why.clone());
     Some(UnreachedMember {
         node_id: state.id.clone(),
@@ -512,7 +512,7 @@ pub fn locate(
 mod tests {
     use ringd_gossip::testing::{member_view, topology};
     use ringd_rpc::peers::{Pooled, ProbeFailure};
-    use ringmaster_shared::{api::health::PathFault, quorum::ClusterHealth};
+    use ringmaster_shared::quorum::ClusterHealth;
 
     use super::*;
     use crate::testing::{facts, look};

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{StreamExt, stream, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, stream, stream::FuturesUnordered};
 use jiff::Timestamp;
 use ringd_gossip::MemberView;
 use ringd_replication::is_reachable;
@@ -64,10 +64,25 @@ pub(crate) async fn run(node: SharedNode, running: Arc<Running>) {
             .take_due(&others, &failing_requests, Instant::now());
         for (id, generation) in due {
             let (node, running) = (&node, &running);
-            probes.push(async move {
-                probe(node, running, &id, generation).await;
-                node.paths.lock().finished(&id, generation);
-            });
+            probes.push(
+                async move {
+                    probe(node, running, &id, generation).await;
+                    node.paths.lock().finished(&id, generation);
+                }
+                .left_future(),
+            );
+        }
+        if let Some(id) = node.paths.lock().take_absent(Instant::now()) {
+            let (node, running) = (&node, &running);
+            probes.push(
+                async move {
+                    let result = running.peers.probe(&id).await;
+                    node.paths
+                        .lock()
+                        .record_absent(&id, result, Timestamp::now());
+                }
+                .right_future(),
+            );
         }
         processes::remember(&node, &running).await;
     }

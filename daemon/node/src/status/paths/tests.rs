@@ -112,6 +112,30 @@ fn a_failure_outlasts_an_absence_but_not_the_process() {
 }
 
 #[test]
+fn of_an_absent_member_only_a_refused_certificate_is_noted() {
+    let mut bench = Bench::new();
+    Arc::make_mut(&mut bench.members[0].state).status = MemberStatus::Stopped;
+    for (cause, want) in [
+        (PathFault::Tls, Some(PathFault::Tls)),
+        (PathFault::Refused, None),
+    ] {
+        let due = (0..10).find_map(|_| {
+            bench.round(&[], &[]);
+            bench.paths.take_absent(bench.now)
+        });
+        assert_eq!(
+            (due, bench.paths.take_absent(bench.now)),
+            (Some(id("b")), None)
+        );
+        let failure = ProbeFailure { cause, ..blocked() };
+        bench
+            .paths
+            .record_absent(&id("b"), Err(failure), Timestamp::UNIX_EPOCH);
+        assert_eq!(bench.cause(), want);
+    }
+}
+
+#[test]
 fn probes_in_flight_are_bounded_and_not_repeated() {
     let alive = |n| member_view(&format!("n{n}"), MemberStatus::Alive, Lifecycle::Serving);
     let members: Vec<_> = (0..40).map(alive).collect();
