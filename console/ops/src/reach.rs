@@ -163,12 +163,14 @@ impl<'a> Reach<'a> {
         read_only.map(|_| 1).sum()
     }
 
-    /// The nodes that refuse requests which other nodes serve, with the number of those partitions.
+    /// The nodes that refuse reads or writes which other nodes serve, with the number of those partitions.
     pub fn cut_off(&self) -> BTreeMap<NodeId, u16> {
         let mut found = BTreeMap::new();
-        for view in self.views.iter().filter(|_| self.views.len() > 1) {
+        let writing = self.writing();
+        let views = self.views.iter().zip(&writing.views);
+        for (view, writes) in views.filter(|_| self.views.len() > 1) {
             let partitions = 0..self.topology.partition_count();
-            let refused = partitions.filter(|p| self.is_served(*p) && !self.serves(view, *p));
+            let refused = partitions.filter(|p| self.lacks(view, *p) || writing.lacks(writes, *p));
             let refused: u16 = refused.map(|_| 1).sum();
             let nodes = view.coordinators.iter().filter(|_| refused > 0);
             found.extend(nodes.map(|id| (id.clone(), refused)));
@@ -229,6 +231,11 @@ impl<'a> Reach<'a> {
                 && !self.serves(then, partition)
         };
         views.any(is_lost_to) || (self.is_served(partition) && !left.is_served(partition))
+    }
+
+    /// Whether only other nodes serve the partition.
+    fn lacks(&self, view: &View, partition: PartitionId) -> bool {
+        !self.serves(view, partition) && self.is_served(partition)
     }
 
     fn is_served(&self, partition: PartitionId) -> bool {

@@ -23,6 +23,10 @@ use tokio::time::timeout;
 pub const NODES: usize = 3;
 /// The sizes of values: within a packet, beyond it, and so large that they have a connection of their own.
 const SIZES: [usize; 3] = [10, 6_000, 70_000];
+/// Only what is written takes memory.
+const DISK_MIB: u64 = 8_000;
+/// The free space that the nodes require.
+const FULL_DISK_MIB: u64 = 2_000;
 /// Longer than the request timeout of the nodes. A paused node never answers.
 const PATIENCE: Duration = Duration::from_secs(4);
 
@@ -74,10 +78,12 @@ impl Fault {
 }
 
 /// Whether a client of one node got all its requests served, small and large.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct Served {
     pub reads: bool,
     pub writes: bool,
+    #[expect(dead_code, reason = "shown when the test fails")]
+    errors: Vec<String>,
 }
 
 pub struct Site {
@@ -97,7 +103,7 @@ impl Site {
         for (name, bytes) in [
             ("RINGD_STORAGE_SEGMENT_BYTES", MIB / 4),
             ("RINGD_STORAGE_RESERVE_BYTES", 4 * MIB),
-            ("RINGD_STORAGE_MIN_FREE_BYTES", 1_100 * MIB),
+            ("RINGD_STORAGE_MIN_FREE_BYTES", FULL_DISK_MIB * MIB),
         ] {
             cluster.set_env(name, &bytes.to_string());
         }
@@ -112,8 +118,7 @@ impl Site {
         }
         let mut disks = Vec::new();
         for node in 0..NODES {
-            // above the gigabyte below which the doctor warns; only what is written takes memory
-            disks.push(SmallDisk::mount(cluster.data_dir(node), 1_200)?);
+            disks.push(SmallDisk::mount(cluster.data_dir(node), DISK_MIB)?);
             cluster.nodes[node].enforce_access(&files, node + 1);
             let seed = if node == 0 {
                 Vec::new()
@@ -162,14 +167,23 @@ impl Site {
                 } else {
                     timeout(PATIENCE, api.read(&format!("fixed-{size}"))).await
                 };
-                reply.is_ok_and(|reply| reply.is_ok_and(|reply| reply.status == 200))
+                match reply {
+                    Ok(Ok(reply)) if reply.status == 200 => None,
+                    Ok(Ok(reply)) => Some(reply.text()),
+                    Ok(Err(error)) => Some(error.to_string()),
+                    Err(_) => Some("no answer".to_owned()),
+                }
             };
-            let all = async |is_write| {
-                let served = join_all(SIZES.map(|size| request(size, is_write))).await;
-                !served.contains(&false)
+            let errors = async |is_write| {
+                let errors = join_all(SIZES.map(|size| request(size, is_write))).await;
+                Vec::from_iter(errors.into_iter().flatten())
             };
-            let (reads, writes) = tokio::join!(all(false), all(true));
-            Served { reads, writes }
+            let (reads, writes) = tokio::join!(errors(false), errors(true));
+            Served {
+                reads: reads.is_empty(),
+                writes: writes.is_empty(),
+                errors: [reads, writes].concat(),
+            }
         };
         join_all((0..NODES).map(client)).await
     }
@@ -193,7 +207,7 @@ impl Site {
                 .drop_packets(node, next, Traffic::Unsolicited),
             Fault::Mtu => self.cluster.network().isolate(node, Traffic::Large),
             Fault::Certificate => self.restart_with(node, "foreign"),
-            Fault::FullDisk => self.disks[node].fill(1_090 * MIB),
+            Fault::FullDisk => self.disks[node].resize(FULL_DISK_MIB),
         }
     }
 
@@ -207,7 +221,7 @@ impl Site {
                 Fault::Pause if self.cluster.nodes[node].is_running() => {
                     self.cluster.nodes[node].resume();
                 }
-                Fault::FullDisk => self.disks[node].clear(),
+                Fault::FullDisk => self.disks[node].resize(DISK_MIB),
                 _ => {}
             }
         }
@@ -217,6 +231,12 @@ impl Site {
                 quorum.out.contains("256 with all replicas"),
                 format!("{quorum:?}"),
             )?;
+            for api in self.cluster.apis() {
+                holds(
+                    !api.status().await?.storage.read_only,
+                    "a disk is still full",
+                )?;
+            }
             let served = self.clients().await;
             holds(
                 served.iter().all(|s| s.reads && s.writes),

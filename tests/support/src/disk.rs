@@ -32,6 +32,19 @@ impl SmallDisk {
         None
     }
 
+    /// Takes no memory, unlike [`Self::fill`]. The size must hold what is stored.
+    pub fn resize(&self, mib: u64) {
+        let mut mount = Command::new("mount");
+        mount.args(["-o", &format!("remount,size={mib}m")]);
+        assert!(
+            mount
+                .arg(&self.path)
+                .status()
+                .expect("mount runs")
+                .success()
+        );
+    }
+
     fn filler(&self) -> PathBuf {
         self.path.join("foreign-file")
     }

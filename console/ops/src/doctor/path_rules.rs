@@ -105,9 +105,8 @@ fn effect(case: &Case, cuts: &[&CutPath]) -> (Severity, String) {
         (Severity::Error, effect)
     } else if !cut_off.is_empty() {
         let nodes = format::names(&cut_off.keys().collect::<Vec<_>>());
-        let effect = format!(
-            "Reads and writes through {nodes} are refused or time out, for lack of a quorum."
-        );
+        let effect =
+            format!("Requests through {nodes} are refused or time out, for lack of a quorum.");
         (Severity::Error, effect)
     } else if cuts.iter().all(|cut| cut.connected) {
         let effect =

@@ -107,6 +107,15 @@ fn the_gossip_of_a_node_that_is_cut_off_does_not_hide_the_others() {
 }
 
 #[test]
+fn a_node_that_reaches_too_few_disks_with_space_is_cut_off() {
+    let mut cluster = with_cuts(&[("node-1", "node-3")]);
+    status(&mut cluster, "node-1").storage.read_only = true;
+    let reach = cluster.reach().expect("a ring");
+    assert_eq!(reach.read_only_partitions(), 0);
+    assert_eq!(reach.cut_off(), [(id("node-1"), 256)].into());
+}
+
+#[test]
 fn replicas_that_only_serve_reads_do_not_count_for_writes() {
     let mut cluster = with_cuts(&[]);
     status(&mut cluster, "node-1").storage.read_only = true;

@@ -117,15 +117,15 @@ fn others<'a>(node: &Node, members: &'a [MemberView]) -> Vec<&'a MemberView> {
     others.collect()
 }
 
-/// A failure during a pause of this process is no evidence, so the probe is repeated once.
+/// A pause of this process can fail a probe, so that one is repeated. The second counts in any case: a node that is
+/// paused again and again has to notice a cut, too.
 async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generation) {
-    for _ in 0..2 {
-        let (result, was_paused) = noting_pauses(running.peers.probe(id)).await;
-        if result.is_ok() || !was_paused {
-            let now = (Instant::now(), Timestamp::now());
-            return node.paths.lock().record((id, generation), result, now);
-        }
+    let (mut result, was_paused) = noting_pauses(running.peers.probe(id)).await;
+    if result.is_err() && was_paused {
+        result = running.peers.probe(id).await;
     }
+    let now = (Instant::now(), Timestamp::now());
+    node.paths.lock().record((id, generation), result, now);
 }
 
 /// The output of `work`, and whether this process was paused meanwhile.
