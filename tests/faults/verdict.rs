@@ -10,7 +10,10 @@
 mod gates;
 mod site;
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::{join, join_all};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
@@ -25,10 +28,10 @@ use self::site::{FAULTS, Fault, NODES, Served, Site};
 
 /// Clusters that share the faults, because a trial mostly waits for timeouts.
 const SITES: usize = 4;
-/// A verdict that stays the same, and wrong, around so many requests in a row has settled.
-const SETTLED: usize = 3;
+/// A verdict has settled when it stays the same around so many requests in a row, and for so long.
+const SETTLED: (usize, Duration) = (3, Duration::from_secs(3));
 /// A verdict that changes this often never settles, as with a member that comes and goes.
-const LOOKS_MAX: usize = 12;
+const CHANGES_MAX: usize = 8;
 
 /// What `status` and `quorum` say.
 #[derive(Debug, Clone, PartialEq)]
@@ -98,21 +101,21 @@ impl Claims {
 
 /// The claims that settled and held; `None` if none settled. Panics if wrong ones settle.
 async fn judge(site: &Site, trial: &str) -> Option<Claims> {
-    let (mut before, mut wrong) = (Claims::of(site).await, 0);
-    for _ in 0..LOOKS_MAX {
+    let (mut claims, mut changes) = (Claims::of(site).await, 0);
+    let (mut looks, mut since) = (0, Instant::now());
+    while changes < CHANGES_MAX {
         let served = site.clients().await;
         let after = Claims::of(site).await;
-        match after.as_ref().filter(|_| after == before) {
-            Some(claims) => match claims.hold_for(&served) {
-                Ok(()) => return after,
-                Err(why) => {
-                    wrong += 1;
-                    assert!(wrong < SETTLED, "{trial}: {why}: {claims:?}, {served:?}");
-                }
-            },
-            None => wrong = 0,
-        }
-        before = after;
+        let Some(same) = after.as_ref().filter(|_| after == claims) else {
+            (claims, changes, looks, since) = (after, changes + 1, 0, Instant::now());
+            continue;
+        };
+        let Err(why) = same.hold_for(&served) else {
+            return after;
+        };
+        looks += 1;
+        let has_settled = looks >= SETTLED.0 && since.elapsed() >= SETTLED.1;
+        assert!(!has_settled, "{trial}: {why}: {same:?}, {served:?}");
     }
     None
 }
