@@ -175,18 +175,44 @@ async fn a_node_that_stops_answers_the_requests_that_it_cannot_forward() {
     // node-1 considers it alive, and keeps trying it
     cluster.nodes[1].kill9();
     let stop = async {
-        eventually("the request waits", GENEROUS, async || {
-            let metrics = api.send(Method::GET, "/metrics", None).await?.text();
-            let waits = metrics.contains("ringd_http_requests_elsewhere 1");
-            holds(waits, "no request is forwarded")
-        })
-        .await;
+        forwards_a_request(&api).await;
         api.signal(Signal::TERM).await;
     };
     let value = json!(1);
     let (reply, ()) = tokio::join!(api.put("k", &value), stop);
     assert_eq!(reply.expect("response").error().code, ErrorCode::NotServing);
     cluster.nodes[0].exits_with(0).await;
+}
+
+#[tokio::test]
+async fn a_node_that_stops_awaits_the_requests_that_it_has_forwarded() {
+    let slow = [
+        ("RINGD_GOSSIP_PROBE_INTERVAL", "60s"),
+        ("RINGD_GOSSIP_PROBE_TIMEOUT", "30s"),
+        ("RINGD_LIMITS_REQUEST_TIMEOUT", "10s"),
+        ("RINGD_LIMITS_DRAIN_TIMEOUT", "60s"),
+    ];
+    let mut cluster = Cluster::start_with(2, &slow).await;
+    let api = cluster.api(0);
+    api.order("drain", Lifecycle::Draining).await;
+    cluster.nodes[1].pause();
+    let stop = async {
+        forwards_a_request(&api).await;
+        api.signal(Signal::TERM).await;
+    };
+    let value = json!(1);
+    let (reply, ()) = tokio::join!(api.put("k", &value), stop);
+    assert_eq!(reply.expect("response").status, 504);
+    cluster.nodes[0].exits_with(0).await;
+}
+
+async fn forwards_a_request(api: &Api) {
+    eventually("the request waits", GENEROUS, async || {
+        let metrics = api.send(Method::GET, "/metrics", None).await?.text();
+        let waits = metrics.contains("ringd_http_requests_elsewhere 1");
+        holds(waits, "no request is forwarded")
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -103,6 +103,10 @@ impl Metrics {
         GaugeGuard::new(&self.elsewhere)
     }
 
+    pub fn requests_elsewhere(&self) -> i64 {
+        self.elsewhere.get()
+    }
+
     /// Requests that this node itself carries out.
     pub fn requests_in_flight(&self) -> i64 {
         self.in_flight.get() - self.elsewhere.get()

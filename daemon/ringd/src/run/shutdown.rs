@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, time};
+use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, plural::plural, time};
 use ringd_gossip::GossipHandle;
 use ringd_node::{
     SharedNode,
@@ -71,7 +71,7 @@ pub async fn shutdown(
         Some(store) => ending.during(close_store(store)).await,
         None => Ok(()),
     };
-    ending.during(server.close(LAST_ANSWERS)).await;
+    ending.during(close_server(node, server)).await;
     let end = match ending.decide().await {
         Cause::Stop { .. } => {
             closed?;
@@ -206,6 +206,20 @@ async fn finish_requests(node: &SharedNode) {
         0 => tracing::info!("stopping: all requests in flight are finished"),
         1 => tracing::warn!("stopping: 1 request did not finish in time and was aborted"),
         n => tracing::warn!("stopping: {n} requests did not finish in time and were aborted"),
+    }
+}
+
+/// Forwarded requests need nothing of this node but its port, so they are awaited only here.
+async fn close_server(node: &SharedNode, server: Server) {
+    let forwarded = || node.metrics.requests_elsewhere();
+    let most = match forwarded() {
+        0 => LAST_ANSWERS,
+        _ => LAST_ANSWERS.max(node.config.limits.drain_timeout),
+    };
+    server.close(most).await;
+    if forwarded() > 0 {
+        let aborted = plural(forwarded(), "forwarded request");
+        tracing::warn!("stopping: aborted {aborted} that did not finish in time");
     }
 }
 
