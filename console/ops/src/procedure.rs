@@ -35,6 +35,8 @@ pub enum Gate {
     Waiting(String),
     /// Not met, but the node reports progress: it is stopping, starting or recovering.
     Working(String),
+    /// Waiting would not help; the reason.
+    Failed(String),
 }
 
 impl Gate {
@@ -58,7 +60,7 @@ impl Gate {
     pub fn why(&self) -> Option<&str> {
         match self {
             Self::Met(_) => None,
-            Self::Waiting(why) | Self::Working(why) => Some(why),
+            Self::Waiting(why) | Self::Working(why) | Self::Failed(why) => Some(why),
         }
     }
 }

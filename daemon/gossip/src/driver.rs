@@ -26,7 +26,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::{exchanges::OutgoingExchange, leaving::Witnesses, watches::Watches};
+use self::{exchanges::OutgoingExchange, leaving::LeaveAcks, watches::Watches};
 use super::{
     GossipNotice, Members,
     addresses::{self, Addresses},
@@ -193,7 +193,7 @@ struct LoopState<E: Exchange> {
     exchanging: HashSet<String>,
     watches: Watches,
     announcement: Option<oneshot::Sender<()>>,
-    witnesses: Witnesses,
+    leave_acks: LeaveAcks,
     seen_revision: u64,
     publish_after_ms: u64,
     dirty: bool,
@@ -214,7 +214,7 @@ impl<E: Exchange> Driver<E> {
             exchanging: HashSet::new(),
             watches: Watches::new(),
             announcement: None,
-            witnesses: Witnesses::default(),
+            leave_acks: LeaveAcks::default(),
             seen_revision: self.core.revision(),
             publish_after_ms: 0,
             dirty: true,
@@ -452,7 +452,7 @@ impl<E: Exchange> Driver<E> {
         let is_silent = self.core.is_silent();
         // packets of the first round may still wait for the lookup of a name
         let are_sent = is_silent || state.addresses.waiting() == 0;
-        let over = are_sent && state.witnesses.suffice(is_silent);
+        let over = are_sent && state.leave_acks.suffice(is_silent);
         if let Some(reply) = state.announcement.take_if(|_| over) {
             self.publish(state, true);
             let _ = reply.send(());

@@ -28,10 +28,11 @@ impl GateTimeout {
         }
     }
 
-    /// The reason for a timeout; `None` while the gate should keep waiting.
+    /// The reason for a timeout or a failure; `None` while the gate should keep waiting.
     pub fn ends(&mut self, gate: &Gate, now: Duration) -> Option<String> {
         let (why, since, most) = match gate {
             Gate::Met(_) => return None,
+            Gate::Failed(why) => return Some(why.clone()),
             Gate::Working(why) => {
                 self.at_work = now;
                 (why, self.opened, AT_MOST)

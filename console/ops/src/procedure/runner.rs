@@ -208,7 +208,9 @@ impl Runner {
                     self.record.met();
                     return Ok(detail);
                 }
-                Gate::Waiting(why) | Gate::Working(why) => self.record.waits_for(why),
+                Gate::Waiting(why) | Gate::Working(why) | Gate::Failed(why) => {
+                    self.record.waits_for(why);
+                }
             }
             // a cancel ends the interval early
             let _ = tokio::time::timeout(poll_pause(began), self.cancel.changed()).await;

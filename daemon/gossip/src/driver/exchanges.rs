@@ -76,7 +76,7 @@ impl<E: Exchange> Driver<E> {
         };
         state.exchanging.insert(address.clone());
         if announces {
-            state.witnesses.asked();
+            state.leave_acks.asked();
         }
         let conversation = OutgoingExchange {
             address,
@@ -165,7 +165,7 @@ impl<E: Exchange> Driver<E> {
         } = conversation;
         state.exchanging.remove(&address);
         if announces {
-            state.witnesses.ended(result.as_ref().err());
+            state.leave_acks.ended(result.as_ref().err());
         }
         match &result {
             Ok(by) => {

@@ -8,27 +8,27 @@ use ringmaster_shared::api::health::PathFault;
 
 /// The push/pulls that announce the stop.
 #[derive(Debug, Default)]
-pub struct Witnesses {
+pub struct LeaveAcks {
     asked: usize,
     ended: usize,
     /// Those that confirmed, or are down.
-    settled: usize,
+    informed: usize,
 }
 
-impl Witnesses {
+impl LeaveAcks {
     pub fn asked(&mut self) {
         self.asked += 1;
     }
 
     pub fn ended(&mut self, error: Option<&PeerError>) {
         self.ended += 1;
-        self.settled += usize::from(error.is_none_or(|e| e.cause() == PathFault::Refused));
+        self.informed += usize::from(error.is_none_or(|e| e.cause() == PathFault::Refused));
     }
 
     /// `is_silent`: the last round of leave messages is sent.
     pub fn suffice(&self, is_silent: bool) -> bool {
-        let all_settled = self.asked > 0 && self.settled == self.asked;
-        all_settled || (is_silent && self.ended == self.asked)
+        let are_all_informed = self.asked > 0 && self.informed == self.asked;
+        are_all_informed || (is_silent && self.ended == self.asked)
     }
 }
 
@@ -51,12 +51,12 @@ mod tests {
             (0, vec![], [false, true]),
         ];
         for (asked, outcomes, want) in cases {
-            let mut witnesses = Witnesses::default();
-            (0..asked).for_each(|_| witnesses.asked());
+            let mut leave_acks = LeaveAcks::default();
+            (0..asked).for_each(|_| leave_acks.asked());
             for outcome in &outcomes {
-                witnesses.ended(*outcome);
+                leave_acks.ended(*outcome);
             }
-            let found = [false, true].map(|is_silent| witnesses.suffice(is_silent));
+            let found = [false, true].map(|is_silent| leave_acks.suffice(is_silent));
             assert_eq!(found, want, "{asked}: {outcomes:?}");
         }
     }

@@ -64,8 +64,8 @@ pub enum LeaseRefusal {
     )]
     Held(Box<ProcedureStatus>),
     #[error(
-        "refuses orders of this restart: its lease expired without a renewal, or another operator ended \
-         it. Check `ringmaster status` before you start it again"
+        "refuses orders of this restart: its lease expired without a renewal, another operator ended it, or \
+         its process has crashed since. Check `ringmaster status` before you start it again"
     )]
     Expired,
 }

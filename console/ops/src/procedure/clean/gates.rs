@@ -137,6 +137,18 @@ pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
 
 /// Every started node sees exactly the started nodes, all alive, with one digest.
 pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
+    // the nodes in standby must not wait for it: they may restore the quorum
+    for (silent, why) in views
+        .iter()
+        .filter_map(|(id, view)| Some((id, view.as_ref().err()?)))
+    {
+        let mut seen = views
+            .iter()
+            .filter_map(|(_, view)| view.as_ref().ok()?.cluster_members.get(silent));
+        if seen.any(|member| member.status == MemberStatus::Dead) {
+            return Gate::Failed(format!("{silent} was marked dead after its start: {why}"));
+        }
+    }
     let mut digests: Vec<&str> = Vec::new();
     for (id, view) in views {
         let view = match view {
@@ -263,6 +275,23 @@ mod tests {
         assert!(matches!(started(&id("a"), &serves), Gate::Met(_)));
         let silent = Err("connection refused".to_owned());
         assert!(matches!(started(&id("a"), &silent), Gate::Waiting(_)));
+    }
+
+    #[test]
+    fn a_node_that_dies_after_its_start_ends_the_restart_at_once() {
+        let gate = |status| {
+            let seen = [
+                ("a", MemberStatus::Alive, Lifecycle::Serving),
+                ("b", status, Lifecycle::Serving),
+            ];
+            let views = [
+                (id("a"), Ok(members("a", &seen))),
+                (id("b"), Err("refused".to_owned())),
+            ];
+            agreed(&[id("a"), id("b")], &views)
+        };
+        assert!(matches!(gate(MemberStatus::Alive), Gate::Waiting(_)));
+        assert!(matches!(gate(MemberStatus::Dead), Gate::Failed(_)));
     }
 
     /// Its quorum consists of nodes that start after it.
