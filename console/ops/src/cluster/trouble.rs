@@ -83,9 +83,12 @@ impl Cluster {
             .reach()
             .map(|reach| reach.cut_off())
             .unwrap_or_default();
+        let answers = |id| self.nodes.get(id).is_some_and(|node| node.error.is_none());
+        // after a start, its status may be older than its first quorum
         let cut_off = cut_off
-            .into_keys()
-            .filter(|id| self.nodes.get(id).is_some_and(|n| n.error.is_none()));
+            .keys()
+            .filter(|id| answers(*id) && !self.has_returned(id, now_s))
+            .cloned();
         found.extend(cut_off.map(|id| (id, Trouble::CutOff)));
         let unstable = self.suspicions(now_s).into_iter();
         let unstable =

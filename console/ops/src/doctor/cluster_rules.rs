@@ -184,7 +184,12 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
     if (views.len() <= 1 && !lasts) || has_other_cause {
         return None;
     }
-    let last_change = case.members().map(|m| m.status_since).max();
+    // a member that has left is not listed
+    let left = case
+        .events(EventCode::MemberLeft)
+        .take(1)
+        .map(|event| event.time);
+    let last_change = case.members().map(|m| m.status_since).chain(left).max();
     let finding = if lasts || last_change.is_none_or(is_old) {
         let title = "The nodes disagree about the members";
         Finding::warning(Code::InconsistentViews, title)

@@ -94,7 +94,9 @@ impl Failures {
         } else {
             NOTICED_WITHIN
         };
+        // no recovery ends an overload
         self.last.duration_since(recovery) <= within
+            && !self.codes.contains(&Some(ErrorCode::TooBusy))
     }
 }
 
@@ -146,6 +148,9 @@ fn advice_for(code: ErrorCode) -> Option<&'static str> {
         ErrorCode::TooBusy => {
             "That node is at a limit: let clients back off and use all nodes, or add a node."
         }
+        ErrorCode::NotServing => {
+            "That node did not serve, and found none that does: resume or start one."
+        }
         ErrorCode::ReadOnly => "Replicas take no writes: free space on their disks.",
         ErrorCode::Internal | ErrorCode::StorageUnavailable => "Read the log of that node.",
         _ => return None,
@@ -173,7 +178,9 @@ fn explains(case: &Case, finding: &Finding, id: &NodeId, code: Option<ErrorCode>
 
 /// When a cause of failures at the node `id` last ended: a replica or the quorum returned, or a disk had space again.
 fn last_recovery(case: &Case, id: &NodeId) -> Option<Timestamp> {
-    let is_fresh = |event: &&Event| case.ms_since(event.time) <= RELAPSES_WITHIN_MS;
+    // the failures are those of this process, so the restarts before it are no relapses
+    let started = case.answer_of(id)?.node.start_time;
+    let is_fresh = |e: &&Event| e.time >= started && case.ms_since(e.time) <= RELAPSES_WITHIN_MS;
     let events = case.cluster.events.iter().filter(is_fresh);
     let events: Vec<&Event> = events.filter(|e| is_recovery(case, e, id)).collect();
     let relapses = |event: &Event| {

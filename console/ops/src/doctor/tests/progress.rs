@@ -286,3 +286,18 @@ fn a_dead_node_outside_the_ring_leaves_the_cluster_healthy() {
     assert_eq!(verdict(&scene), Verdict::Healthy);
     assert!(passes(&scene, Check::MembersAnswer));
 }
+
+#[test]
+fn restarts_before_this_process_do_not_keep_its_first_failures_alive() {
+    let mut scene = failed("NOT_SERVING", 2);
+    change_status(&mut scene, "node-2", |s| s.node.start_time = before(3));
+    for node in ["node-1", "node-2", "node-3"] {
+        for seconds_ago in [20, 10, 2] {
+            let (code, message) = (EventCode::LifecycleChanged, format!("{node} is serving"));
+            let mut event = fixture::event(seconds_ago, code, Severity::Info, node, &message);
+            event.subject = Some(id(node));
+            scene.cluster.events.push_back(event);
+        }
+    }
+    assert_eq!(verdict(&scene), Verdict::Healthy);
+}
