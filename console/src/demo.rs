@@ -241,7 +241,7 @@ impl DemoCluster {
                     )
                 }
                 Gate::Waiting(_) | Gate::Working(_) | Gate::Failed(_) => {
-                    tokio::time::sleep(POLL).await
+                    tokio::time::sleep(POLL).await;
                 }
             }
         }

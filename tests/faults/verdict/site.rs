@@ -176,7 +176,7 @@ impl Site {
             };
             let errors = async |is_write| {
                 let errors = join_all(SIZES.map(|size| request(size, is_write))).await;
-                Vec::from_iter(errors.into_iter().flatten())
+                errors.into_iter().flatten().collect::<Vec<_>>()
             };
             let (reads, writes) = tokio::join!(errors(false), errors(true));
             Served {
