@@ -426,6 +426,11 @@ impl Coordinator {
         self.repair.now()
     }
 
+    /// Replays the hints for a member without further backoff, because the path to it works again.
+    pub fn retry_hints(&self, target: &NodeId) {
+        self.inner.hints.retry(target);
+    }
+
     pub fn repair_status(&self) -> RepairStatus {
         let dirty = self.inner.ctx.replica.store.dirty().into_iter();
         let (tombstones_wait_for, tombstones_waiting) = self.tombstones.waiting();

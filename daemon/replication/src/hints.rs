@@ -63,6 +63,8 @@ pub struct Hints {
     dirty: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Dirty marks that are not in the store yet.
     marks: Arc<Marks>,
+    /// Targets whose pause after failed replays ends at the next check.
+    recovered: Arc<Mutex<BTreeSet<NodeId>>>,
 }
 
 /// Hints that the target's store refused during one replay.
@@ -110,6 +112,7 @@ impl Hints {
     pub fn start(ctx: Arc<ReplicationContext>) -> Self {
         let hints = Self {
             ctx: ctx.clone(),
+            recovered: Arc::default(),
             outages: Arc::default(),
             dirty: Arc::default(),
             marks: Arc::default(),
@@ -256,6 +259,11 @@ impl Hints {
         }
     }
 
+    /// The cause of failed replays to `target` has ended.
+    pub fn retry(&self, target: &NodeId) {
+        self.recovered.lock().insert(target.clone());
+    }
+
     async fn replay_all(self) {
         let mut members = self.ctx.client.network.watch();
         let mut waiting: BTreeMap<NodeId, Retry> = BTreeMap::new();
@@ -273,6 +281,9 @@ impl Hints {
             if Instant::now() >= next_aged {
                 self.drop_expired(&mut aged).await;
                 next_aged = Instant::now() + TICK;
+            }
+            for target in std::mem::take(&mut *self.recovered.lock()) {
+                waiting.remove(&target);
             }
             for (target, pending) in self.ctx.replica.store.pending_hints() {
                 let now = Instant::now();

@@ -16,6 +16,7 @@ use ringmaster_shared::{
     id::NodeId,
 };
 
+use super::paths::FailedPath;
 use crate::Node;
 
 /// Longer than a replay that times out, and the pause after it.
@@ -41,7 +42,7 @@ struct Work {
     /// The collector has lately found more due tombstones than it takes at once.
     is_collector_behind: bool,
     grace: Duration,
-    /// Ring members that gossip considers alive.
+    /// Ring members that gossip considers alive, and that requests reach.
     alive: BTreeSet<NodeId>,
     is_member_missing: bool,
     is_ring_changing: bool,
@@ -55,7 +56,11 @@ pub fn sample(node: &Node) {
         return;
     };
     let members = running.gossip.members();
-    let alive = members.iter().filter(|m| is_reachable(m));
+    let failed = node.paths.lock().failed(&members);
+    let is_cut = |id| failed.get(id).is_some_and(FailedPath::stops_requests);
+    let alive = members
+        .iter()
+        .filter(|m| is_reachable(m) && !is_cut(&m.state.id));
     let alive = alive.map(|m| &m.state.id).filter(|id| ring.contains(id));
     let alive: BTreeSet<NodeId> = alive.cloned().collect();
     let (stats, repair) = (store.stats(), running.coordinator.repair_status());

@@ -201,17 +201,20 @@ impl Paths {
         }
     }
 
+    /// Returns whether the path has recovered.
     pub fn record(
         &mut self,
         (id, generation): (&NodeId, Generation),
         result: Result<(), ProbeFailure>,
         (now, utc): (Instant, Timestamp),
-    ) {
+    ) -> bool {
         let path = self.path_to(id, generation);
+        let had_failed = path.failed.is_some();
         // the result for an earlier process is outdated
         if path.generation == generation {
             path.record(result, now, utc);
         }
+        had_failed && path.failed.is_none()
     }
 
     pub fn was_probed_since(&self, id: &NodeId, then: Instant) -> bool {

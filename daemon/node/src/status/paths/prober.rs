@@ -106,7 +106,7 @@ pub async fn probe_all(node: &Node) -> Vec<UnreachedMember> {
     let running = &running;
     let probe = |(id, generation)| async move { probe(node, running, &id, generation).await };
     stream::iter(due).for_each_concurrent(AT_ONCE, probe).await;
-    // also those that gossip has marked dead meanwhile
+    // also those that gossip has marked dead during their probes
     let failed = node.paths.lock().failed(&members);
     let unreached = |m: &&MemberView| view::unreached(m, Some(failed.get(&m.state.id)?));
     reachable.iter().filter_map(unreached).collect()
@@ -125,10 +125,13 @@ async fn probe(node: &Node, running: &Running, id: &NodeId, generation: Generati
         result = running.peers.probe(id).await;
     }
     let now = (Instant::now(), Timestamp::now());
-    node.paths.lock().record((id, generation), result, now);
+    let has_recovered = node.paths.lock().record((id, generation), result, now);
+    if has_recovered {
+        running.coordinator.retry_hints(id);
+    }
 }
 
-/// The output of `work`, and whether this process was paused meanwhile.
+/// The output of `work`, and whether this process was paused during it.
 async fn noting_pauses<T>(work: impl Future<Output = T>) -> (T, bool) {
     let (mut work, mut was_paused) = (pin!(work), false);
     loop {

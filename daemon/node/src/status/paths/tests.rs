@@ -75,6 +75,18 @@ fn a_path_in_trouble_is_probed_until_it_works() {
 }
 
 #[test]
+fn only_the_first_success_after_a_failure_is_a_recovery() {
+    let mut bench = Bench::new();
+    let (generation, now) = (
+        bench.members[0].state.generation,
+        (bench.now, Timestamp::UNIX_EPOCH),
+    );
+    let results = [Ok(()), Err(blocked()), Ok(()), Ok(())];
+    let recovered = results.map(|result| bench.paths.record((&id("b"), generation), result, now));
+    assert_eq!(recovered, [false, false, true, false]);
+}
+
+#[test]
 fn a_path_that_fails_again_and_again_has_to_work_for_a_while() {
     let mut bench = Bench::new();
     for want in [None, None, Some(PathFault::Intermittent)] {
