@@ -198,6 +198,8 @@ async fn the_directory_that_a_moved_node_left_does_not_take_its_place() {
     })
     .await;
     cluster.write(0, "k", &json!("after"), GENEROUS).await;
+    // the other two are a quorum, so its own replica may be behind
+    cluster.replicas_converge(1, &["k".to_owned()]).await;
     // the others learn how far its log is: when it stops, or within 10 s
     assert!(cluster.nodes[0].stop().await.success());
 
