@@ -126,10 +126,12 @@ impl Load {
     pub async fn end_without_loss(self) {
         eventually("the clients make requests", GENEROUS, async || {
             let rounds = self.shared.rounds.load(Ordering::Relaxed);
-            holds(rounds > 50, format!("only {rounds} rounds"))
+            holds(rounds > 100, format!("only {rounds} rounds"))
         })
         .await;
-        self.stop().await.assert_none_failed();
+        let tally = self.stop().await;
+        tally.assert_none_failed();
+        assert!(tally.done > 100, "only {} requests were made", tally.done);
     }
 }
 

@@ -123,7 +123,7 @@ impl Code {
             Self::NodeSlow => (
                 "A node answers much later than the others.",
                 "Check CPU, memory and disk of its machine; [drain \
-                 it](../operations/maintenance.md#drain) meanwhile.",
+                 it](../operations/maintenance.md#drain) while you do.",
             ),
             Self::NodeStandby => (
                 "A node is in standby, and serves no requests.",

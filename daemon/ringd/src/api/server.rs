@@ -507,7 +507,7 @@ mod tests {
                 open.push(stream);
             }
         }
-        // the server reads the incomplete heads meanwhile
+        // the server reads the incomplete heads during this request
         exchange(running.address, "/slow").await;
         let closed = tokio::time::timeout(Duration::from_secs(20), running.server.close(NEVER));
         closed.await.expect("no connection is waited for");
