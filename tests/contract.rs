@@ -8,6 +8,7 @@ mod data;
 mod document;
 mod environment;
 mod feed;
+mod figures;
 mod history;
 mod log;
 mod released_data;

@@ -2,5 +2,6 @@
 
 mod consoles;
 mod features;
+mod figures;
 mod lock;
 mod upgrade;

@@ -8,6 +8,7 @@ pub mod admin;
 pub mod data;
 pub mod engine;
 pub mod feature;
+pub mod figures;
 pub mod health;
 pub mod history;
 pub mod keys;

@@ -102,4 +102,10 @@ pub struct Event {
     pub message: String,
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub details: Value,
+    /// The ID of the restart or ring change that caused it. Absent from 0.2.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub procedure: Option<String>,
+    /// The name of the token that gave the order, or began the procedure, if the reporter knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
 }

@@ -1,23 +1,28 @@
 //! The load of a node in the last hour. The samples lie on a grid of seconds that all nodes share, so that their graphs
 //! align.
 
+mod hints;
+
 use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::member::Load;
+pub use self::hints::HintHistory;
+use crate::{api::health::Usage, member::Load};
 
-/// Seconds between two samples.
+/// Seconds between two samples of a [`LoadHistory`].
 pub const STEP_S: u64 = 5;
 /// An hour.
 pub const SAMPLES_MAX: usize = 720;
-/// Steps that a clock may go back before the samples count as those of a wrong clock.
-const BACK_MAX: u64 = 2;
+/// Ten minutes.
+pub const SECONDS_MAX: usize = 600;
+/// How far a clock may go back before the samples count as those of a wrong clock.
+const BACK_MAX_S: u64 = 10;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LoadSample {
-    /// Client writes per second, over ten seconds.
+    /// Client writes per second, over ten seconds; in `seconds`, those of that second.
     pub puts_per_s: u32,
     /// The same for client reads.
     pub gets_per_s: u32,
@@ -30,6 +35,12 @@ pub struct LoadSample {
     pub sync_us: Option<u32>,
     /// Pending hints for other nodes.
     pub hints: u32,
+    /// Processor time of the process, milliseconds per second, over ten seconds. Absent where unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_ms_per_s: Option<u32>,
+    /// Resident memory of the process, KiB. Absent where unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub memory_kib: Option<u32>,
 }
 
 impl LoadSample {
@@ -41,29 +52,52 @@ impl LoadSample {
             p99_us: load.p99_us,
             sync_us,
             hints: load.hints,
+            cpu_ms_per_s: None,
+            memory_kib: None,
+        }
+    }
+
+    #[must_use]
+    pub fn with_usage(self, usage: Option<Usage>) -> Self {
+        Self {
+            cpu_ms_per_s: usage.and_then(|usage| usage.cpu_ms_per_s),
+            memory_kib: usage.and_then(|usage| u32::try_from(usage.memory_bytes / 1024).ok()),
+            ..self
         }
     }
 }
 
-/// A step is a Unix time divided by [`STEP_S`].
+/// The last hour.
+pub type LoadHistory = Samples<STEP_S, SAMPLES_MAX>;
+/// The last minutes, a sample for each second.
+pub type RecentLoad = Samples<1, SECONDS_MAX>;
+
+/// What is known of a node's load beside its [`LoadHistory`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LoadHistory {
+pub struct LoadDetails {
+    pub seconds: RecentLoad,
+    pub hints: HintHistory,
+}
+
+/// The latest `MAX` steps. A step is a Unix time divided by `STEP`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Samples<const STEP: u64, const MAX: usize> {
     first: u64,
     samples: VecDeque<Option<LoadSample>>,
 }
 
-impl LoadHistory {
+impl<const STEP: u64, const MAX: usize> Samples<STEP, MAX> {
     /// `since_s` is the Unix time of the first sample.
     pub fn new(since_s: u64, samples: impl IntoIterator<Item = Option<LoadSample>>) -> Self {
         Self {
-            first: since_s / STEP_S,
-            samples: samples.into_iter().take(SAMPLES_MAX).collect(),
+            first: since_s / STEP,
+            samples: samples.into_iter().take(MAX).collect(),
         }
     }
 
     /// Unix time of the first sample.
     pub fn since_s(&self) -> u64 {
-        self.first * STEP_S
+        self.first * STEP
     }
 
     /// Oldest first; `None` where nothing was recorded.
@@ -84,32 +118,48 @@ impl LoadHistory {
 
     /// Adds the sample of this moment, unless its step has one.
     pub fn record(&mut self, now_s: u64, sample: LoadSample) {
-        let step = now_s / STEP_S;
-        let latest = self.latest().unwrap_or(step);
-        if self.samples.is_empty() || step + BACK_MAX < latest {
-            *self = Self::new(now_s, [Some(sample)]);
-        } else if step > latest {
-            *self = self.with_latest(step, |at| if at == step { Some(sample) } else { None });
+        let step = now_s / STEP;
+        match self.latest() {
+            Some(latest) if step + BACK_MAX_S / STEP < latest => self.samples.clear(),
+            Some(latest) if step <= latest => return,
+            _ => {}
         }
+        self.set(step, sample);
     }
 
     /// Takes the samples of `other`, and keeps its own where that one has none.
     pub fn fill(&mut self, other: &Self) {
-        let latest = self.latest().max(other.latest());
-        if let Some(latest) = latest {
-            *self = other.with_latest(latest, |at| self.at(at));
+        for (step, sample) in (other.first..).zip(other.samples()) {
+            if let Some(sample) = sample {
+                self.set(step, sample);
+            }
         }
     }
 
-    /// The hour that ends with this step; `missing` has what this history lacks.
-    fn with_latest(&self, latest: u64, missing: impl Fn(u64) -> Option<LoadSample>) -> Self {
-        let oldest = (latest + 1).saturating_sub(SAMPLES_MAX as u64);
-        let steps = (oldest..=latest).map(|at| (at, self.at(at).or_else(|| missing(at))));
-        let mut steps = steps.skip_while(|(_, sample)| sample.is_none()).peekable();
-        Self {
-            first: steps.peek().map_or(latest, |(at, _)| *at),
-            samples: steps.map(|(_, sample)| sample).collect(),
+    fn set(&mut self, step: u64, sample: LoadSample) {
+        let latest = self.latest().map_or(step, |latest| latest.max(step));
+        let oldest = (latest + 1).saturating_sub(MAX as u64);
+        if step < oldest {
+            return;
         }
+        while let Some(front) = self.samples.front()
+            && (self.first < oldest || front.is_none())
+        {
+            self.samples.pop_front();
+            self.first += 1;
+        }
+        if self.samples.is_empty() {
+            self.first = step;
+        }
+        // growth by doubling would waste a third
+        self.samples.reserve_exact(MAX - self.samples.len());
+        while step < self.first {
+            self.samples.push_front(None);
+            self.first -= 1;
+        }
+        let index = (step - self.first) as usize;
+        self.samples.resize(self.samples.len().max(index + 1), None);
+        self.samples[index] = Some(sample);
     }
 }
 

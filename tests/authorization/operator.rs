@@ -1,6 +1,7 @@
 //! The console in a cluster that enforces access.
 
-use test_support::{access::AccessFiles, cluster::Cluster, node::Node};
+use ringmaster_shared::event::EventCode;
+use test_support::{access::AccessFiles, client::Api, cluster::Cluster, node::Node};
 
 #[tokio::test]
 async fn the_console_operates_with_a_ca_and_a_token() {
@@ -33,4 +34,18 @@ async fn the_console_operates_with_a_ca_and_a_token() {
         "{events}"
     );
     run(&["check"]);
+    let stops = cluster.api(0).events(&[EventCode::NodeStopping]).await;
+    assert_eq!(stops.expect("events")[0].token.as_deref(), Some("admin"));
+}
+
+#[tokio::test]
+async fn the_status_names_the_token_of_its_caller() {
+    let files = AccessFiles::create(1);
+    files.add_token("deploy", &["--operate"]);
+    let cluster = Cluster::start_secure(1, &files).await;
+    for name in ["admin", "deploy"] {
+        let api = Api::secure_at(files.client(Some(name)), &cluster.nodes[0].address());
+        let access = api.status().await.expect("a status").access;
+        assert_eq!(access.expect("with TLS").token.as_deref(), Some(name));
+    }
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
+        figures::FiguresResponse,
         history::HistoryResponse,
         log::{LogLevel, LogResponse},
         membership::ObservationsResponse,
@@ -62,6 +63,9 @@ pub struct NodeAnswers {
     pub cluster: Option<ClusterResponse>,
     /// Only of the viewer, which asks all members.
     pub observations: Option<ObservationsResponse>,
+    /// Only of the viewer, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub figures: Option<FiguresResponse>,
     pub events: Vec<Event>,
     pub history: Option<HistoryResponse>,
     pub log: Option<LogResponse>,
@@ -142,6 +146,13 @@ impl Bundle {
         if let Some(observations) = viewer.and_then(|node| node.observations.clone()) {
             let report = Report::Observations {
                 observations: Box::new(observations),
+                interval_ms: INTERVAL_MS,
+            };
+            cluster.apply(report, at);
+        }
+        if let Some(figures) = viewer.and_then(|node| node.figures.clone()) {
+            let report = Report::Figures {
+                figures: Box::new(figures),
                 interval_ms: INTERVAL_MS,
             };
             cluster.apply(report, at);

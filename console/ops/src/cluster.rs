@@ -8,18 +8,22 @@ mod apply;
 mod badges;
 mod clocks;
 mod events;
+mod figures;
 pub mod log;
 mod natural;
 pub mod paths;
 pub mod restart;
+mod series;
 mod state_age;
 mod trouble;
 
 pub use apply::Arrival;
 pub use badges::{Badge, Badges};
+pub use figures::Figures;
 use log::NodeLog;
 pub use natural::natural;
 pub use paths::CutPath;
+pub use series::Metric;
 pub use state_age::state_since;
 pub use trouble::{Answers, Latency, Trouble, median};
 
@@ -32,6 +36,7 @@ use jiff::Timestamp;
 use ringmaster_client::admin::NO_ANSWER;
 use ringmaster_shared::{
     api::{
+        figures::FiguresResponse,
         health::StatusResponse,
         history::HistoryResponse,
         log::LogResponse,
@@ -41,7 +46,7 @@ use ringmaster_shared::{
     event::Event,
     feed::Frame,
     id::NodeId,
-    load_history::LoadHistory,
+    load_history::{LoadDetails, LoadHistory},
     member::{Lifecycle, Load, MemberStatus},
     quorum::PartitionCounts,
     topology::Topology,
@@ -113,6 +118,8 @@ pub struct NodeRecord {
     pub last_minute: History,
     /// Its load in the last hour, for graphs.
     pub load_history: LoadHistory,
+    /// Each of its last seconds, and its hints by target.
+    pub load_details: LoadDetails,
 }
 
 impl NodeRecord {
@@ -178,6 +185,11 @@ pub enum Report {
         observations: Box<ObservationsResponse>,
         interval_ms: u64,
     },
+    /// The figures of all members.
+    Figures {
+        figures: Box<FiguresResponse>,
+        interval_ms: u64,
+    },
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -216,6 +228,8 @@ pub struct Cluster {
     pub ring: Option<Known<RingResponse>>,
     /// The membership views of the members.
     pub observations: Option<Known<ObservationsResponse>>,
+    /// What the connected node has heard from the members; read it through [`Self::figures`].
+    pub relayed_figures: Option<Known<FiguresResponse>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.
@@ -266,6 +280,23 @@ impl Cluster {
     /// A member as the connected node sees it.
     pub fn member(&self, id: &NodeId) -> Option<&MemberInfo> {
         self.members.as_ref()?.value.cluster_members.get(id)
+    }
+
+    /// The status and lifecycle to show for a member. Gossip lists one in standby as stopped; only its own answer
+    /// shows the difference.
+    pub fn state_of(&self, id: &NodeId) -> Option<(MemberStatus, Lifecycle)> {
+        let member = self.member(id)?;
+        let own = self.nodes.get(id).and_then(|n| n.answer(self.picture_ms()));
+        let is_in_standby = own.is_some_and(|own| own.node.lifecycle == Lifecycle::Standby);
+        Some(match member.status {
+            MemberStatus::Stopped if is_in_standby => (MemberStatus::Alive, Lifecycle::Standby),
+            status => (status, member.lifecycle),
+        })
+    }
+
+    /// The time of the member list, so that stale data keeps the picture that it had.
+    fn picture_ms(&self) -> u64 {
+        self.members.as_ref().map_or(0, |m| m.received_ms)
     }
 
     /// The cluster that `id` last reported; that of the connected node, if `id` never answered or is in none yet.

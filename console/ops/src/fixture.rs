@@ -32,7 +32,7 @@ use ringmaster_shared::{
     },
     event::{Event, EventCode, Severity},
     id::{ClusterId, NodeId},
-    load_history::{LoadHistory, LoadSample, STEP_S},
+    load_history::{LoadDetails, LoadHistory, LoadSample, STEP_S},
     member::{DigestEntry, Lifecycle, Load, MemberStatus, membership_digest},
     quorum::{partition_counts, quorum_size},
     topology::{Directories, RingMember, Topology},
@@ -187,6 +187,7 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
             procedure: None,
             pauses: None,
             uniform: BTreeMap::new(),
+            usage: None,
         },
         storage: StorageStatus {
             engine: "sled".to_owned(),
@@ -247,6 +248,8 @@ pub fn event(
         subject: None,
         message: message.to_owned(),
         details: Value::Null,
+        procedure: None,
+        token: None,
     }
 }
 
@@ -317,6 +320,7 @@ pub fn settle(cluster: &mut Cluster) {
             sync_us: VecDeque::new(),
             last_minute: History::default(),
             load_history: load_history(i as u64, up),
+            load_details: LoadDetails::default(),
         };
         cluster.nodes.insert(member.id.clone(), knowledge);
     }

@@ -8,6 +8,7 @@
 //! - `Fallback Mode` needs a fresh REST answer; the console keeps retrying the feed.
 //! - A try is always running or scheduled within [`BACKOFF_MAX_MS`]: the console never stops retrying.
 
+mod ask;
 pub mod driver;
 mod endpoints;
 mod isolated_feed;

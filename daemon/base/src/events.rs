@@ -1,11 +1,12 @@
 //! Cluster events: kept in a bounded buffer and on disk, broadcast to feeds, written to the log.
 
+mod causes;
 pub mod history;
 
-use std::{collections::VecDeque, path::Path, sync::Arc};
+use std::{collections::VecDeque, path::Path, sync::Arc, time::Instant};
 
 use jiff::Timestamp;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::{
     event::{Event, EventCode, Severity},
     id::NodeId,
@@ -13,6 +14,7 @@ use ringmaster_shared::{
 use serde_json::Value;
 use tokio::sync::broadcast;
 
+pub use causes::{Cause, Causes};
 use history::History;
 
 /// Events kept for `GET /api/v1/events`.
@@ -29,6 +31,7 @@ pub struct Events {
 struct Inner {
     reporter: NodeId,
     log: Mutex<Log>,
+    causes: Mutex<Causes>,
     feed: broadcast::Sender<Event>,
     /// `None` in tests of other parts.
     history: Option<History>,
@@ -58,6 +61,7 @@ impl Events {
     }
 
     fn with_history(reporter: NodeId, history: Option<History>, kept: VecDeque<Event>) -> Self {
+        let causes = Mutex::new(Causes::after(&kept, Instant::now(), Timestamp::now()));
         let log = Mutex::new(Log {
             next: kept.iter().map(|event| event.seq).max().unwrap_or(0) + 1,
             kept,
@@ -67,6 +71,7 @@ impl Events {
             inner: Arc::new(Inner {
                 reporter,
                 log,
+                causes,
                 feed,
                 history,
             }),
@@ -99,6 +104,34 @@ impl Events {
         message: String,
         details: Value,
     ) {
+        let cause = self.cause_of(code);
+        self.record(code, severity, subject, message, details, cause);
+    }
+
+    /// Reports an order to this node.
+    pub fn order(&self, message: String, cause: Cause) {
+        let (code, subject) = (EventCode::OrderReceived, Some(&self.inner.reporter));
+        self.record(code, Severity::Info, subject, message, Value::Null, cause);
+    }
+
+    /// The procedures under way. No event can be reported while they are held.
+    pub fn causes(&self) -> MutexGuard<'_, Causes> {
+        self.inner.causes.lock()
+    }
+
+    pub fn cause_of(&self, code: EventCode) -> Cause {
+        self.causes().of(code, Instant::now())
+    }
+
+    fn record(
+        &self,
+        code: EventCode,
+        severity: Severity,
+        subject: Option<&NodeId>,
+        message: String,
+        details: Value,
+        cause: Cause,
+    ) {
         let name = code_name(code);
         match severity {
             Severity::Info => tracing::info!(code = %name, "{message}"),
@@ -116,6 +149,8 @@ impl Events {
                 subject: subject.cloned(),
                 message,
                 details,
+                procedure: cause.procedure,
+                token: cause.token,
             };
             log.next += 1;
             if log.kept.len() == KEPT {

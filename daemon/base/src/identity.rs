@@ -41,6 +41,7 @@ use dots::{DOT_LEASE, Dots};
 use file::{IdentityFile, Persisted};
 
 pub use cluster_merge::{ClusterMerge, MergeRoute};
+pub use data_dir::{LOAD_HISTORY_NAME, LOAD_HISTORY_TEMP_NAME};
 pub use directory::Successor;
 pub use error::IdentityError;
 pub use file::format_of;

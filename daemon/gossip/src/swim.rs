@@ -208,7 +208,8 @@ pub struct Core {
     config: GossipConfig,
     cluster: ClusterId,
     local: Arc<MemberState>,
-    born: Now,
+    /// When this node started, or when it stopped.
+    status_since: Now,
     /// Wall clock minus monotonic clock, for displayed timestamps. Updated only when the wall clock
     /// jumps, so that a timestamp does not change once it was reported.
     wall_offset_ms: u64,
@@ -310,7 +311,7 @@ impl Core {
             config,
             cluster,
             local,
-            born: now,
+            status_since: now,
             wall_offset_ms: now.unix_ms.saturating_sub(now.ms),
             members: MemberList::default(),
             rumors: Dissemination::default(),

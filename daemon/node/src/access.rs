@@ -174,6 +174,7 @@ impl Access {
             enforced: tls.is_enforced(),
             certificate_expires: timestamp(*certificates.validity.end()),
             plain_nodes: tls.plain_nodes(),
+            token: None,
             insufficient: match &self.login {
                 Some(login) if !tls.is_enforced() => login.refusals.list(),
                 _ => Vec::new(),

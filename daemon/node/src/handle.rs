@@ -22,9 +22,9 @@ use ringd_rpc::{frames::MemberState, peers::LocalPeer};
 use ringd_storage::{Store, StoreStats};
 use ringd_topology::TopologyHandle;
 use ringmaster_shared::{
-    api::health::ProcessInfo,
+    api::{health::ProcessInfo, history::HistoryResponse},
     id::{Epoch, NodeId},
-    load_history::{LoadHistory, LoadSample},
+    load_history::LoadSample,
     member::{Load, MemberStatus, RingStamp},
     quorum::partition_counts,
 };
@@ -44,11 +44,14 @@ use crate::{
     stage::{Running, Stage},
     status::{
         backlog::Backlogs,
+        figures::KnownFigures,
         health::history::HealthHistory,
+        load_log::LoadLog,
         metrics::{Metrics, rates::Summary},
         paths::{FailedPath, Paths},
         pauses::PauseLog,
         uniform,
+        usage::UsageMeter,
         view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
     },
 };
@@ -79,7 +82,9 @@ pub struct Node {
     pub published_views: watch::Sender<Arc<Views>>,
     history: Mutex<HealthHistory>,
     pub(crate) backlogs: Mutex<Backlogs>,
-    load_history: Mutex<LoadHistory>,
+    pub(crate) load_log: Mutex<LoadLog>,
+    usage: Mutex<UsageMeter>,
+    pub(crate) figures: Mutex<KnownFigures>,
     pub(crate) paths: Mutex<Paths>,
     pub(crate) pauses: Mutex<PauseLog>,
     /// How the other members were started, as far as this node knows.
@@ -143,6 +148,7 @@ impl Node {
             procedure: None,
             failed_paths: HashMap::new(),
             pauses: None,
+            usage: None,
             processes: Arc::default(),
             refused_per_s: 0,
             failures: None,
@@ -151,6 +157,7 @@ impl Node {
             access: access.snapshot(&config),
             uniform: uniform::of(&config, &access, encryption.as_ref()),
         };
+        let load_log = LoadLog::open(&config.data_dir, &config.node_id);
         let processes = Arc::new(identity.processes());
         let mut history = HealthHistory::default();
         let first = view::build(&facts, &look, &mut history);
@@ -173,7 +180,9 @@ impl Node {
             published_views: watch::Sender::new(Arc::new(first)),
             history: Mutex::new(history),
             backlogs: Mutex::default(),
-            load_history: Mutex::default(),
+            load_log: Mutex::new(load_log),
+            usage: Mutex::default(),
+            figures: Mutex::default(),
             paths: Mutex::default(),
             pauses: Mutex::default(),
             processes: watch::Sender::new(processes),
@@ -238,6 +247,7 @@ impl Node {
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),
             pauses: self.pauses.lock().recent(),
+            usage: self.usage.lock().latest(),
             processes: self.processes.borrow().clone(),
             refused_per_s: self.metrics.rates.summary(unix_ms() / 1000).refused_per_s,
             failures: self.metrics.rates.failures(unix_ms() / 1000),
@@ -316,18 +326,23 @@ impl Node {
         }
     }
 
-    /// Computes the load of the last seconds, and records it in the history.
-    pub fn sample_load(&self, now_s: u64) -> Load {
+    /// Records the load in the history, unless this second has its sample.
+    pub(crate) fn sample_load(&self, now_s: u64) {
+        if !self.load_log.lock().is_due(now_s) {
+            return;
+        }
         let (rates, stats) = (self.metrics.rates.summary(now_s), self.store_stats());
         let load = self.load_from(rates, &stats);
-        let sample = LoadSample::new(&load, rates.refused_per_s, stats.recent_sync_us);
-        let mut history = self.load_history.lock();
-        history.record(now_s, sample);
-        load
+        let sample = LoadSample::new(&load, rates.refused_per_s, stats.recent_sync_us)
+            .with_usage(self.usage.lock().read());
+        let hints = self.stage().store().map(Store::pending_hints);
+        let in_second = |second| self.metrics.rates.in_second(second);
+        let mut log = self.load_log.lock();
+        log.record(now_s, sample, hints.as_ref(), in_second);
     }
 
-    pub fn load_history(&self) -> LoadHistory {
-        self.load_history.lock().clone()
+    pub fn load_history(&self) -> HistoryResponse {
+        self.load_log.lock().response(&self.facts.id)
     }
 
     /// The load summary of the seconds before `now_s`.

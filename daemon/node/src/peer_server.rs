@@ -11,7 +11,7 @@ pub mod reachability_check;
 #[cfg(test)]
 mod tests;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use axum::{extract::Request as HttpRequest, response::Response as HttpResponse};
 use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
@@ -31,6 +31,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::dispatch::Dispatch;
+use crate::Node;
 
 pub use self::formation::FormationParts;
 
@@ -58,6 +59,8 @@ pub struct PeerServer {
     pub formation: FormationParts,
     /// How this process was started.
     pub process: Arc<ProcessInfo>,
+    /// For its figures. Weak, because the node holds this server.
+    pub node: Weak<Node>,
     /// The certificates to connect with.
     pub tls: Option<Tls>,
     pub stop: CancellationToken,

@@ -42,7 +42,7 @@ use crate::{
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
-    status::{announce, paths::prober, poller},
+    status::{announce, figures, load_log, paths::prober, poller},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -50,6 +50,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
 pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
     node.spawn_until_stopped(poller::run(node.clone()));
+    node.spawn_until_stopped(load_log::keep_saving(node.clone()));
     node.spawn_until_stopped(announce::lifecycle(node.clone()));
     node.spawn_until_stopped(access::watch(node.clone(), reloads));
 }
@@ -210,6 +211,7 @@ pub(crate) fn accept_peers(
     let server = PeerServer {
         marks: peers.marks(),
         process: Arc::new(node.facts.process()),
+        node: Arc::downgrade(node),
         node_id: node.facts.id.clone(),
         identity: node.identity.clone(),
         encryption: node.encryption.clone(),
@@ -310,6 +312,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     node.spawn_until_stopped(duplicates::keep_introducing(node.clone(), running.clone()));
     node.spawn_until_stopped(duplicates::resolve_contests(node.clone(), running.clone()));
     node.spawn_until_stopped(remembered::persist(node.clone(), running.clone()));
+    node.spawn_until_stopped(figures::keep_current(node.clone(), running.clone()));
     node.spawn_until_stopped(prober::run(node.clone(), running.clone()));
     node.spawn_until_stopped(auto_merge::watch_foreign(node.clone(), running.clone()));
     let message = format!(

@@ -2,11 +2,14 @@
 
 pub(crate) mod announce;
 pub(crate) mod backlog;
+pub mod figures;
 pub mod health;
+pub mod load_log;
 pub mod metrics;
 pub mod paths;
 pub(crate) mod pauses;
 pub(crate) mod poller;
 pub(crate) mod uniform;
+pub(crate) mod usage;
 pub mod view;
 pub(crate) mod wrong_clock;

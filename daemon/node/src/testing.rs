@@ -77,6 +77,7 @@ pub fn look(topology: Option<Topology>, members: Option<Vec<MemberView>>) -> Nod
         procedure: None,
         failed_paths: HashMap::new(),
         pauses: None,
+        usage: None,
         processes: Arc::default(),
         refused_per_s: 0,
         failures: None,

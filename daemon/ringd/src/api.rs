@@ -100,6 +100,7 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(status::status))
         .routes(routes!(status::cluster))
         .routes(routes!(status::history))
+        .routes(routes!(status::figures))
         .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))

@@ -28,6 +28,7 @@ use ringd_node::{
         ticket::StandbyTicket,
     },
     start,
+    status::load_log,
 };
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::Store;
@@ -159,6 +160,7 @@ async fn run_node(
         tell_supervisor(NotifyState::Stopping);
     }
     let end = shutdown::shutdown(&node, server, cause, &mut received).await;
+    load_log::save_at_end(&node).await;
     node.events.flush();
     end
 }

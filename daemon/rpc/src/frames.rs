@@ -198,6 +198,8 @@ pub enum Request {
     Echo {
         padding: String,
     },
+    /// For `/api/v1/figures`. Only for nodes whose handshake offers it.
+    Figures,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -320,6 +322,12 @@ pub enum Response {
     /// The padding of [`Request::Echo`].
     Echo {
         padding: String,
+    },
+    Figures {
+        /// `NodeFigures` of the REST API. In JSON, so that it may gain fields.
+        json: String,
+        /// The keys with a value in each partition.
+        keys: Vec<u64>,
     },
 }
 

@@ -95,6 +95,8 @@ pub struct RemotePeer {
     pub process: Option<Box<ProcessInfo>>,
     /// Whether it answers [`Request::Echo`].
     pub echoes: bool,
+    /// Whether it answers [`Request::Figures`].
+    pub has_figures: bool,
 }
 
 /// Tells how far this node's log is on disk.
@@ -344,6 +346,17 @@ impl Peers {
             }
         }
         Err(fault(Fault::Closed, &address, timeout))
+    }
+
+    /// The answer of a member to [`Request::Figures`]; `None` if it fails, or its release would not understand.
+    pub async fn figures(&self, node: &NodeId, timeout: Duration) -> Option<Response> {
+        let address = self.address_of(node).ok()?;
+        let deadline = Instant::now() + timeout;
+        let slot = self.slot(node, Class::Control);
+        let connection = timeout_at(deadline, self.connection(&slot, node, &address)).await;
+        let connection = connection.ok()?.ok().filter(|c| c.peer().has_figures)?;
+        let ask = (0, &Request::Figures, timeout);
+        self.exchange(&connection, ask, deadline).await.ok()
     }
 
     async fn exchange(

@@ -59,7 +59,8 @@ pub(super) struct Core {
     pub last_lsn: AtomicU64,
     pub log_records: AtomicU64,
     pub log_bytes: AtomicU64,
-    keys: AtomicU64,
+    /// Keys with a value, by partition.
+    keys_in: Vec<AtomicU64>,
     tombstones: AtomicU64,
     /// Tombstones by partition, so that GC can skip partitions without any.
     tombstones_in: Vec<AtomicU32>,
@@ -113,7 +114,7 @@ impl Core {
             last_lsn: AtomicU64::new(0),
             log_records: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
-            keys: AtomicU64::new(0),
+            keys_in: (0..partition_count).map(|_| AtomicU64::new(0)).collect(),
             tombstones: AtomicU64::new(0),
             tombstones_in: (0..partition_count).map(|_| AtomicU32::new(0)).collect(),
             forgotten: AtomicU64::new(0),
@@ -292,6 +293,11 @@ impl Core {
             .set(&gc_watermarks::note(partition), highest.0)
     }
 
+    /// The keys with a value in each partition.
+    pub fn keys_in(&self) -> impl Iterator<Item = u64> {
+        self.keys_in.iter().map(|n| n.load(Ordering::Relaxed))
+    }
+
     /// Upper bound of the tombstones in a partition.
     pub fn tombstones_in(&self, partition: PartitionId) -> u32 {
         let count = self.tombstones_in.get(usize::from(partition));
@@ -337,7 +343,7 @@ impl Core {
         for (brief, by) in [(old, u64::MAX), (new, 1)] {
             // adding u64::MAX subtracts one
             let counter = match brief {
-                Some(brief) if brief.present => &self.keys,
+                Some(brief) if brief.present => &self.keys_in[usize::from(partition)],
                 Some(_) => {
                     if let Some(count) = self.tombstones_in.get(usize::from(partition)) {
                         count.fetch_add(by as u32, Ordering::Relaxed);
@@ -356,7 +362,7 @@ impl Core {
             lsn,
             boot: summary::boot(),
             partition_count: self.partition_count,
-            keys: self.keys.load(Ordering::Relaxed),
+            keys_in: self.keys_in().collect(),
             tombstones: self.tombstones.load(Ordering::Relaxed),
             tombstones_in: (0..self.partition_count)
                 .map(|p| self.tombstones_in(p))
@@ -390,7 +396,7 @@ impl Core {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let size = self.size.get(&self.dir, &self.table);
         StoreStats {
-            keys: get(&self.keys),
+            keys: self.keys_in().fold(0, u64::wrapping_add),
             tombstones: get(&self.tombstones),
             tombstones_forgotten: get(&self.forgotten),
             data_bytes: get(&self.log_bytes) + size.table,

@@ -28,6 +28,11 @@ fn size(record: &Record) -> usize {
 }
 
 impl Store {
+    /// The keys with a value in each partition. No lock.
+    pub fn keys_by_partition(&self) -> Vec<u64> {
+        self.inner.core.keys_in().collect()
+    }
+
     /// Upper bound of the tombstones in a partition. No lock.
     pub fn tombstones_in(&self, partition: PartitionId) -> u32 {
         self.inner.core.tombstones_in(partition)

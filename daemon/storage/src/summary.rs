@@ -19,7 +19,7 @@ use super::hints::PendingHints;
 const NAME: &str = "summary";
 const MAGIC: &[u8; 7] = b"RINGSUM";
 /// Another one for any change of [`Summary`].
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 const HEADER: usize = 8 + 4;
 
 /// The digests and counters of a store at an LSN.
@@ -30,8 +30,9 @@ pub(super) struct Summary {
     /// [`boot`] when it was written.
     pub boot: String,
     pub partition_count: u16,
-    pub keys: u64,
     pub tombstones: u64,
+    /// By partition.
+    pub keys_in: Vec<u64>,
     /// By partition.
     pub tombstones_in: Vec<u32>,
     /// Leaves of all partitions, in order.
@@ -96,8 +97,8 @@ mod tests {
             lsn: 7,
             boot: boot(),
             partition_count: 2,
-            keys: 3,
             tombstones: 1,
+            keys_in: vec![3, 0],
             tombstones_in: vec![1, 0],
             leaves: vec![1, 0, u64::MAX],
             hints: [(node("n"), PendingHints::default())].into(),

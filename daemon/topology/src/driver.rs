@@ -227,17 +227,23 @@ impl<A: Environment> Driver<A> {
         self.reported.clear();
         self.stall_reported = false;
         let took = self.change_since.map(|since| now - since);
+        let events = &self.handle.inner.events;
+        if let Some(first) = current.filling_epoch() {
+            events.causes().begin_ring_change(first);
+        }
         if let Some(event) = self
             .published
             .as_ref()
             .and_then(|s| epoch_event::describe_change(s, &current, took))
         {
-            let events = &self.handle.inner.events;
             if event.code == EventCode::RingChangeAborted {
                 events.warn(event.code, event.subject.as_ref(), event.message);
             } else {
                 events.info(event.code, event.subject.as_ref(), event.message);
             }
+        }
+        if current.transition.is_none() {
+            events.causes().end_ring_change();
         }
         self.change_since = current
             .transition

@@ -33,6 +33,7 @@ features! {
     LEASES: "post /api/v1/admin/procedure", "hold the lease of a restart";
     REFILL: "post /api/v1/admin/refill", "accept a loss of data";
     HISTORY: "get /api/v1/history", "report its load of the last hour";
+    FIGURES: "get /api/v1/figures", "report the figures of all members";
     LOG: "get /api/v1/log", "show its log";
     PATHS: "post /api/v1/admin/paths", "test its connections";
     RECORDS: "get /api/v1/records", "read whole partitions";

@@ -53,6 +53,9 @@ pub struct AccessStatus {
     /// right.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub insufficient: Vec<InsufficientToken>,
+    /// The name of the token of this request. Absent without a valid one, in `/ws`, and from 0.2.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
 }
 
 /// Requests that the token of their client does not allow.
@@ -205,6 +208,21 @@ pub struct NodeStatus {
     /// What must be equal on all nodes, by name: a setting's value, or a digest that reveals no secret.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub uniform: BTreeMap<String, String>,
+    /// Absent on systems without `/proc`, and from 0.2.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub usage: Option<Usage>,
+}
+
+/// What a process takes of its machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Usage {
+    /// Processor time in user and system mode, milliseconds.
+    pub cpu_ms: u64,
+    /// The same per second, over the last ten seconds: 1000 is one processor. Absent in the first second.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_ms_per_s: Option<u32>,
+    /// Resident memory.
+    pub memory_bytes: u64,
 }
 
 /// Times in which a process did not run: it was stopped, swapped out, or got no processor.

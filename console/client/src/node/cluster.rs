@@ -9,6 +9,7 @@ use ringmaster_shared::{
             PathsResponse, RefillOrder, RepairResponse, RestartOrder, StandbyOrder, StartOrder,
         },
         feature::Feature,
+        figures::FiguresResponse,
         health::StatusResponse,
         history::HistoryResponse,
         keys::{KeysChanged, KeysOrder, KeysResponse},
@@ -97,6 +98,12 @@ impl Node<'_> {
     pub async fn history(self) -> Result<HistoryResponse> {
         let response = self.call(get("/api/v1/history")).await;
         self.using(Feature::HISTORY, response).await
+    }
+
+    /// The figures of all members.
+    pub async fn figures(self) -> Result<FiguresResponse> {
+        let response = self.call(get("/api/v1/figures")).await;
+        self.using(Feature::FIGURES, response).await
     }
 
     /// The latest log lines, or those after the line with this number.

@@ -111,15 +111,15 @@ async fn look(client: &Client, addresses: &[String], began: Instant) -> Look {
 }
 
 async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnswers {
-    let observations = async {
-        let all = ObservationScope::All;
+    let of_all = async {
+        let observations = client.node(address).observations(ObservationScope::All);
         if is_viewer {
-            Some(client.node(address).observations(all).await)
+            Some(join(observations, client.node(address).figures()).await)
         } else {
             None
         }
     };
-    let (cluster, events, history, log, metrics, observations) = tokio::join!(
+    let (cluster, events, history, log, metrics, of_all) = tokio::join!(
         client.node(address).cluster(),
         client
             .node(address)
@@ -127,8 +127,9 @@ async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnsw
         client.node(address).history(),
         client.node(address).log(None),
         client.node(address).metrics(),
-        observations,
+        of_all,
     );
+    let (observations, figures) = of_all.unzip();
     let mut missing = BTreeMap::new();
     let node = NodeAnswers {
         address: address.to_owned(),
@@ -138,6 +139,7 @@ async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnsw
         log: given("log", log, &mut missing),
         metrics: given("metrics", metrics, &mut missing),
         observations: observations.and_then(|views| given("observations", views, &mut missing)),
+        figures: figures.and_then(|figures| given("figures", figures, &mut missing)),
         missing: BTreeMap::new(),
     };
     NodeAnswers { missing, ..node }

@@ -6,13 +6,12 @@ use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
         health::{REPLICA_LATE_US, StatusResponse},
-        history::HistoryResponse,
         membership::{MemberInfo, MembersResponse, ObservationsResponse},
         ring::RingResponse,
     },
     feed::{Delta, Frame, FrameBody, HEARTBEAT_MS, Snapshot},
     id::{ClusterId, NodeId},
-    load_history::{LoadHistory, LoadSample, STEP_S},
+    load_history::{LoadDetails, LoadHistory},
     member::MemberStatus,
     topology::{Directories, RingMember, Topology, Transition},
 };
@@ -63,6 +62,13 @@ impl Cluster {
                 observations,
                 interval_ms,
             } => self.set_observations(*observations, Stamp::new(at, interval_ms)),
+            Report::Figures {
+                mut figures,
+                interval_ms,
+            } => {
+                self.add_seconds(&mut figures, at);
+                self.relayed_figures = Some(Stamp::new(at, interval_ms).of(*figures));
+            }
             Report::Events(events) => self.add_events(events),
             Report::History(history) => self.add_history(&history, at),
             Report::Log(node, answer) => {
@@ -198,21 +204,6 @@ impl Cluster {
         self.observations = Some(known.of(observations));
     }
 
-    /// On the clock of this console, as its own samples are.
-    fn add_history(&mut self, history: &HistoryResponse, at: Arrival) {
-        let Some(node_time) = second(history.timestamp) else {
-            return;
-        };
-        let ahead_s = node_time.as_second() - at.utc.as_second();
-        let since_s = u64::try_from(history.since.as_second() - ahead_s);
-        if let Some(node) = self.nodes.get_mut(&history.node_id)
-            && let (Ok(since_s), STEP_S) = (since_s, history.step_seconds)
-        {
-            let samples = history.samples.iter().copied();
-            node.load_history.fill(&LoadHistory::new(since_s, samples));
-        }
-    }
-
     fn absorb_node(&mut self, report: NodeReport, at: Arrival) {
         let NodeReport {
             address,
@@ -270,14 +261,9 @@ impl Cluster {
             push(&mut node.rtts, node.rtt_ms);
             let own = node.answer(now_ms);
             let sync_us = own.and_then(|own| own.storage.sync_us);
-            let refused_per_s = own.map_or(0, |own| own.replication.refused_per_s);
             push(&mut node.sync_us, sync_us.map(u64::from));
-            if let Some(load) = members.and_then(|m| m.get(id)).and_then(load) {
-                let sample = LoadSample::new(&load, refused_per_s, sync_us);
-                let now_s = u64::try_from(utc.as_second()).unwrap_or_default();
-                node.load_history.record(now_s, sample);
-            }
         }
+        self.sample_load(Arrival { now_ms, utc });
         let listed = self.members.as_ref().map(|m| &m.value.cluster_members);
         let ring = self.topology.as_ref();
         let is_listed = |id: &NodeId| {
@@ -305,6 +291,7 @@ impl NodeRecord {
             sync_us: VecDeque::new(),
             last_minute: History::default(),
             load_history: LoadHistory::default(),
+            load_details: LoadDetails::default(),
         }
     }
 }

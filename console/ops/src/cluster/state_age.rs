@@ -14,8 +14,8 @@ pub fn state_since(member: &MemberInfo) -> Option<Timestamp> {
     (member.status != MemberStatus::Alive || is_first).then_some(member.status_since)
 }
 
-/// A node dates its own status from its start, also in the last report before it ends. That report is the
-/// time of the stop.
+/// A node of 0.2.0 or earlier dates its own status from its start, also in the last report before it ends. That
+/// report is the time of the stop.
 pub(super) fn date_own_stop(members: &mut MembersResponse) {
     let own = members.cluster_members.get_mut(&members.current_node);
     if let Some(own) = own.filter(|own| !own.status.is_reachable()) {

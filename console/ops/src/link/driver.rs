@@ -17,7 +17,7 @@ use ringmaster_shared::{
         ring::{ClusterResponse, RingResponse},
     },
     feed::{Frame, FrameBody},
-    id::Epoch,
+    id::{Epoch, Generation},
     load_history::STEP_S,
     member::Lifecycle,
 };
@@ -29,6 +29,7 @@ use tokio::{
 
 use super::{
     FrameKind, Input, LARGE_FROM, Link, LinkView, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
+    ask::{Wanted, ask},
     same_address,
     seen::{NewEvents, TaskReport},
     websocket,
@@ -101,6 +102,8 @@ struct Driver<M> {
     lifecycles: HashMap<String, Lifecycle>,
     /// Addresses of nodes whose load in the last hour the console has without a gap.
     without_gap: HashSet<String>,
+    /// The process that last refused to report the figures of all members.
+    without_figures: Option<Generation>,
     /// Where to continue with the events of the node at each address.
     event_marks: BTreeMap<String, EventMark>,
     shown: Option<LinkView>,
@@ -131,6 +134,7 @@ impl<M: From<Update>> Driver<M> {
             asked_ms: BTreeMap::new(),
             lifecycles: HashMap::new(),
             without_gap: HashSet::new(),
+            without_figures: None,
             event_marks: BTreeMap::new(),
             shown: None,
             table_of: None,
@@ -218,6 +222,10 @@ impl<M: From<Update>> Driver<M> {
             TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await,
             TaskReport::Asked { report, events } => self.asked(*report, events).await,
             TaskReport::Observed(report) => self.send(Update::Report(report)).await,
+            TaskReport::NoFigures(generation) => {
+                self.without_figures = Some(generation);
+                Ok(())
+            }
             TaskReport::History { address, history } => {
                 self.without_gap.insert(address);
                 let Some(history) = history else {
@@ -373,6 +381,7 @@ impl<M: From<Update>> Driver<M> {
                 mark,
                 observe,
                 history: !self.without_gap.contains(&address),
+                without_figures: self.without_figures,
             };
             let (client, seen) = (self.client.clone(), self.seen.clone());
             self.tasks.spawn(async move {
@@ -419,64 +428,6 @@ impl<M: From<Update>> Driver<M> {
             let ring = client.node(&address).ring().await.ok().map(Box::new);
             let _ = seen.send(TaskReport::Table(ring)).await;
         });
-    }
-}
-
-/// What to request with the status of a node.
-struct Wanted {
-    /// Events after this one.
-    mark: EventMark,
-    /// The membership views.
-    observe: Option<ObservationScope>,
-    /// Its load in the last hour.
-    history: bool,
-}
-
-/// Requests a node's status and what else is wanted.
-async fn ask(
-    client: Client,
-    address: String,
-    wanted: Wanted,
-    interval_ms: u64,
-    seen: mpsc::Sender<TaskReport>,
-) {
-    let asked = Instant::now();
-    let result = client.node(&address).status().await;
-    let result = result.map_err(|e| e.why().to_owned());
-    let rtt_ms = asked.elapsed().as_millis() as u64;
-    let mut events = None;
-    if let Ok(status) = &result {
-        let new = client
-            .node(&address)
-            .events(status.node.generation, wanted.mark)
-            .await;
-        events = new.ok().map(|(events, mark)| NewEvents { events, mark });
-        if let Some(which) = wanted.observe
-            && let Ok(observations) = client.node(&address).observations(which).await
-        {
-            let report = Report::Observations {
-                observations: Box::new(observations),
-                interval_ms,
-            };
-            let _ = seen.send(TaskReport::Observed(report)).await;
-        }
-    }
-    let has_answered = result.is_ok();
-    let report = Box::new(NodeReport {
-        address: address.clone(),
-        result,
-        rtt_ms,
-        interval_ms,
-    });
-    let _ = seen.send(TaskReport::Asked { report, events }).await;
-    // only now the console knows the node for sure
-    if has_answered && wanted.history {
-        let history = match client.node(&address).history().await {
-            Ok(history) => Some(Box::new(history)),
-            Err(error) if error.is_unsupported() => None,
-            Err(_) => return,
-        };
-        let _ = seen.send(TaskReport::History { address, history }).await;
     }
 }
 

@@ -8,6 +8,7 @@ use ringmaster_shared::{
     },
     event::Event,
     feed::Frame,
+    id::Generation,
 };
 
 use super::TryId;
@@ -38,6 +39,8 @@ pub(super) enum TaskReport {
         events: Option<NewEvents>,
     },
     Observed(Report),
+    /// This process of the connected node is too old to report the figures of all members.
+    NoFigures(Generation),
     /// The load of a node in the last hour; older nodes have none.
     History {
         address: String,

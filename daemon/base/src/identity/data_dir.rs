@@ -16,6 +16,8 @@ use crate::durable::sync_dir;
 use crate::events::history;
 
 const LOCK_NAME: &str = "lock";
+pub const LOAD_HISTORY_NAME: &str = "load-history.json";
+pub const LOAD_HISTORY_TEMP_NAME: &str = "load-history.json.new";
 /// A killed process holds its lock for a moment longer, as it does its port.
 const LOCK_PATIENCE: Duration = Duration::from_millis(500);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
@@ -30,6 +32,8 @@ fn is_allowed_name(name: &str) -> bool {
             | TEMP_NAME
             | history::FILE_NAME
             | history::FULL_NAME
+            | LOAD_HISTORY_NAME
+            | LOAD_HISTORY_TEMP_NAME
             | "keyring"
             | "lost+found"
     ) || name.starts_with("store")

@@ -32,6 +32,7 @@ impl Core {
         let local = Arc::make_mut(&mut self.local);
         local.status = last;
         local.lifecycle = Lifecycle::Stopped;
+        self.status_since = now;
         // if it may not rise, its final status still beats any other at the same freshness
         self.raise_freshness();
         self.revision += 1;

@@ -49,7 +49,7 @@ impl Core {
         views.push(MemberView {
             state: Arc::clone(&self.local),
             last_seen: ringd_base::time::timestamp_of_ms(now.unix_ms),
-            status_since: ringd_base::time::timestamp_of_ms(self.born.unix_ms),
+            status_since: ringd_base::time::timestamp_of_ms(self.status_since.unix_ms),
             heartbeat_seq: 0,
             evidence: Evidence::default(),
         });

@@ -24,7 +24,11 @@ use ringmaster_shared::{
 use tokio::sync::Semaphore;
 
 use super::{PeerServer, reachability_check};
-use crate::{keys, membership::join_refusal::JoinRefusal, status::health::SETTLE_MS};
+use crate::{
+    keys,
+    membership::join_refusal::JoinRefusal,
+    status::{figures, health::SETTLE_MS},
+};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A node that was stopped on purpose returns within this time if it restarts.
@@ -97,6 +101,7 @@ impl Handler for Dispatch {
                 Response::Register(self.node.topology.register(request).await)
             }
             Request::Observe { marks } => self.node.observe(&marks),
+            Request::Figures => self.node.figures(),
             Request::Formation(request) => self.node.formation(request).await,
             request => self.replica.serve(epoch, request).await,
         }
@@ -278,6 +283,11 @@ impl PeerServer {
     /// that; members may take it for an earlier process, and push it their ring.
     fn is_admitted(&self) -> bool {
         self.gossip().is_some() || self.topology.current().is_some()
+    }
+
+    fn figures(&self) -> Response {
+        let response = self.node.upgrade().and_then(|n| figures::response(&n));
+        response.unwrap_or_else(not_ready)
     }
 
     fn observe(&self, marks: &ViewDigest) -> Response {

@@ -177,6 +177,7 @@ async fn start_node_in(
     let (store, _) = Store::open(store).expect("opens");
     let server = Arc::new(PeerServer {
         process: Arc::default(),
+        node: std::sync::Weak::new(),
         marks: Arc::default(),
         node_id: id(name),
         topology: topology.clone(),

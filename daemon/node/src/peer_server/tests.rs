@@ -41,6 +41,7 @@ impl TestServer {
         let promises = Promises::of_this_node(&identity);
         let server = PeerServer {
             process: Arc::default(),
+            node: std::sync::Weak::new(),
             marks: Arc::default(),
             node_id,
             encryption: (!keys.is_empty()).then(|| Encryption::for_tests(keys, on, 1)),

@@ -87,11 +87,12 @@ impl Poller {
             // nothing else notifies of the end of a bootstrap
             update_place(&self.node);
         }
+        let now_s = time::unix_ms() / 1000;
+        self.node.sample_load(now_s);
         if is_due(self.loaded, LOAD_INTERVAL) {
             self.loaded = Instant::now();
-            let load = self.node.sample_load(time::unix_ms() / 1000);
             if let Some(running) = stage.running() {
-                running.gossip.set_load(load);
+                running.gossip.set_load(self.node.load(now_s));
                 self.check_clock(running);
                 backlog::sample(&self.node);
             }

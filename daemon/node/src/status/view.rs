@@ -20,7 +20,7 @@ use ringmaster_shared::{
         health::{
             ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, PathFault,
             Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
-            UnreachedMember,
+            UnreachedMember, Usage,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -117,6 +117,7 @@ pub struct NodeSnapshot {
     /// Members whose probes fail.
     pub failed_paths: HashMap<NodeId, FailedPath>,
     pub pauses: Option<Pauses>,
+    pub usage: Option<Usage>,
     /// The last known processes of the other members.
     pub processes: Arc<BTreeMap<NodeId, ProcessInfo>>,
     pub refused_per_s: u32,
@@ -343,6 +344,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         procedure: look.procedure.clone(),
         pauses: look.pauses,
         uniform: look.uniform.clone(),
+        usage: look.usage,
     }
 }
 

@@ -141,6 +141,10 @@ impl Permit {
         self.token.as_ref()
     }
 
+    pub fn token_name(&self) -> Option<String> {
+        self.token.as_ref().map(|token| token.name.clone())
+    }
+
     /// Refuses what the token does not allow. While access is not enforced, that is only recorded.
     pub fn check(&self, need: Need<'_>) -> Result<(), ApiError> {
         let access = &self.node.access;
@@ -205,6 +209,11 @@ impl Permit {
 /// The client whose order this task carries out, if there is a login.
 pub fn client() -> Option<String> {
     CLIENT.try_with(Permit::client).ok()
+}
+
+/// The name of that client's token, if it has a valid one.
+pub fn token_name() -> Option<String> {
+    CLIENT.try_with(Permit::token_name).ok().flatten()
 }
 
 /// For handlers that find keys outside the path; allows everything without a login.

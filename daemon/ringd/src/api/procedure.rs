@@ -1,6 +1,9 @@
 //! The lease of a restart procedure on this node. `daemon/node/src/restart/procedure.rs` decides what it allows.
 
+use std::time::{Duration, Instant};
+
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
+use ringd_base::events::Cause;
 use ringd_node::{Node, SharedNode, restart::procedure::LeaseRefusal};
 use ringmaster_shared::{
     api::procedure::{
@@ -10,8 +13,9 @@ use ringmaster_shared::{
 };
 
 use super::{
-    audit::{log_request, reason},
+    audit::{log_request_of, reason},
     error::{ApiError, ApiResult},
+    login,
     query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;
@@ -53,10 +57,23 @@ pub async fn lease(
         LeaseAction::End => Some(format!("end of the {kind} by {operator}, after: {reached}")),
         LeaseAction::Renew => None,
     };
+    let id = procedure.id.clone();
     let status = node.leases.order(LeaseOrder { procedure, ..order });
     let procedure = status.map_err(|refusal| refused(&node, &refusal))?;
+    match node.leases.status() {
+        Some(held) if held.procedure.id == id => {
+            let cause = Cause {
+                procedure: Some(id.clone()),
+                token: login::token_name(),
+            };
+            let until = Instant::now() + Duration::from_millis(held.lease_ms);
+            node.events.causes().restart_until(cause, until);
+        }
+        Some(_) => {}
+        None => node.events.causes().end_restart(),
+    }
     if let Some(event) = event {
-        log_request(&node, &event);
+        log_request_of(&node, &event, Some(id));
     }
     Ok(Json(LeaseResponse {
         node_id: node.facts.id.clone(),

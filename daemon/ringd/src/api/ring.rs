@@ -8,6 +8,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
+use ringd_base::events::Cause;
 use ringd_node::{SharedNode, status::view};
 use ringd_rpc::frames::MemberState;
 use ringd_topology::{
@@ -19,6 +20,7 @@ use ringmaster_shared::{
         ApplyRequest, ApplyResponse, LocateResponse, PlanRequest, PlanResponse, RingResponse,
     },
     error::ErrorCode,
+    event::EventCode,
     id::Epoch,
     key::Key,
     member::RingStamp,
@@ -28,7 +30,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
-    audit::log_request,
+    audit::log_request_of,
     error::{ApiError, ApiResult, not_serving},
     query::{NoParameters, Query},
 };
@@ -164,7 +166,11 @@ async fn begin(
         );
         return Err(ApiError::new(ErrorCode::NotServing, message));
     }
-    log_request(node, &plan.response.summary);
+    let cause = match next.filling_epoch() {
+        Some(first) if base.transition.is_none() => Cause::ring_change(first),
+        _ => node.events.cause_of(EventCode::RingChanged),
+    };
+    log_request_of(node, &plan.response.summary, cause.procedure);
     let changed = node.topology.change(base, next).await;
     changed.map_err(|error| not_committed(&error, base.epoch))
 }

@@ -4,13 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use axum::extract::FromRef;
 use ringd_node::{SharedNode, backup_pace::BackupPace, keys::MemberKeyring};
+use ringmaster_shared::api::figures::FiguresResponse;
 use tokio::sync::Semaphore;
 
 use super::{body::BodyBudget, observations::assemble::Round, rounds::Rounds};
 use crate::exec::Program;
 
-/// How long the result of a round of observations is reused.
-const OBSERVATIONS_MAX_AGE: Duration = Duration::from_millis(500);
+/// How long the result of a round of observations or figures is reused.
+const ROUND_MAX_AGE: Duration = Duration::from_millis(500);
 
 /// The state of the router. Handlers extract the part that they need.
 #[derive(Clone)]
@@ -28,6 +29,7 @@ pub struct Api {
     pub backup: BackupPace,
     pub feeds: Arc<Semaphore>,
     pub observations: Rounds<Round>,
+    pub figures: Rounds<FiguresResponse>,
     pub keyrings: Rounds<Vec<MemberKeyring>>,
     /// What this node becomes when it restarts.
     pub program: Program,
@@ -42,7 +44,8 @@ impl ApiState {
             answers: bodies(),
             backup: BackupPace::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
-            observations: Rounds::new(OBSERVATIONS_MAX_AGE),
+            observations: Rounds::new(ROUND_MAX_AGE),
+            figures: Rounds::new(ROUND_MAX_AGE),
             keyrings: Rounds::new(Duration::ZERO),
             program,
         });

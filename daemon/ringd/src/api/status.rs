@@ -1,27 +1,33 @@
 //! Health, status, metrics, and the combined view of the cluster.
 
 use axum::{
-    Json,
+    Extension, Json,
     extract::State,
     http::{HeaderMap, header},
     response::{IntoResponse, Response},
 };
-use jiff::Timestamp;
 use ringd_node::{
     SharedNode,
-    status::metrics::{scrape::Scrape, text_format},
+    status::{
+        figures::of_cluster,
+        metrics::{scrape::Scrape, text_format},
+    },
 };
 use ringmaster_shared::{
-    api::{health::StatusResponse, history::HistoryResponse, ring::ClusterResponse},
+    api::{
+        figures::FiguresResponse, health::StatusResponse, history::HistoryResponse,
+        ring::ClusterResponse,
+    },
     error::ErrorCode,
-    load_history::STEP_S,
     member::Lifecycle,
 };
 
 use super::{
     accept,
     error::{ApiError, ApiResult, not_in},
+    login::Permit,
     query::{NoParameters, Query},
+    state::SharedApi,
 };
 
 type NoQuery = Query<NoParameters>;
@@ -85,9 +91,13 @@ pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQu
 /// The node, its storage, its replication and the cluster as it sees it.
 #[utoipa::path(get, path = "/api/v1/status", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, body = StatusResponse)))]
-pub async fn status(State(node): State<SharedNode>, _: NoQuery) -> Json<StatusResponse> {
+pub async fn status(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    _: NoQuery,
+) -> Json<StatusResponse> {
     node.watch_paths();
-    let mut status = node.views().status;
+    let mut status = with_token(node.views().status, permit.as_deref());
     if let Some(running) = node.running() {
         status.replication.replica_latency_us = running.coordinator.replica_latency_us();
         status.replication.replica_fastest_us = running.coordinator.replica_fastest_us();
@@ -99,27 +109,40 @@ pub async fn status(State(node): State<SharedNode>, _: NoQuery) -> Json<StatusRe
 #[utoipa::path(get, path = "/api/v1/history", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, body = HistoryResponse)))]
 pub async fn history(State(node): State<SharedNode>, _: NoQuery) -> Json<HistoryResponse> {
-    let history = node.load_history();
-    let since = i64::try_from(history.since_s()).ok();
-    let since = since.and_then(|s| Timestamp::from_second(s).ok());
-    Json(HistoryResponse {
-        node_id: node.facts.id.clone(),
-        timestamp: Timestamp::now().as_second(),
-        since: since.unwrap_or_default(),
-        step_seconds: STEP_S,
-        samples: history.samples().collect(),
-    })
+    Json(node.load_history())
+}
+
+/// The figures of all members, and the number of distinct keys.
+#[utoipa::path(get, path = "/api/v1/figures", tag = "health", security(("token" = ["observe"])),
+    responses((status = 200, body = FiguresResponse)))]
+pub async fn figures(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    _: NoQuery,
+) -> Response {
+    Json(&*api.figures.recent(of_cluster(&node)).await).into_response()
 }
 
 /// Status, members and ring in one answer.
 #[utoipa::path(get, path = "/api/v1/cluster", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, body = ClusterResponse)))]
-pub async fn cluster(State(node): State<SharedNode>, _: NoQuery) -> Json<ClusterResponse> {
+pub async fn cluster(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    _: NoQuery,
+) -> Json<ClusterResponse> {
     node.watch_paths();
     let views = node.views();
     Json(ClusterResponse {
-        status: views.status,
+        status: with_token(views.status, permit.as_deref()),
         members: views.members,
         ring: (*views.ring).clone(),
     })
+}
+
+fn with_token(mut status: StatusResponse, permit: Option<&Permit>) -> StatusResponse {
+    if let Some(access) = &mut status.access {
+        access.token = permit.and_then(Permit::token_name);
+    }
+    status
 }

@@ -221,6 +221,7 @@ fn requests() -> Vec<Request> {
         Request::Echo {
             padding: "p".to_owned(),
         },
+        Request::Figures,
     ]
 }
 
@@ -374,6 +375,10 @@ fn responses() -> Vec<Response> {
     all.extend(refusals());
     all.push(Response::Echo {
         padding: "p".to_owned(),
+    });
+    all.push(Response::Figures {
+        json: "{}".to_owned(),
+        keys: vec![1],
     });
     all
 }

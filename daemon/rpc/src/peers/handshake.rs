@@ -53,6 +53,8 @@ pub const HEADER_WRITTEN: &str = "x-ring-written";
 pub const HEADER_PROCESS: &str = "x-ring-process";
 /// The responder answers `Request::Echo`; 0.2.0 and earlier would close the connection.
 pub const HEADER_ECHO: &str = "x-ring-echo";
+/// The responder answers `Request::Figures`; 0.2.0 and earlier would close the connection.
+pub const HEADER_FIGURES: &str = "x-ring-figures";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -336,6 +338,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         written: text(HEADER_WRITTEN).and_then(|written| written.parse().ok()),
         process: process_of(headers),
         echoes: headers.contains_key(HEADER_ECHO),
+        has_figures: headers.contains_key(HEADER_FIGURES),
     })
 }
 
@@ -376,6 +379,7 @@ pub(crate) fn add_state_headers(
     }
     headers.insert(HeaderName::from_static(HEADER_TIME), unix_ms().into());
     headers.insert(HeaderName::from_static(HEADER_ECHO), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

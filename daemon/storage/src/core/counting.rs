@@ -50,6 +50,7 @@ impl Core {
     pub fn restore(&self, summary: Summary, changes: Changes) -> Result<bool, TableError> {
         let fits = !changes.unknown
             && summary.partition_count == self.partition_count
+            && summary.keys_in.len() == self.keys_in.len()
             && summary.tombstones_in.len() == self.tombstones_in.len();
         if !fits || !self.digests.restore(&summary.leaves) {
             return Ok(false);
@@ -58,7 +59,9 @@ impl Core {
         for (count, value) in self.tombstones_in.iter().zip(&summary.tombstones_in) {
             count.store(*value, Ordering::Relaxed);
         }
-        self.keys.store(summary.keys, Ordering::Relaxed);
+        for (count, value) in self.keys_in.iter().zip(&summary.keys_in) {
+            count.store(*value, Ordering::Relaxed);
+        }
         self.tombstones.store(summary.tombstones, Ordering::Relaxed);
         for (key_hash, old, new) in changes.records {
             self.tally(key_hash, old, Some(new));
@@ -85,7 +88,9 @@ impl Core {
     /// Rebuilds digests and counters, and removes bodies that a kill left orphaned.
     pub fn recount(&self) -> Result<(), TableError> {
         self.digests.clear();
-        self.keys.store(0, Ordering::Relaxed);
+        for count in &self.keys_in {
+            count.store(0, Ordering::Relaxed);
+        }
         self.tombstones.store(0, Ordering::Relaxed);
         self.forgotten.store(0, Ordering::Relaxed);
         for count in &self.tombstones_in {

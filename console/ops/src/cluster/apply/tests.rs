@@ -2,10 +2,11 @@
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
-    api::ring::ClusterResponse,
+    api::{history::HistoryResponse, ring::ClusterResponse},
     event::{Event, EventCode, Severity},
     feed::{Delta, Frame, FrameBody, HEARTBEAT_MS, Snapshot},
     id::NodeId,
+    load_history::{HintHistory, LoadSample, STEP_S},
 };
 use serde_json::Value;
 
@@ -66,6 +67,8 @@ fn event(seq: u64, reporter: &str, second: i64) -> Event {
         reporter: NodeId::new(reporter).expect("valid"),
         subject: None,
         message: String::new(),
+        procedure: None,
+        token: None,
         details: Value::Null,
     }
 }
@@ -263,6 +266,8 @@ fn the_load_before_the_console_began_is_on_its_clock() {
         since,
         step_seconds: STEP_S,
         samples: vec![sample(1), None, sample(3)],
+        seconds: None,
+        hints_by_target: HintHistory::default(),
     };
     let wrong = HistoryResponse {
         timestamp: i64::MIN,

@@ -7,11 +7,14 @@ use std::{
 
 use futures_util::{SinkExt, StreamExt};
 use ringmaster_shared::{
-    api::{admin::EventsResponse, history::HistoryResponse, ring::ClusterResponse},
+    api::{
+        admin::EventsResponse, figures::FiguresResponse, history::HistoryResponse,
+        ring::ClusterResponse,
+    },
     event::{Event, EventCode, Severity},
     feed::{Frame, FrameBody, Snapshot},
     id::NodeId,
-    load_history::STEP_S,
+    load_history::{HintHistory, STEP_S},
     member::Lifecycle,
 };
 use tokio::{
@@ -174,6 +177,13 @@ fn body(path: &str, address: &str, mode: Mode) -> String {
             since: jiff::Timestamp::UNIX_EPOCH,
             step_seconds: STEP_S,
             samples: vec![],
+            seconds: None,
+            hints_by_target: HintHistory::default(),
+        }),
+        "/api/v1/figures" => serde_json::to_string(&FiguresResponse {
+            current_node: picture.status.node.id.clone(),
+            keys: Some(7),
+            members: [].into(),
         }),
         "/api/v1/events" => serde_json::to_string(&events(path, &picture, mode)),
         other => panic!("the console asked for {other}"),

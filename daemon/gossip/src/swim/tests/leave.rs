@@ -88,3 +88,12 @@ fn leaving_a_large_cluster_is_quick() {
     }
     assert_eq!(told, 3 * 512);
 }
+
+#[test]
+fn a_node_dates_its_own_stop() {
+    let mut core = core_of("a");
+    let since = |core: &Core| core.views(at(9_000))[0].status_since;
+    let started = since(&core);
+    core.stop(at(5_000), MemberStatus::Stopped);
+    assert_eq!(since(&core).duration_since(started).as_millis(), 5_000);
+}

@@ -123,11 +123,19 @@ impl Rates {
     }
 
     pub fn summary(&self, now_s: u64) -> Summary {
+        self.before(now_s, WINDOW_S)
+    }
+
+    pub fn in_second(&self, second: u64) -> Summary {
+        self.before(second + 1, 1)
+    }
+
+    fn before(&self, now_s: u64, window_s: u64) -> Summary {
         let slots = self.slots.lock();
         let recent = || {
             slots
                 .iter()
-                .filter(|s| s.second < now_s && s.second + WINDOW_S >= now_s)
+                .filter(|s| s.second < now_s && s.second + window_s >= now_s)
         };
         let mut bands = [0_u64; BANDS];
         for slot in recent() {
@@ -137,7 +145,7 @@ impl Rates {
         }
         let per_second = |count: fn(&Slot) -> u32| {
             let sum: u64 = recent().map(|s| u64::from(count(s))).sum();
-            (sum.div_ceil(WINDOW_S)) as u32
+            (sum.div_ceil(window_s)) as u32
         };
         Summary {
             puts_per_s: per_second(|s| s.puts),

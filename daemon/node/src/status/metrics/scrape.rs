@@ -7,12 +7,16 @@ use std::{fmt, sync::Arc};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, text},
+    metrics::counter::ConstCounter,
     registry::{Registry, Unit},
 };
 use ringd_replication::coordinator::RepairStatus;
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::GossipStatus},
+    api::{
+        health::{NodeStatus, StatusResponse},
+        membership::GossipStatus,
+    },
     member::Lifecycle,
 };
 
@@ -60,11 +64,34 @@ impl Collector for Scrape {
     }
 }
 
+/// Under the names that all client libraries of Prometheus use.
+#[derive(Debug)]
+struct Process(NodeStatus);
+
+impl Collector for Process {
+    #[rustfmt::skip]
+    fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
+        let rows = &mut Rows(encoder);
+        let started = u64::try_from(self.0.start_time.as_second()).unwrap_or(0);
+        rows.gauges(&[("start_time_seconds", "When this process started, Unix time", started)])?;
+        let Some(usage) = self.0.usage else {
+            return Ok(());
+        };
+        let seconds = ConstCounter::new(usage.cpu_ms as f64 / 1000.0);
+        rows.metric("cpu", "Processor time in user and system mode", Some(&Unit::Seconds), &seconds)?;
+        rows.gauges(&[("resident_memory_bytes", "Resident memory", usage.memory_bytes)])
+    }
+}
+
 impl Scrape {
     /// In the format `OpenMetrics`.
     pub fn render(self) -> String {
-        let mut registry = Registry::with_prefix("ringd");
-        registry.register_collector(Box::new(self));
+        let mut registry = Registry::default();
+        let process = Process(self.status.node.clone());
+        let own = registry.sub_registry_with_prefix("ringd");
+        own.register_collector(Box::new(self));
+        let usual = registry.sub_registry_with_prefix("process");
+        usual.register_collector(Box::new(process));
         let mut out = String::new();
         // writing to a String cannot fail
         let _ = text::encode(&mut out, &registry);
@@ -156,6 +183,7 @@ mod tests {
     use std::time::Duration;
 
     use ringd_gossip::testing::id;
+    use ringmaster_shared::api::health::Usage;
 
     use super::*;
     use crate::{
@@ -190,6 +218,24 @@ mod tests {
         assert!(out.contains(line), "{out}");
         assert!(out.contains("ringd_http_request_duration_seconds_bucket"));
         assert!(out.contains("ringd_storage_keys 0"));
+    }
+
+    #[test]
+    fn the_process_has_the_usual_metrics() {
+        let mut scrape = scrape(Arc::default());
+        scrape.status.node.usage = Some(Usage {
+            cpu_ms: 1_250,
+            cpu_ms_per_s: None,
+            memory_bytes: 4_096,
+        });
+        let out = scrape.render();
+        for sample in [
+            "process_cpu_seconds_total 1.25",
+            "process_resident_memory_bytes 4096",
+            "process_start_time_seconds 0",
+        ] {
+            assert!(out.contains(&format!("\n{sample}\n")), "{sample}:\n{out}");
+        }
     }
 
     /// A sum restarts at 0 with the process, which monitors expect of counters only.

@@ -13,6 +13,7 @@ pub fn same_status(a: &StatusResponse, b: &StatusResponse) -> bool {
         s.node.uptime_seconds = 0;
         s.replication.copying = None;
         s.node.pauses = None;
+        s.node.usage = None;
         // they change with each request
         s.storage.sync_us = None;
         s.replication.refused_per_s = 0;

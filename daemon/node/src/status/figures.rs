@@ -1,0 +1,255 @@
+//! The figures of all members, and the count of distinct keys that follows from them.
+//!
+//! The node asks all members when a client wants their figures. While it serves requests, it also asks one member a
+//! second, so that it has the last figures of one that dies. An idle node asks none.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt, stream};
+use ringd_base::time::unix_ms;
+use ringd_gossip::MemberView;
+use ringd_replication::is_reachable;
+use ringd_rpc::frames::Response;
+use ringmaster_shared::{
+    api::figures::{FiguresResponse, NodeFigures},
+    id::NodeId,
+    topology::Topology,
+};
+use tokio::time::{sleep, timeout};
+
+use crate::{Node, SharedNode, stage::Running};
+
+/// For one member to answer.
+const ANSWER_TIME: Duration = Duration::from_millis(500);
+/// For all members together.
+const ROUND_TIME: Duration = Duration::from_millis(1500);
+const AT_ONCE: usize = 64;
+/// Members that are asked for one client, those asked longest ago first.
+const ROUND_MAX: usize = 256;
+/// Between two requests of a busy node, and between those to one member.
+const TURN: Duration = Duration::from_secs(1);
+const AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// Samples of the load in a report.
+const SECONDS: u64 = 10;
+
+/// What a member has reported.
+#[derive(Debug, Clone)]
+struct Report {
+    figures: NodeFigures,
+    /// By partition.
+    keys: Vec<u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct KnownFigures {
+    /// The last report of each member, and when it came.
+    reports: BTreeMap<NodeId, (Report, Instant)>,
+    asked: HashMap<NodeId, Instant>,
+}
+
+impl KnownFigures {
+    /// At most `most` of the reachable members that were not asked within `age`. Drops what is known of former ones.
+    fn take_due(
+        &mut self,
+        members: &[MemberView],
+        own: &NodeId,
+        age: Duration,
+        most: usize,
+    ) -> Vec<NodeId> {
+        // sorted by ID
+        let is_member = |id: &NodeId| members.binary_search_by(|m| m.state.id.cmp(id)).is_ok();
+        self.reports.retain(|id, _| is_member(id));
+        self.asked.retain(|id, _| is_member(id));
+        let others = members
+            .iter()
+            .filter(|m| m.state.id != *own && is_reachable(m));
+        let mut due: Vec<_> = others
+            .map(|m| (self.asked.get(&m.state.id).copied(), m.state.id.clone()))
+            .filter(|(asked, _)| asked.is_none_or(|at| at.elapsed() >= age))
+            .collect();
+        due.sort_unstable();
+        let due: Vec<NodeId> = due.into_iter().take(most).map(|(_, id)| id).collect();
+        let now = Instant::now();
+        self.asked.extend(due.iter().map(|id| (id.clone(), now)));
+        due
+    }
+}
+
+/// The figures of all members; of those that do not answer, the last known ones.
+pub async fn of_cluster(node: &Node) -> FiguresResponse {
+    let (began, own) = (Instant::now(), &node.facts.id);
+    if let Some(running) = node.running() {
+        let members = running.gossip.members();
+        let due = node
+            .figures
+            .lock()
+            .take_due(&members, own, Duration::ZERO, ROUND_MAX);
+        let round = stream::iter(due).for_each_concurrent(AT_ONCE, |id| ask(node, &running, id));
+        // the answers that came in time count
+        let _ = timeout(ROUND_TIME, round).await;
+    }
+    let mut reports = BTreeMap::from([(own.clone(), own_report(node))]);
+    for (id, (report, at)) in &node.figures.lock().reports {
+        let mut report = report.clone();
+        if *at < began {
+            (report.figures.answered, report.figures.seconds) = (false, None);
+        }
+        reports.insert(id.clone(), report);
+    }
+    let ring = node.topology.current();
+    FiguresResponse {
+        current_node: own.clone(),
+        keys: ring.and_then(|ring| distinct_keys(&ring, &reports)),
+        members: reports.into_iter().map(|(id, r)| (id, r.figures)).collect(),
+    }
+}
+
+pub(crate) async fn keep_current(node: SharedNode, running: Arc<Running>) {
+    loop {
+        let rates = node.metrics.rates.summary(unix_ms() / 1000);
+        if rates.puts_per_s == 0 && rates.gets_per_s == 0 {
+            // the rates cover twice this time, so no request is missed
+            sleep(AGAIN_AFTER / 2).await;
+            continue;
+        }
+        let members = running.gossip.members();
+        let due = node
+            .figures
+            .lock()
+            .take_due(&members, &node.facts.id, AGAIN_AFTER, 1);
+        for id in due {
+            ask(&node, &running, id).await;
+        }
+        sleep(TURN).await;
+    }
+}
+
+/// The answer to another member.
+pub(crate) fn response(node: &Node) -> Option<Response> {
+    let Report { figures, keys } = own_report(node);
+    let json = serde_json::to_string(&figures).ok()?;
+    Some(Response::Figures { json, keys })
+}
+
+fn own_report(node: &Node) -> Report {
+    let mut figures = NodeFigures::of(&node.views().status);
+    figures.seconds = node.load_log.lock().latest_seconds(SECONDS);
+    let stage = node.stage();
+    let keys = stage.store().map(ringd_storage::Store::keys_by_partition);
+    Report {
+        figures,
+        keys: keys.unwrap_or_default(),
+    }
+}
+
+async fn ask(node: &Node, running: &Running, id: NodeId) {
+    if let Some(Response::Figures { json, keys }) = running.peers.figures(&id, ANSWER_TIME).await
+        && let Ok(figures) = serde_json::from_str(&json)
+    {
+        let report = (Report { figures, keys }, Instant::now());
+        node.figures.lock().reports.insert(id, report);
+    }
+}
+
+/// Each partition counts as on its fullest replica, because one that copies or drops it has less. Last known figures
+/// count only if no old replica answers.
+fn distinct_keys(ring: &Topology, reports: &BTreeMap<NodeId, Report>) -> Option<u64> {
+    let keys_in = |partition| {
+        let count = |id: NodeId| {
+            let report = reports.get(&id)?;
+            Some((
+                report.figures.answered,
+                *report.keys.get(usize::from(partition))?,
+            ))
+        };
+        let (_, old) = ring
+            .replicas(partition)
+            .into_iter()
+            .filter_map(count)
+            .max()?;
+        let new = ring.target_replicas(partition).into_iter().flatten();
+        let new = new.filter_map(count).filter(|(answered, _)| *answered);
+        Some(new.map(|(_, keys)| keys).fold(old, u64::max))
+    };
+    (0..ring.partition_count()).try_fold(0_u64, |sum, p| Some(sum.saturating_add(keys_in(p)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use ringd_gossip::testing::{id, member_view, topology};
+    use ringmaster_shared::{
+        member::{Lifecycle, MemberStatus},
+        topology::{ChangeKind, Step, Transition},
+    };
+
+    use super::*;
+    use crate::{
+        status::{health::history::HealthHistory, view},
+        testing::{facts, look},
+    };
+
+    fn count(ring: &Topology, reports: &[(&str, bool, [u64; 2])]) -> Option<u64> {
+        let status = view::build(&facts(), &look(None, None), &mut HealthHistory::default()).status;
+        let report = |&(name, answered, keys): &(&str, bool, [u64; 2])| {
+            let figures = NodeFigures {
+                answered,
+                ..NodeFigures::of(&status)
+            };
+            let keys = keys.to_vec();
+            (id(name), Report { figures, keys })
+        };
+        distinct_keys(ring, &reports.iter().map(report).collect())
+    }
+
+    #[test]
+    fn each_partition_counts_once_whichever_replicas_answer() {
+        let mut ring = topology(&["a", "b", "c"]);
+        ring.table = vec![vec![0, 1], vec![1, 2]];
+        let (a, c) = (("a", true, [5, 99]), ("c", true, [0, 7]));
+        assert_eq!(count(&ring, &[a, ("b", true, [5, 7]), c]), Some(12));
+        assert_eq!(
+            count(&ring, &[a, ("b", true, [1, 0]), c]),
+            Some(12),
+            "b was wiped"
+        );
+        let dead = ("b", false, [8, 9]);
+        assert_eq!(
+            count(&ring, &[a, dead, c]),
+            Some(12),
+            "keys were deleted since"
+        );
+        assert_eq!(count(&ring, &[a, dead]), Some(14), "the last known count");
+        assert_eq!(count(&ring, &[a]), None);
+    }
+
+    #[test]
+    fn a_partition_counts_once_while_it_moves() {
+        let mut ring = topology(&["a", "b"]);
+        ring.table = vec![vec![0], vec![0]];
+        ring.transition = Some(Transition {
+            kind: ChangeKind::Join,
+            step: Step::Dual,
+            joining: vec![id("b")],
+            leaving: Vec::new(),
+            target: vec![vec![0], vec![1]],
+        });
+        for (old, new) in [(7, 0), (7, 3), (7, 7), (0, 7)] {
+            let reports = [("a", true, [5, old]), ("b", true, [0, new])];
+            assert_eq!(count(&ring, &reports), Some(12));
+        }
+    }
+
+    #[test]
+    fn reachable_members_are_asked_in_turns() {
+        let member = |name, status| member_view(name, status, Lifecycle::Serving);
+        let mut members = ["a", "b", "c", "d"].map(|name| member(name, MemberStatus::Alive));
+        members[2] = member("c", MemberStatus::Dead);
+        let mut known = KnownFigures::default();
+        let turns = [(); 3].map(|()| known.take_due(&members, &id("a"), Duration::MAX, 1));
+        assert_eq!(turns, [vec![id("b")], vec![id("d")], vec![]]);
+    }
+}
