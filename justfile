@@ -7,7 +7,7 @@ test:
 
 # a local cluster and the console on it
 demo:
-    cargo build && ./target/debug/ringmaster demo
+    cargo build && ./target/debug/ringmaster demo --busy
 
 # one table, beside a bare axum echo
 bench:

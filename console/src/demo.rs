@@ -5,6 +5,9 @@
 //! stop as well, because their standard input is a pipe that closes with it.
 
 mod daemon;
+mod examples;
+mod restarted;
+mod traffic;
 
 use std::{
     fs::File,
@@ -31,6 +34,7 @@ use rustix::process::{Pid, Signal, getpgid, kill_process};
 use tempfile::TempDir;
 use tokio::process::{Child, ChildStdin, Command};
 
+use self::traffic::Traffic;
 use crate::{
     cli::{
         args::{Common, DemoArgs},
@@ -75,13 +79,14 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
             return exit::FAILED.into();
         }
     };
-    if let Some(dir) = &args.from
-        && let Err(error) = load(&cluster, dir).await
-    {
-        report!("{error:#}");
-        cluster.stop().await;
-        return exit::FAILED.into();
-    }
+    let traffic = match add_data(&cluster, &args).await {
+        Ok(traffic) => traffic,
+        Err(error) => {
+            report!("{error:#}");
+            cluster.stop().await;
+            return exit::FAILED.into();
+        }
+    };
     let code = if args.no_console {
         wait(&cluster).await
     } else {
@@ -92,14 +97,28 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         runtime::run(Settings::new(&common, Vec::new())).await
     };
     to_stderr(format_args!("stopping the nodes ..."));
+    drop(traffic);
     cluster.stop().await;
     code
 }
 
-async fn load(cluster: &DemoCluster, dir: &Path) -> anyhow::Result<()> {
-    let client = connect::client(&cluster.endpoints(), &Access::default())?;
+/// Loads the backup or starts the load, if the arguments name one.
+async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Option<Traffic>> {
+    let endpoints = cluster.endpoints();
+    let client = connect::client(&endpoints, &Access::default())?;
+    if let Some(dir) = &args.from {
+        load(&client, dir).await?;
+    }
+    if !args.busy {
+        return Ok(None);
+    }
+    let status = client.node(&endpoints[0]).status().await?;
+    Ok(Some(Traffic::start(&client, status.cluster.cluster_id)))
+}
+
+async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {
     let keys = tokio::select! {
-        loaded = restore::load(&client, dir, OBSERVER) => loaded?,
+        loaded = restore::load(client, dir, OBSERVER) => loaded?,
         () = signals::ctrl_c() => bail!("interrupted"),
     };
     to_stderr(format_args!(
@@ -136,7 +155,7 @@ pub struct DemoCluster {
     nodes: Vec<DemoNode>,
     dir: PathBuf,
     /// Removes the directory when dropped.
-    _temporary: Option<TempDir>,
+    temporary: Option<TempDir>,
 }
 
 struct DemoNode {
@@ -164,7 +183,7 @@ impl DemoCluster {
         let mut cluster = Self {
             nodes: Vec::new(),
             dir,
-            _temporary: temporary,
+            temporary,
         };
         let mut attempt = 1;
         loop {
@@ -259,6 +278,12 @@ impl DemoCluster {
             {
                 // it ignored the interrupt
                 let _ = node.child.kill().await;
+            }
+        }
+        // a given directory stays, and another demo may be using it
+        if self.temporary.is_some() {
+            for node in &self.nodes {
+                restarted::stop(&self.dir.join(node.target.id.as_str())).await;
             }
         }
     }
@@ -404,6 +429,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let args = |ringd: &str| DemoArgs {
             nodes: 1,
+            busy: false,
             data_dir: Some(dir.path().to_owned()),
             from: None,
             ringd: Some(ringd.into()),

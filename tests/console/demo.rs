@@ -2,8 +2,8 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
-use ringmaster_shared::api::membership::MembersResponse;
-use rustix::process::{Pid, test_kill_process};
+use ringmaster_shared::api::{figures::FiguresResponse, membership::MembersResponse};
+use rustix::process::{Pid, Signal, test_kill_process};
 use test_support::{
     binaries::{binaries, install},
     client::{Api, http},
@@ -120,6 +120,53 @@ async fn without_dashboard_it_runs_until_sigint() {
         "{get:?}"
     );
     demo.stop().await;
+}
+
+/// Waits until the node has coordinated reads and writes in the last ten seconds.
+async fn has_load(endpoint: &str) {
+    eventually("the node has load", GENEROUS, async || {
+        let members = api(endpoint).members().await?;
+        let load = members.cluster_members[&members.current_node].load;
+        holds(
+            load.puts_per_s > 0 && load.gets_per_s > 0,
+            format!("{load:?}"),
+        )
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart() {
+    let demo = Running::start(&["--busy"]).await;
+    let (first, third) = (api(&demo.endpoints[0]), api(&demo.endpoints[2]));
+    has_load(&demo.endpoints[2]).await;
+    let flags = third.status().await.expect("response").node.start_flags;
+    third.signal(Signal::KILL).await;
+    eventually("all examples are stored", LONG, async || {
+        let figures: FiguresResponse = first.get("/api/v1/figures").await?;
+        holds(figures.keys == Some(1_000), format!("{:?}", figures.keys))
+    })
+    .await;
+    let limits = first.value("config/prod/api/limits").await.expect("read");
+    assert_eq!(limits.expect("stored")["timeout_ms"], 1_500);
+
+    // as the doctor suggests
+    let mut by_hand = tokio::process::Command::new(&binaries().ringd)
+        .args(flags)
+        .arg(format!("--seed-node={}", demo.endpoints[0]))
+        .stdout(std::process::Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("it starts");
+    has_load(&demo.endpoints[2]).await;
+    command::succeeds(&demo.endpoints, &["wait"]).await;
+    command::succeeds(&demo.endpoints, &["restart", "--clean", "--yes"]).await;
+    for endpoint in &demo.endpoints {
+        has_load(endpoint).await;
+    }
+    demo.stop().await;
+    let ended = timeout(LONG, by_hand.wait()).await;
+    assert!(ended.expect("it stops too").expect("a child").success());
 }
 
 #[tokio::test]

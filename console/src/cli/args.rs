@@ -311,6 +311,9 @@ pub struct DemoArgs {
     /// Nodes to start
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     pub nodes: u8,
+    /// Store 1,000 example keys, and read and write them 20 to 100 times a second
+    #[arg(long, conflicts_with = "from")]
+    pub busy: bool,
     /// Directory for the nodes' data; without it, a temporary one that is removed
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
@@ -460,6 +463,7 @@ mod tests {
             "ringmaster frobnicate",
             "ringmaster get",
             "ringmaster demo --nodes 0",
+            "ringmaster demo --busy --from backup",
             "ringmaster wait --members 0",
             "ringmaster put k",
             "ringmaster put k v --batch f",
