@@ -147,7 +147,10 @@ async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart(
         holds(figures.keys == Some(1_000), format!("{:?}", figures.keys))
     })
     .await;
-    let limits = first.value("config/prod/api/limits").await.expect("read");
+    let limits = first
+        .value("config%2Fprod%2Fapi%2Flimits")
+        .await
+        .expect("read");
     assert_eq!(limits.expect("stored")["timeout_ms"], 1_500);
 
     // as the doctor suggests
