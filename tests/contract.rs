@@ -9,6 +9,7 @@ mod document;
 mod environment;
 mod feed;
 mod figures;
+mod folders;
 mod history;
 mod log;
 mod released_data;

@@ -3,5 +3,6 @@
 mod consoles;
 mod features;
 mod figures;
+mod folders;
 mod lock;
 mod upgrade;

@@ -9,6 +9,7 @@ pub mod context;
 pub mod error;
 pub mod event;
 pub mod feed;
+pub mod folder;
 pub mod id;
 pub mod json_text;
 pub mod key;

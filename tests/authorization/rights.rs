@@ -110,9 +110,11 @@ async fn keys_outside_the_path_are_checked_one_by_one() {
     let got = send(&shop, port, Method::POST, "/api/v1/batch/get", Some(body)).await;
     assert_eq!(statuses(&got), [200, 404, 403], "{got}");
     for (prefix, status) in [("shop:", 200), ("config:x", 200), ("sho", 403), ("", 403)] {
-        let path = format!("/api/v1/data?prefix={prefix}");
-        let list = send(&shop, port, Method::GET, &path, None).await;
-        assert_eq!(list["status"], status, "{prefix:?}: {list}");
+        for folders in ["", "&delimiter=:&counts=true&sizes=true"] {
+            let path = format!("/api/v1/data?prefix={prefix}{folders}");
+            let list = send(&shop, port, Method::GET, &path, None).await;
+            assert_eq!(list["status"], status, "{path}: {list}");
+        }
     }
     let path = "/api/v1/records?partition=0";
     let whole = send(&shop, port, Method::GET, path, None).await;

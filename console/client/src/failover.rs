@@ -68,7 +68,12 @@ impl Client {
     {
         let mut last = Error::no_endpoint();
         let accept = |address, response: Result<T>| match self.note(address, response) {
-            Err(error) if error.reached_no_node() || is_for_next_node(&error) => {
+            // during an upgrade, another node may have the feature
+            Err(error)
+                if error.reached_no_node()
+                    || is_for_next_node(&error)
+                    || error.is_unsupported() =>
+            {
                 if error.is_timeout() {
                     self.retry.report(&error.to_string());
                 }

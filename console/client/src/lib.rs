@@ -22,7 +22,7 @@ pub use builder::ClientBuilder;
 pub use client::Client;
 pub use error::{Error, ErrorKind, Outcome, Result};
 pub use keys::Write;
-pub use list::Keys;
+pub use list::{Children, Keys, Listed};
 pub use ringmaster_shared::{api::data::Consistency, error::ErrorCode};
 pub use value::{Context, Entry, Siblings};
 
@@ -38,7 +38,7 @@ pub mod admin {
         error::NO_ANSWER,
         http::{Access, Names},
         node::{
-            Condition, EventMark, Mutation, Node, ObservationScope, Order, PAGE_MAX,
+            Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
             PATIENT_TIMEOUT,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},

@@ -1,4 +1,4 @@
-//! Lists keys, page by page.
+//! Lists keys and folders, page by page.
 
 use std::{
     fmt,
@@ -8,7 +8,10 @@ use std::{
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 
-use crate::{Client, Error, Result, node::PAGE_MAX};
+use crate::{
+    Client, Error, Result,
+    node::{ListQuery, PAGE_MAX},
+};
 
 impl Client {
     /// The keys that begin with `prefix`, in byte order.
@@ -19,6 +22,49 @@ impl Client {
         let pages = self.pages(prefix, None).map_err(Error::without_effect);
         let keys = pages.map_ok(|keys| stream::iter(keys).map(Ok));
         Keys(keys.try_flatten().fuse().boxed())
+    }
+
+    /// The keys and folders directly below `prefix`, in byte order.
+    ///
+    /// Keys that contain one of the `delimiters` after the prefix appear as their folder, like the common prefixes of an
+    /// object store. A folder costs the same however many keys it has. Otherwise it works like [`Client::list`].
+    ///
+    /// Nodes before 0.3.0 list no folders. If all endpoints are that old, the error is [`ErrorKind::Unsupported`](crate::ErrorKind::Unsupported).
+    pub fn list_folder(&self, prefix: &str, delimiters: &[&str]) -> Children {
+        let delimiters: Vec<String> = delimiters.iter().map(|&d| d.to_owned()).collect();
+        let first = Some((self.clone(), prefix.to_owned(), delimiters, None::<String>));
+        let pages = stream::try_unfold(first, |next| async move {
+            let Some((client, prefix, delimiters, cursor)) = next else {
+                return Ok(None);
+            };
+            let query = ListQuery {
+                prefix: &prefix,
+                delimiters: &delimiters,
+                limit: PAGE_MAX,
+                cursor: cursor.as_deref(),
+                ..ListQuery::default()
+            };
+            let page = client.read(|node| node.list(query)).await?;
+            let folders = page.folders.into_iter().map(|f| Listed::Folder(f.prefix));
+            let mut listed: Vec<_> = page
+                .keys
+                .into_iter()
+                .map(Listed::Key)
+                .chain(folders)
+                .collect();
+            listed.sort_by(|a, b| a.name().cmp(b.name()));
+            let next = page
+                .cursor
+                .map(|cursor| (client, prefix, delimiters, Some(cursor)));
+            Ok(Some((stream::iter(listed).map(Ok), next)))
+        });
+        Children(
+            pages
+                .map_err(Error::without_effect)
+                .try_flatten()
+                .fuse()
+                .boxed(),
+        )
     }
 
     /// See [`crate::admin`].
@@ -65,5 +111,47 @@ impl Stream for Keys {
 impl fmt::Debug for Keys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keys").finish_non_exhaustive()
+    }
+}
+
+/// A key or a folder; see [`Client::list_folder`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Listed {
+    /// A key without a delimiter after the prefix.
+    Key(String),
+    /// The common prefix of one or more keys, up to the end of the delimiter.
+    Folder(String),
+}
+
+impl Listed {
+    /// The whole key, or the whole prefix of the folder.
+    pub fn name(&self) -> &str {
+        let (Self::Key(name) | Self::Folder(name)) = self;
+        name
+    }
+}
+
+/// A [`Stream`] of keys and folders; see [`Client::list_folder`]. It ends after its first error.
+#[must_use = "keys are read only when the stream is polled"]
+pub struct Children(BoxStream<'static, Result<Listed>>);
+
+impl Children {
+    /// The next key or folder; `None` after the last one.
+    pub async fn next(&mut self) -> Option<Result<Listed>> {
+        self.0.next().await
+    }
+}
+
+impl Stream for Children {
+    type Item = Result<Listed>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl fmt::Debug for Children {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Children").finish_non_exhaustive()
     }
 }

@@ -23,7 +23,7 @@ use serde_json::Value;
 
 pub use self::{
     cluster::{EventMark, ObservationScope, Order},
-    data::{Condition, Mutation, PAGE_MAX},
+    data::{Condition, ListQuery, Mutation, PAGE_MAX},
 };
 use crate::{
     Consistency, Error, ErrorKind, Outcome, Result,

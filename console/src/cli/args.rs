@@ -244,7 +244,7 @@ pub enum BatchVerb {
     Wait(WaitArgs),
     /// Read a key, or several at once
     Get(GetArgs),
-    /// List the keys that begin with a prefix, in byte order
+    /// List the keys that begin with a prefix, or their folders, in byte order
     #[command(visible_alias = "ls")]
     List(ListArgs),
     /// Write a key, or many from a file

@@ -74,7 +74,7 @@ use super::{
     },
 };
 
-pub use self::listing::Listing;
+pub use self::listing::{ListRequest, Listing, end_of_folder};
 pub use self::records::RecordPage;
 pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 
@@ -390,17 +390,15 @@ impl Coordinator {
         outcome
     }
 
-    /// Lists keys of all partitions in byte order; needs a read quorum of each partition. See
+    /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition. See
     /// `listing`.
     pub async fn list(
         &self,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
+        request: &ListRequest,
         timeout: Duration,
     ) -> Result<Listing, ReplicationError> {
         let _slot = self.inner.admit()?;
-        self.inner.list(prefix, after, limit, timeout).await
+        self.inner.list(request, timeout).await
     }
 
     /// A page of the records of one partition, after a key. Each replica reads about `max_bytes`. See `records`.

@@ -10,12 +10,24 @@ use ringmaster_shared::{
     version::{Actor, Dot, Record, Sibling, Value, VersionVector},
 };
 
-use super::coordinator::round::{FailureKind, Reach, ReplicaFailure};
+use super::coordinator::{
+    ListRequest,
+    round::{FailureKind, Reach, ReplicaFailure},
+};
 
 pub use ringd_base::testing::id;
 
 pub fn key(text: &str) -> Key {
     Key::new(text).expect("valid")
+}
+
+pub fn page_of(prefix: &str, after: Option<&str>, limit: usize) -> ListRequest {
+    ListRequest {
+        prefix: prefix.to_owned(),
+        after: after.map(str::to_owned),
+        limit,
+        ..ListRequest::default()
+    }
 }
 
 pub fn number(n: u64) -> Value {

@@ -135,7 +135,7 @@ fn membership_and_ring() -> OpenApiRouter<ApiState> {
 /// A node that does not serve forwards requests for these.
 fn data_keys() -> OpenApiRouter<ApiState> {
     OpenApiRouter::default()
-        .routes(routes!(data::list))
+        .routes(routes!(data::list::list))
         .routes(routes!(data::read, data::write, data::delete))
         .routes(routes!(data::replicas))
         .routes(routes!(data::records::records))

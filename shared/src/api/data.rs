@@ -178,15 +178,34 @@ pub struct BatchResult {
     pub answer: JsonText,
 }
 
-/// `GET /api/v1/data?prefix=&limit=&cursor=`.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+/// `GET /api/v1/data?prefix=&delimiter=&limit=&cursor=`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ListResponse {
     /// In byte order.
     pub keys: Vec<String>,
+    /// With `sizes=true`, one for each key: the bytes of its newest value, or null if they are not known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sizes: Vec<Option<u64>>,
+    /// With a `delimiter`: the common prefixes of the keys that are not in `keys`, in byte order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub folders: Vec<Folder>,
     /// Pass it to get the next page. Only the last page has none; a page without keys may have
     /// successors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
+}
+
+/// The keys that share a prefix up to a delimiter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Folder {
+    /// From the start of the keys to the end of the delimiter.
+    pub prefix: String,
+    /// With `counts=true`: its keys, those of its subfolders included.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub count: Option<u64>,
+    /// The node stopped counting, so `count` is a lower bound.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub at_least: bool,
 }
 
 /// `GET /api/v1/records?partition=&after=`.

@@ -32,6 +32,9 @@ macro_rules! features {
 features! {
     LEASES: "post /api/v1/admin/procedure", "hold the lease of a restart";
     REFILL: "post /api/v1/admin/refill", "accept a loss of data";
+    FOLDERS: "get /api/v1/data ?delimiter", "list folders";
+    FOLDER_COUNTS: "get /api/v1/data ?counts", "count the keys of folders";
+    KEY_SIZES: "get /api/v1/data ?sizes", "list the sizes of values";
     HISTORY: "get /api/v1/history", "report its load of the last hour";
     FIGURES: "get /api/v1/figures", "report the figures of all members";
     LOG: "get /api/v1/log", "show its log";

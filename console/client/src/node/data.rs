@@ -30,6 +30,23 @@ use crate::{
 pub const PAGE_MAX: u64 = 1000;
 const RAW: &str = "application/octet-stream";
 
+/// The parameters of one page of a listing.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ListQuery<'a> {
+    /// Only keys that begin with this.
+    pub prefix: &'a str,
+    /// Keys that contain one of these after the prefix are grouped into folders.
+    pub delimiters: &'a [String],
+    /// Count the keys of each folder.
+    pub counts: bool,
+    /// Report the size of each key's value.
+    pub sizes: bool,
+    /// Keys and folders together: 1 to [`PAGE_MAX`].
+    pub limit: u64,
+    /// From the previous page.
+    pub cursor: Option<&'a str>,
+}
+
 /// The condition of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
@@ -178,15 +195,49 @@ impl Node<'_> {
         limit: u64,
         cursor: Option<&str>,
     ) -> Result<ListResponse> {
-        let cursor =
-            cursor.map_or_else(String::new, |cursor| format!("&cursor={}", encode(cursor)));
-        let path = format!(
-            "/api/v1/data?prefix={}&limit={limit}{cursor}",
-            encode(prefix)
+        let query = ListQuery {
+            prefix,
+            limit,
+            cursor,
+            ..ListQuery::default()
+        };
+        self.list(query).await
+    }
+
+    /// A page of the keys and folders with a prefix.
+    pub async fn list(self, query: ListQuery<'_>) -> Result<ListResponse> {
+        let mut parameters = vec![format!(
+            "prefix={}&limit={}",
+            encode(query.prefix),
+            query.limit
+        )];
+        parameters.extend(
+            query
+                .delimiters
+                .iter()
+                .map(|d| format!("delimiter={}", encode(d))),
         );
-        self.with_timeout(PATIENT_TIMEOUT.max(self.timeout))
-            .call(get(path))
-            .await
+        parameters.extend(query.counts.then(|| "counts=true".to_owned()));
+        parameters.extend(query.sizes.then(|| "sizes=true".to_owned()));
+        parameters.extend(
+            query
+                .cursor
+                .map(|cursor| format!("cursor={}", encode(cursor))),
+        );
+        let path = format!("/api/v1/data?{}", parameters.join("&"));
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let response = patient.call(get(path)).await;
+        // one release has added all three
+        let feature = match query {
+            ListQuery {
+                delimiters: [_, ..],
+                ..
+            } => Feature::FOLDERS,
+            ListQuery { counts: true, .. } => Feature::FOLDER_COUNTS,
+            ListQuery { sizes: true, .. } => Feature::KEY_SIZES,
+            _ => return response,
+        };
+        self.using(feature, response).await
     }
 
     /// A page of the records of a partition.

@@ -12,7 +12,13 @@ pub struct ListArgs {
     /// Only keys that begin with this
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub prefix: String,
-    /// Print at most this many keys
+    /// Print the keys that contain this text after the prefix as one folder, such as `config/`; may be repeated
+    #[arg(long, short = 'd', value_name = "TEXT", conflicts_with = "locks")]
+    pub delimiter: Vec<String>,
+    /// Print after each folder a tab and the number of its keys, up to 10000+
+    #[arg(long, requires = "delimiter")]
+    pub counts: bool,
+    /// Print at most this many keys and folders
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     /// Continue after the keys of an earlier call, with the cursor that it returned with --output json

@@ -1,10 +1,11 @@
-//! `ringmaster list`: the keys with a prefix, page by page; or the locks among them.
+//! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks among them.
 
 use ringmaster_client::{
     Client,
-    admin::{PAGE_MAX, PATIENT_TIMEOUT},
+    admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
 use ringmaster_ops::lock;
+use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
     cli::{
@@ -23,28 +24,50 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     let client = client.with_timeout(PATIENT_TIMEOUT);
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut cursor = args.cursor.clone();
-    let mut all = Vec::new();
+    let (mut keys, mut folders) = (Vec::new(), Vec::new());
     while left > 0 {
-        let page =
-            client.read(|node| node.keys(&args.prefix, left.min(PAGE_MAX), cursor.as_deref()));
-        let page = page.await?;
-        left = left.saturating_sub(page.keys.len() as u64);
+        let query = ListQuery {
+            prefix: &args.prefix,
+            delimiters: &args.delimiter,
+            counts: args.counts,
+            sizes: false,
+            limit: left.min(PAGE_MAX),
+            cursor: cursor.as_deref(),
+        };
+        let page = client.read(|node| node.list(query)).await?;
+        left = left.saturating_sub((page.keys.len() + page.folders.len()) as u64);
         if args.output.output == Output::Json {
-            all.extend(page.keys);
+            keys.extend(page.keys);
+            folders.extend(page.folders);
         } else {
-            for key in page.keys {
-                print_text(&(key + "\n"));
-            }
+            print_lines(&page);
         }
         cursor = page.cursor;
         if cursor.is_none() || is_closed() {
             break;
         }
     }
-    args.output
-        .output
-        .json(&serde_json::json!({"keys": all, "cursor": cursor}))?;
+    let mut document = serde_json::json!({"keys": keys, "cursor": cursor});
+    if !args.delimiter.is_empty() {
+        document["folders"] = serde_json::json!(folders);
+    }
+    args.output.output.json(&document)?;
     Ok(exit::OK)
+}
+
+/// Keys and folders together, in byte order.
+fn print_lines(page: &ListResponse) {
+    let folders = page.folders.iter().map(|folder| {
+        let bound = if folder.at_least { "+" } else { "" };
+        let count = folder.count.map(|count| format!("\t{count}{bound}"));
+        (&folder.prefix, count.unwrap_or_default())
+    });
+    let keys = page.keys.iter().map(|key| (key, String::new()));
+    let mut lines: Vec<_> = keys.chain(folders).collect();
+    lines.sort();
+    for (name, count) in lines {
+        print_text(&format!("{name}{count}\n"));
+    }
 }
 
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
@@ -92,6 +115,8 @@ mod tests {
             .await;
             let wanted = ListArgs {
                 prefix: "a/".to_owned(),
+                delimiter: Vec::new(),
+                counts: false,
                 limit,
                 cursor: None,
                 locks: false,

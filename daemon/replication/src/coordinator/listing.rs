@@ -4,6 +4,10 @@
 //! partition has a read quorum. Where replicas disagree about a key, it is read with a quorum.
 //! - A key written before the listing began is found; a key deleted before is not.
 //! - Keys written or deleted during the listing may or may not appear. Pages are not one snapshot.
+//!
+//! `walk` groups the keys into folders. Replicas know nothing of folders, so those of every release take part.
+
+mod walk;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::try_join_all;
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_rpc::{
@@ -25,27 +29,14 @@ use ringmaster_shared::{
     key::Key,
     quorum::QuorumRequirement,
     topology::{Access, Topology},
-    version::RecordVersion,
+    version::{Record, RecordVersion},
 };
 use tokio::time::{Instant, timeout_at};
 
 use super::{Inner, ReplicationError, drive, gather::WithoutQuorum::AwaitAll, round::Round};
-use crate::{reach, replica::KEYS_MAX};
-
-/// Concurrent quorum reads of keys about which replicas disagree.
-const CHECKS_AT_ONCE: usize = 8;
-/// Rounds of one listing, each after a topology change or a page of deleted keys. After the last
-/// one it returns what it has, with the start of the next page.
-const PAGES_MAX: usize = 64;
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Listing {
-    /// In byte order.
-    pub keys: Vec<Key>,
-    /// The start of the next page, if there may be one. A page can be short or empty without being
-    /// the last: deleted keys are skipped.
-    pub after: Option<String>,
-}
+use crate::reach;
+pub use walk::{ListRequest, Listing, end_of_folder};
+use walk::{Step, Walk};
 
 /// The lowest keys of one node, and whether it may have more.
 struct Page {
@@ -67,37 +58,37 @@ struct Joined {
 impl Inner {
     pub(super) async fn list(
         self: &Arc<Self>,
-        prefix: &str,
-        after: Option<&str>,
-        limit: usize,
+        request: &ListRequest,
         timeout: Duration,
     ) -> Result<Listing, ReplicationError> {
-        let limit = limit.clamp(1, KEYS_MAX);
-        let deadline = Instant::now() + timeout;
-        let mut after = after.map(str::to_owned);
-        let (mut found, mut more, mut progress) = (Vec::new(), true, false);
-        for _ in 0..PAGES_MAX {
-            let topology = self.topology()?;
-            let pages = self.pages(&topology, prefix, after.as_deref(), limit, deadline);
-            let Some(pages) = pages.await? else {
-                continue;
-            };
-            let joined = join(&pages, limit, |key, node| {
-                let need = topology.requirement(topology.partition_of(key), Access::Read);
-                need.replicas().contains(node)
-            });
-            progress = true;
-            let Some((last, _)) = joined.keys.last() else {
-                more = false;
-                break;
-            };
-            (after, more) = (Some(last.as_str().to_owned()), joined.more);
-            found.extend(self.checked(joined.keys, deadline).await?);
-            if found.len() >= limit || !more {
-                break;
+        let began = Instant::now();
+        let deadline = began + timeout;
+        let mut walk = Walk::new(request);
+        loop {
+            match walk.step() {
+                Step::Done => break,
+                // a short page is better than a timeout
+                _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
+                Step::List { after, limit } => {
+                    let (topology, prefix) = (self.topology()?, &request.prefix);
+                    let pages = self.pages(&topology, prefix, after.as_deref(), limit, deadline);
+                    if let Some(pages) = pages.await? {
+                        let replicas: Vec<_> = (0..topology.partition_count())
+                            .map(|p| topology.requirement(p, Access::Read).replicas())
+                            .collect();
+                        let joined = join(&pages, |key, node| {
+                            replicas[usize::from(topology.partition_of(key))].contains(node)
+                        });
+                        walk.listed(joined.keys, joined.more);
+                    }
+                }
+                Step::Check(keys) => {
+                    let checks = keys.into_iter().map(|key| self.has_value(key, deadline));
+                    walk.checked(&try_join_all(checks).await?);
+                }
             }
         }
-        if !progress {
+        if !walk.has_advanced() {
             return Err(ReplicationError::Deadline {
                 needed: 1,
                 answered: 0,
@@ -105,7 +96,11 @@ impl Inner {
                 may_have_written: false,
             });
         }
-        Ok(page(found, limit, after.filter(|_| more)))
+        let mut listing = walk.finish();
+        if request.sizes {
+            listing.sizes = self.sizes(&listing.keys, deadline).await?;
+        }
+        Ok(listing)
     }
 
     /// Asks every reachable replica; fails unless each partition gets a read quorum. `None` if the topology has
@@ -153,27 +148,64 @@ impl Inner {
         Ok(Some(pages.into_iter().collect()))
     }
 
-    /// Reads disputed keys with a quorum, which also repairs them, and drops the deleted ones.
-    async fn checked(
+    /// Reads a disputed key with a quorum, which also repairs it.
+    async fn has_value(
         self: &Arc<Self>,
-        keys: Vec<(Key, bool)>,
+        key: Key,
         deadline: Instant,
-    ) -> Result<Vec<Key>, ReplicationError> {
-        let checks = keys.into_iter().map(|(key, sure)| async move {
-            if sure {
-                return Ok(Some(key));
+    ) -> Result<bool, ReplicationError> {
+        let left = deadline.saturating_duration_since(Instant::now());
+        let outcome = drive::read(self.clone(), key, Consistency::Quorum, left).await?;
+        Ok(outcome.record.winner().is_some_and(|s| s.value.is_some()))
+    }
+
+    /// The bytes of each key's newest value, in one round. A replica sends one page of records, so a size is unknown
+    /// unless a read quorum has sent the key.
+    async fn sizes(
+        &self,
+        keys: &[Key],
+        deadline: Instant,
+    ) -> Result<Vec<Option<u64>>, ReplicationError> {
+        let topology = self.topology()?;
+        let need = |key: &Key| topology.requirement(topology.partition_of(key), Access::Read);
+        let mut groups = Vec::new();
+        let mut wanted: BTreeMap<NodeId, Vec<Key>> = BTreeMap::new();
+        for key in keys {
+            let need = need(key);
+            for id in need.replicas() {
+                wanted.entry(id).or_default().push(key.clone());
             }
-            let left = deadline.saturating_duration_since(Instant::now());
-            let read = drive::read(self.clone(), key.clone(), Consistency::Quorum, left);
-            let outcome = read.await?;
-            let present = outcome.record.winner().is_some_and(|s| s.value.is_some());
-            Ok(present.then_some(key))
-        });
-        let kept: Vec<Result<Option<Key>, ReplicationError>> = stream::iter(checks)
-            .buffered(CHECKS_AT_ONCE)
-            .collect()
-            .await;
-        kept.into_iter().filter_map(Result::transpose).collect()
+            groups.extend(need.groups);
+        }
+        let replicas: Vec<NodeId> = wanted.keys().cloned().collect();
+        let reach = self.off(&topology).into_iter().collect();
+        let mut round = Round::open(QuorumRequirement { groups }, &replicas, &reach);
+        let request = |id: &NodeId| Request::FetchRecords {
+            keys: wanted[id].clone(),
+        };
+        let records = |answer| expect_response!(answer, Response::Records { entries } => entries);
+        let answers = self.gather(
+            &mut round,
+            AwaitAll,
+            topology.epoch,
+            deadline,
+            request,
+            records,
+        );
+        let mut merged: BTreeMap<Key, (Record, Vec<NodeId>)> = BTreeMap::new();
+        for (id, entries) in answers.await?.unwrap_or_default() {
+            for (key, record) in entries {
+                let (newest, senders) = merged.entry(key).or_default();
+                *newest = newest.merge(&record);
+                senders.push(id.clone());
+            }
+        }
+        let size = |key: &Key| {
+            let (record, senders) = merged.get(key)?;
+            let value = record.winner()?.value.as_ref()?;
+            need(key).is_met_by(senders).then_some(value.len() as u64)
+        };
+        Ok(keys.iter().map(size).collect())
     }
 
     pub(super) async fn replicas(
@@ -222,15 +254,6 @@ impl Inner {
     }
 }
 
-/// The first `limit` keys. `after` is where the search stopped, if more keys may follow.
-fn page(mut keys: Vec<Key>, limit: usize, after: Option<String>) -> Listing {
-    let cut = keys.len() > limit;
-    keys.truncate(limit);
-    let last = keys.last().map(|key| key.as_str().to_owned());
-    let after = if cut { last } else { after };
-    Listing { keys, after }
-}
-
 /// Whether `have` is a read quorum of every partition.
 fn require_quorums(
     topology: &Topology,
@@ -262,7 +285,7 @@ fn require_quorums(
 
 /// Merges the pages up to the smallest last key of a full page: beyond it that node may hold keys
 /// that it did not send.
-fn join(pages: &Pages, limit: usize, is_replica: impl Fn(&Key, &NodeId) -> bool) -> Joined {
+fn join(pages: &Pages, is_replica: impl Fn(&Key, &NodeId) -> bool) -> Joined {
     let horizon = pages
         .values()
         .filter(|page| page.full)
@@ -277,10 +300,9 @@ fn join(pages: &Pages, limit: usize, is_replica: impl Fn(&Key, &NodeId) -> bool)
             }
         }
     }
-    let more = horizon.is_some() || holders.len() > limit;
+    let more = horizon.is_some();
     let keys = holders
         .into_iter()
-        .take(limit)
         .map(|(key, have)| {
             let mut replicas = pages.keys().filter(|node| is_replica(key, node));
             (key.clone(), replicas.all(|node| have.contains(node)))
@@ -314,7 +336,7 @@ mod tests {
         }
     }
 
-    fn joined(pages: &[(&str, Page)], limit: usize) -> (Vec<(String, bool)>, bool) {
+    fn joined(pages: &[(&str, Page)]) -> (Vec<(String, bool)>, bool) {
         let pages = pages
             .iter()
             .map(|(n, p)| {
@@ -325,33 +347,12 @@ mod tests {
                 (NodeId::new(n).expect("valid"), page)
             })
             .collect();
-        let joined = join(&pages, limit, |_, _| true);
+        let joined = join(&pages, |_, _| true);
         let keys = joined.keys.into_iter();
         (
             keys.map(|(k, sure)| (k.to_string(), sure)).collect(),
             joined.more,
         )
-    }
-
-    #[test]
-    fn a_page_has_the_start_of_the_next_one() {
-        let keys = |names: &[&str]| -> Vec<Key> {
-            names.iter().map(|k| Key::new(k).expect("valid")).collect()
-        };
-        let next = |names: &[&str], after: Option<&str>| {
-            let listing = super::page(keys(names), 2, after.map(str::to_owned));
-            assert!(listing.keys.len() <= 2);
-            listing.after
-        };
-        assert_eq!(next(&["a", "b"], None), None);
-        assert_eq!(next(&["a"], Some("c")), Some("c".into()));
-        assert_eq!(next(&[], Some("c")), Some("c".into()), "only deleted keys");
-        assert_eq!(
-            next(&["a", "b", "c"], Some("d")),
-            Some("b".into()),
-            "c is on the next page"
-        );
-        assert_eq!(next(&["a", "b", "c"], None), Some("b".into()));
     }
 
     #[test]
@@ -362,19 +363,16 @@ mod tests {
             ("x", page(&["a", "b"], false)),
             ("y", page(&["a", "b"], false)),
         ];
-        assert_eq!(joined(&same, 2), (vec![yes("a"), yes("b")], false));
+        assert_eq!(joined(&same), (vec![yes("a"), yes("b")], false));
 
         let differ = [("x", page(&["a", "c"], false)), ("y", page(&["a"], false))];
-        assert_eq!(joined(&differ, 9), (vec![yes("a"), no("c")], false));
+        assert_eq!(joined(&differ), (vec![yes("a"), no("c")], false));
 
         // y stopped at b and may hold more keys after it
         let cut = [
             ("x", page(&["c", "d"], true)),
             ("y", page(&["a", "b"], true)),
         ];
-        assert_eq!(joined(&cut, 2), (vec![no("a"), no("b")], true));
-
-        let long = [("x", page(&["a", "b", "c"], false))];
-        assert_eq!(joined(&long, 2), (vec![yes("a"), yes("b")], true));
+        assert_eq!(joined(&cut), (vec![no("a"), no("b")], true));
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     testing::{
         id, key,
         lab::{TestCluster, Wire, settled},
+        page_of,
     },
 };
 
@@ -59,7 +60,11 @@ async fn a_listing_without_a_quorum_names_only_the_replicas_that_failed() {
     let lab = with_one_key().await;
     lab.wire("b", Wire::Cut);
     lab.wire("c", Wire::Cut);
-    let listed = lab.node("a").coordinator.list("", None, 10, TIMEOUT).await;
+    let listed = lab
+        .node("a")
+        .coordinator
+        .list(&page_of("", None, 10), TIMEOUT)
+        .await;
     let Err(ReplicationError::QuorumNotMet { missing, .. }) = listed else {
         panic!("{listed:?}");
     };
@@ -74,7 +79,11 @@ async fn listings_and_backups_adopt_a_later_epoch_before_their_deadline() {
     let page = backup(&lab, TIMEOUT).await.expect("read");
     assert_eq!(page.records.len(), 1);
     lab.adopt_everywhere(&settled(3, &ALL), &["b", "c"]).await;
-    let listed = lab.node("a").coordinator.list("", None, 10, TIMEOUT).await;
+    let listed = lab
+        .node("a")
+        .coordinator
+        .list(&page_of("", None, 10), TIMEOUT)
+        .await;
     assert_eq!(listed.expect("listed").keys, [key("k")]);
     assert!(began.elapsed() < TIMEOUT);
 }

@@ -15,11 +15,11 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use crate::{
-    coordinator::{Condition, ReplicationError, WriteRequest},
+    coordinator::{Condition, ListRequest, ReplicationError, WriteRequest},
     testing::{
         alone, dot, found, head, id, key,
         lab::{TestCluster, Wire, settled, until},
-        number, sibling,
+        number, page_of, sibling,
     },
 };
 
@@ -111,7 +111,12 @@ async fn without_a_quorum_nothing_is_written_and_the_error_lists_missing_replica
     let one = coordinator.read(key("k"), Consistency::One, timeout).await;
     let one = one.expect("one is enough");
     assert!(head(&one.record) == 1 && !one.quorum_achieved);
-    assert!(coordinator.list("", None, 10, timeout).await.is_err());
+    assert!(
+        coordinator
+            .list(&page_of("", None, 10), timeout)
+            .await
+            .is_err()
+    );
 }
 
 #[tokio::test]
@@ -241,7 +246,7 @@ async fn listings_omit_deleted_keys() {
     loop {
         let coordinator = &lab.node("c").coordinator;
         let page = coordinator
-            .list("user:", after.as_deref(), 7, timeout)
+            .list(&page_of("user:", after.as_deref(), 7), timeout)
             .await;
         let page = page.expect("listed");
         all.extend(page.keys.iter().map(ToString::to_string));
@@ -252,6 +257,35 @@ async fn listings_omit_deleted_keys() {
     }
     let odd: Vec<&str> = keys.iter().copied().skip(1).step_by(2).collect();
     assert_eq!(all, odd);
+}
+
+#[tokio::test]
+async fn a_replica_that_missed_deletes_adds_no_folder_and_no_count() {
+    let lab = three();
+    let keys = ["gone/1", "gone/2", "half/1", "half/2", "plain"];
+    for key in keys {
+        lab.put("a", key, 1).await.expect("written");
+    }
+    lab.converge(&keys).await;
+    lab.wire("c", Wire::Stalled);
+    for key in &keys[..3] {
+        lab.write("b", key, None, None).await.expect("deleted");
+    }
+    lab.gossip("a", MemberStatus::Dead);
+    let request = ListRequest {
+        delimiters: vec!["/".to_owned()],
+        counts: true,
+        ..page_of("", None, 10)
+    };
+    let coordinator = &lab.node("c").coordinator;
+    let page = coordinator.list(&request, Duration::from_secs(20)).await;
+    let page = page.expect("listed");
+    let folders: Vec<_> = page
+        .folders
+        .iter()
+        .map(|f| (f.prefix.as_str(), f.count))
+        .collect();
+    assert_eq!((folders, page.keys.len()), (vec![("half/", Some(1))], 1));
 }
 
 /// More consecutive deleted keys than one request skips: its empty page is not the last one.
@@ -276,7 +310,9 @@ async fn a_listing_continues_past_any_number_of_deleted_keys() {
     let (mut all, mut after) = (Vec::new(), None::<String>);
     for _ in 0..80 {
         let coordinator = &lab.node("c").coordinator;
-        let page = coordinator.list("k:", after.as_deref(), 1, timeout).await;
+        let page = coordinator
+            .list(&page_of("k:", after.as_deref(), 1), timeout)
+            .await;
         let page = page.expect("listed");
         all.extend(page.keys.iter().map(ToString::to_string));
         assert!(

@@ -3,24 +3,23 @@
 pub mod batch;
 mod conditions;
 pub mod key;
+pub mod list;
 pub mod records;
 mod service;
 mod value;
 
 use axum::{
-    Extension, Json,
+    Json,
     body::Body,
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ringd_node::{SharedNode, access::tokens::Need};
+use ringd_node::SharedNode;
 use ringd_replication::coordinator::{Condition, ReadOutcome, WriteRequest};
 use ringmaster_shared::{
     api::data::{
-        Consistency, DeleteRequest, ListResponse, PutRequest, ReadResponse, ReplicasResponse,
-        WriteResponse,
+        Consistency, DeleteRequest, PutRequest, ReadResponse, ReplicasResponse, WriteResponse,
     },
     error::ErrorCode,
     key::Key,
@@ -34,9 +33,8 @@ use super::{
     accept,
     body::{self, Media},
     error::{ApiError, ApiResult},
-    login::{self, Permit},
     openapi::RawBytes,
-    query::{NoParameters, Query, page_size},
+    query::{NoParameters, Query},
 };
 use crate::api::state::SharedApi;
 
@@ -243,49 +241,6 @@ async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<
         _ => Form::Json,
     };
     Ok(conditions::mark(answer, &token, form))
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Page {
-    #[serde(default)]
-    prefix: String,
-    limit: Option<usize>,
-    cursor: Option<String>,
-}
-
-/// Keys in byte order.
-#[utoipa::path(get, path = "/api/v1/data", tag = "data", security(("token" = ["read"])),
-    params(("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
-           ("limit" = Option<usize>, Query, description = "1 to 1000, 100 by default"),
-           ("cursor" = Option<String>, Query, description = "From the previous page")),
-    responses((status = 200, body = ListResponse)))]
-pub async fn list(
-    State(node): State<SharedNode>,
-    permit: Option<Extension<Permit>>,
-    Query(page): Query<Page>,
-) -> ApiResult<Json<ListResponse>> {
-    login::check(permit.as_deref(), Need::List(&page.prefix))?;
-    let limit = page_size(page.limit)?;
-    let after = page.cursor.as_deref().map(cursor_key).transpose()?;
-    let service = DataService::open(&node)?;
-    let _slot = service.admission_slot()?;
-    let timeout = node.config.limits.request_timeout;
-    let found = service
-        .coordinator()
-        .list(&page.prefix, after.as_deref(), limit, timeout)
-        .await?;
-    Ok(Json(ListResponse {
-        keys: found.keys.iter().map(ToString::to_string).collect(),
-        cursor: found.after.map(|after| URL_SAFE_NO_PAD.encode(after)),
-    }))
-}
-
-fn cursor_key(cursor: &str) -> ApiResult<String> {
-    let bytes = URL_SAFE_NO_PAD.decode(cursor).ok();
-    bytes
-        .and_then(|b| String::from_utf8(b).ok())
-        .ok_or_else(|| ApiError::bad_request("query string: cursor is not from an earlier page"))
 }
 
 /// The versions that each replica has of a key, without the values.

@@ -38,6 +38,25 @@ pub fn page_size(limit: Option<usize>) -> Result<usize, ApiError> {
     Ok(limit)
 }
 
+/// Like [`Query`], for a route whose parameter `name` may be repeated: the other parameters, and its values.
+pub fn with_repeated<T: DeserializeOwned>(
+    uri: &axum::http::Uri,
+    name: &str,
+) -> Result<(T, Vec<String>), ApiError> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let others: Vec<&str> = pairs
+        .filter(|pair| pair.split('=').next() != Some(name))
+        .collect();
+    let others = format!("/?{}", others.join("&")).parse();
+    let others = others.map_err(|error| ApiError::bad_request(format!("query string: {error}")))?;
+    let Query(all) = parse::<Vec<(String, String)>>(uri)?;
+    let values = all
+        .into_iter()
+        .filter(|(key, _)| key == name)
+        .map(|(_, value)| value);
+    Ok((parse(&others)?.0, values.collect()))
+}
+
 fn parse<T: DeserializeOwned>(uri: &axum::http::Uri) -> Result<Query<T>, ApiError> {
     match AxumQuery::<T>::try_from_uri(uri) {
         Ok(AxumQuery(query)) => Ok(Query(query)),
