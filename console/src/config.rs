@@ -1,5 +1,6 @@
 //! Settings of the dashboard: flags take precedence over the environment, and that over defaults.
 
+pub mod background;
 pub mod clusters;
 pub mod color;
 pub mod endpoint;
@@ -11,7 +12,10 @@ use ringmaster_client::admin::Access;
 use ringmaster_shared::variables;
 
 use crate::cli::args::{Cli, Common, LOCK_VARIABLE};
+pub use background::Background;
+use background::ThemeChoice;
 use clusters::{Clusters, NameColor, NamedCluster};
+use color::ColorChoice;
 pub use color::ColorTier;
 
 /// Leads back from a named cluster to the endpoints of the command line.
@@ -24,6 +28,7 @@ pub struct Display {
     pub tier: ColorTier,
     /// Only ASCII glyphs.
     pub ascii: bool,
+    pub background: Background,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +38,8 @@ pub struct Settings {
     pub access: Access,
     pub read_only: bool,
     pub display: Display,
+    /// Whether the dashboard takes the mouse from the terminal.
+    pub mouse: bool,
     /// Shown when the dashboard opens.
     pub warnings: Vec<String>,
     pub clusters: Clusters,
@@ -40,6 +47,8 @@ pub struct Settings {
     pub name: Option<(String, NameColor)>,
     /// `--read-only`, which holds for every cluster.
     always_read_only: bool,
+    color: ColorChoice,
+    theme: ThemeChoice,
 }
 
 impl Settings {
@@ -62,7 +71,11 @@ impl Settings {
             display: Display {
                 tier: common.color.resolve(lookup),
                 ascii: common.ascii || !uses_utf8(lookup),
+                background: Background::default(),
             },
+            mouse: !common.no_mouse,
+            color: common.color,
+            theme: common.theme,
             warnings,
             clusters,
             name: None,
@@ -72,6 +85,19 @@ impl Settings {
         chosen
             .and_then(|name| settings.of(name))
             .unwrap_or(settings)
+    }
+
+    /// Chooses the palette for the terminal's background. If that stays unknown, only the terminal's own
+    /// sixteen colours are sure to be readable.
+    pub fn adapt_to_terminal(&mut self) {
+        if self.display.tier <= ColorTier::Ansi16 {
+            return;
+        }
+        match Background::find(self.theme) {
+            Some(background) => self.display.background = background,
+            None if self.color == ColorChoice::Auto => self.display.tier = ColorTier::Ansi16,
+            None => {}
+        }
     }
 
     /// The settings for another named cluster.

@@ -3,6 +3,8 @@
 //! The layers, from the bottom: [`context`] and [`view`], the screens, [`app`] and [`frame`], [`runtime`]
 //! and [`viewer`]. No layer imports a higher one.
 
+#![allow(dead_code)]
+
 pub mod action;
 pub mod app;
 pub mod chord;
@@ -14,12 +16,14 @@ pub mod filter;
 pub mod fixture;
 pub mod frame;
 pub mod keymap;
+pub mod memo;
 pub mod message;
 pub mod panel;
 pub mod proposal;
 pub mod runtime;
 pub mod screen;
 pub mod scroll;
+pub mod target;
 pub mod terminal;
 pub mod theme;
 pub mod view;

@@ -119,6 +119,13 @@ pub fn percent(p: f64) -> String {
     }
 }
 
+/// `60%`; `0%` and `100%` only if that is exact.
+pub fn share(part: usize, of: usize) -> String {
+    let rounded = (part * 200 + of).checked_div(of * 2).unwrap_or(0);
+    let (least, most) = (usize::from(part > 0), 100 - usize::from(part < of));
+    format!("{}%", rounded.clamp(least, most))
+}
+
 /// Microseconds as milliseconds: `3.1`, `0.42`, `120`.
 pub fn ms_from_us(us: u32) -> String {
     let ms = f64::from(us) / 1000.0;

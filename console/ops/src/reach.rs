@@ -35,8 +35,12 @@ pub struct Reach<'a> {
     drained: Nodes,
 }
 
+/// All that a [`Reach`] depends on, as a key for what is derived from it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Fingerprint(Topology, Vec<View>, Nodes, Nodes);
+
 /// The nodes that reach the same replicas.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct View {
     /// Empty if no node has reported its paths.
     coordinators: Nodes,
@@ -102,6 +106,16 @@ impl<'a> Reach<'a> {
 
     pub fn topology(&self) -> &'a Topology {
         self.topology
+    }
+
+    pub fn fingerprint(&self) -> Fingerprint {
+        let Self {
+            topology,
+            views,
+            read_only,
+            drained,
+        } = self.clone();
+        Fingerprint(topology.clone(), views, read_only, drained)
     }
 
     /// The health of a partition, and the nodes that count for it: those that the worst of the nodes with a quorum

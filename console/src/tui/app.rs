@@ -6,6 +6,7 @@
 mod act;
 mod input;
 mod merging;
+mod mouse;
 mod orders;
 mod update;
 
@@ -14,6 +15,7 @@ use std::collections::VecDeque;
 use crate::tui::{
     context::Context,
     screen::{KEYMAP, Screens},
+    target::Target,
 };
 pub use update::update;
 
@@ -23,6 +25,8 @@ pub struct App {
     pub screens: Screens,
     /// The pending first press of a double letter.
     half: Option<char>,
+    /// The last click and its time, until a second one makes it a double click.
+    click: Option<(Target, u64)>,
     /// Typed commands, oldest first.
     history: VecDeque<String>,
     /// Operations, orders and ring changes without an answer yet.
@@ -38,6 +42,7 @@ impl App {
             ctx,
             screens,
             half: None,
+            click: None,
             history: VecDeque::new(),
             unanswered: 0,
         }

@@ -22,7 +22,7 @@ use crate::{
         Display,
         clusters::{Clusters, NameColor},
     },
-    tui::{action::ScreenId, message::Effect},
+    tui::{action::ScreenId, message::Effect, target::Targets},
 };
 pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
@@ -102,6 +102,8 @@ pub struct Context {
     pub display: Display,
     /// Columns and rows of the terminal.
     pub size: (u16, u16),
+    /// What the mouse can point at.
+    pub targets: Targets,
     /// This console's monotonic clock.
     pub now_ms: u64,
     pub utc: Timestamp,
@@ -130,7 +132,7 @@ impl Context {
 
     /// The node under the cursor of the member table. Every key that acts on a node starts here.
     pub fn node_at_cursor(&self) -> Option<MemberRow> {
-        let mut rows = rows::members(self.shown(), &self.table);
+        let mut rows = rows::members(rows::all_members(self.shown()), &self.table);
         self.table.cursor(&rows).map(|at| rows.swap_remove(at))
     }
 

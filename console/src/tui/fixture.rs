@@ -35,7 +35,7 @@ impl From<Scene> for App {
     fn from(scene: Scene) -> Self {
         let display = Display {
             tier: ColorTier::None,
-            ascii: false,
+            ..Display::default()
         };
         let mut app = App::new(Context::new(display, true, utc()));
         app.set_time(scene.now_ms, scene.utc);

@@ -2,19 +2,22 @@
 //!
 //! Drawing only reads the console's state, and works for every size.
 
-pub mod footer;
-mod header;
+mod footer;
+mod headline;
+mod tabs;
+mod waiting;
 
-use ratatui::{Frame, buffer::Buffer, layout::Rect, text::Line};
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::format;
 
 use crate::tui::{
     action::ScreenId,
     app::App,
     context::{self, PromptKind},
-    screen::{Screens, overview},
+    panel::Panel,
+    screen::Screens,
     theme::Tone,
-    view::View,
+    view::{FRAME_ROWS, Size, View},
     widget::{self, confirm::Confirm, prompt::Prompt, toast::Toast},
 };
 
@@ -22,15 +25,8 @@ use crate::tui::{
 pub const MIN_WIDTH: u16 = 60;
 pub const MIN_HEIGHT: u16 = 16;
 
-pub fn draw(frame: &mut Frame, app: &App) {
-    let area = frame.area();
-    if let Some(cursor) = draw_on(frame.buffer_mut(), area, app) {
-        frame.set_cursor_position(cursor);
-    }
-}
-
-/// Draws into a buffer; returns the position of the terminal's cursor, if it is visible.
-pub fn draw_on(buf: &mut Buffer, area: Rect, app: &App) -> Option<(u16, u16)> {
+/// Returns the position of the terminal's cursor, if it is visible.
+pub fn draw(buf: &mut Buffer, area: Rect, app: &App) -> Option<(u16, u16)> {
     draw_view(buf, area, &View::new(&app.ctx), &app.screens)
 }
 
@@ -40,6 +36,8 @@ pub fn draw_view(
     view: &View,
     screens: &Screens,
 ) -> Option<(u16, u16)> {
+    let (ctx, theme) = (view.ctx, &view.theme);
+    ctx.targets.clear();
     if area.width < MIN_WIDTH || area.height < MIN_HEIGHT {
         let text = format!(
             "need {MIN_WIDTH}x{MIN_HEIGHT}, have {}x{}",
@@ -48,31 +46,33 @@ pub fn draw_view(
         widget::draw_line(buf, area, &Line::raw(text));
         return None;
     }
-    let (ctx, theme) = (view.ctx, &view.theme);
     let mut rows = widget::Rows::new(area);
-    // low terminals have no rules
-    let ruled = area.height >= 20;
-    header::render(view, buf, rows.take(1));
-    header::tabs(view, buf, rows.take(1));
-    if ruled {
-        widget::rule(buf, rows.take(1), theme);
-    }
-    let below = if ruled { 2 } else { 1 };
-    let body = rows.take(rows.left() - below);
-    if ruled {
-        widget::rule(buf, rows.take(1), theme);
-    }
-    let foot = rows.take(1);
+    let [top, second, body, foot] =
+        [1, 1, area.height - FRAME_ROWS, 1].map(|height| rows.take(height));
+    let size = Size::of(body);
+    tabs::draw(view, buf, top, size);
+    headline::draw(view, buf, second, size);
     let screen = screens.get(ctx.screen);
     if screen.needs_cluster() && view.is_empty() {
-        overview::draw_never_connected(view, buf, body);
+        waiting::draw(view, buf, body);
     } else {
-        screen.draw(view, buf, body);
+        match screen.hints(ctx) {
+            [] => screen.draw(view, buf, body),
+            keys => {
+                let inside = Panel::new(ctx.screen.title())
+                    .keys(keys)
+                    .draw(view, buf, body);
+                screen.draw(view, buf, inside.full);
+            }
+        }
+        if view.standing.level.is_outdated() && screen.is_outdated_with_cluster(ctx) {
+            widget::grey(buf, body, theme);
+        }
     }
     let mut cursor = None;
     match &ctx.prompt {
         Some(prompt) => cursor = draw_prompt(view, screens, prompt, buf, foot),
-        None => footer::render(view, screen, buf, foot),
+        None => footer::draw(view, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
         let tone = match toast.tone {

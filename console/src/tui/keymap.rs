@@ -46,7 +46,7 @@ pub struct Keys {
 /// The keys of all screens, in the order of the help screen.
 pub type Keymap = &'static [Keys];
 
-/// The keys that the footer names: action, keys and description.
+/// The keys that a panel names, most useful first: action, keys and description.
 pub type Footer = &'static [(Action, &'static str, &'static str)];
 
 pub const MOVE: (Action, &str, &str) = (Action::Step(1), "↑↓", "scroll");

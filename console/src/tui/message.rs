@@ -1,6 +1,6 @@
 //! The messages that change the console's state, and the effects it requests.
 
-use crossterm::event::KeyEvent;
+use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
     admin::{Condition, Mutation, PATIENT_TIMEOUT},
@@ -28,6 +28,7 @@ use serde_json::Value;
 #[derive(Debug, Clone, PartialEq)]
 pub enum Msg {
     Key(KeyEvent),
+    Mouse(MouseEvent),
     Paste(String),
     /// New columns and rows of the terminal.
     Size(u16, u16),

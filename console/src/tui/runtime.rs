@@ -4,7 +4,7 @@
 //! most four times a second for what the nodes report.
 
 use std::{
-    io,
+    io::{self, IsTerminal},
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -65,7 +65,7 @@ const COMPARE_EVERY: Duration = Duration::from_secs(1);
 const PROGRESS_QUEUE: usize = 16;
 
 /// Runs the dashboard until the operator quits.
-pub async fn run(settings: Settings) -> ExitCode {
+pub async fn run(mut settings: Settings) -> ExitCode {
     let client = match connect::client(&settings.endpoints, &settings.access) {
         Ok(client) => client,
         Err(error) => {
@@ -73,7 +73,10 @@ pub async fn run(settings: Settings) -> ExitCode {
             return exit::USAGE.into();
         }
     };
-    let mut screen = match Screen::enter() {
+    if io::stdout().is_terminal() {
+        settings.adapt_to_terminal();
+    }
+    let mut screen = match Screen::enter(settings.mouse) {
         Ok(screen) => screen,
         Err(error) => {
             report!(
@@ -216,7 +219,7 @@ impl Loop {
     fn draw(&mut self, screen: &mut Screen) -> io::Result<()> {
         let (now_ms, utc) = self.now();
         self.app.ctx.set_time(now_ms, utc);
-        screen.draw(|frame| frame::draw(frame, &self.app))?;
+        screen.draw(|buf, area| frame::draw(buf, area, &self.app))?;
         self.draw_at = None;
         self.drawn = Instant::now();
         Ok(())
@@ -378,7 +381,8 @@ pub fn input(event: Event) -> Option<Msg> {
         Event::Key(key) => Some(Msg::Key(key)),
         Event::Paste(text) => Some(Msg::Paste(text)),
         Event::Resize(columns, rows) => Some(Msg::Size(columns, rows)),
-        Event::FocusGained | Event::FocusLost | Event::Mouse(_) => None,
+        Event::Mouse(mouse) => Some(Msg::Mouse(mouse)),
+        Event::FocusGained | Event::FocusLost => None,
     }
 }
 

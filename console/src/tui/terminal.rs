@@ -1,9 +1,8 @@
 //! Sets up the terminal, and restores it however the console ends.
 //!
 //! Restoring undoes the setup steps exactly once, in reverse order: on a normal exit, an error, a
-//! panic (before its message is printed) and a suspend. The mouse is never captured, so that the
-//! terminal's own selection works. Draws use synchronized output, so that slow connections show no
-//! partial frames.
+//! panic (before its message is printed) and a suspend. Draws use synchronized output, so that slow
+//! connections show no partial frames. A frame that equals the one before sends nothing.
 
 use std::{
     io::{self, Stdout, Write, stdout},
@@ -17,13 +16,17 @@ use crossterm::{
     cursor::Show,
     event::{DisableBracketedPaste, EnableBracketedPaste},
     execute, queue,
-    style::ResetColor,
+    style::{Print, ResetColor},
     terminal::{
         BeginSynchronizedUpdate, EndSynchronizedUpdate, EnterAlternateScreen, LeaveAlternateScreen,
         disable_raw_mode, enable_raw_mode,
     },
 };
-use ratatui::{Frame, Terminal, backend::CrosstermBackend};
+use ratatui::{Terminal, backend::CrosstermBackend, buffer::Buffer, layout::Rect};
+
+/// Reports of buttons and the wheel. The library's own command also asks for every movement of the pointer.
+const MOUSE_ON: &str = "\x1b[?1000h\x1b[?1006h";
+const MOUSE_OFF: &str = "\x1b[?1006l\x1b[?1000l";
 
 /// Whether the console controls the terminal. Only the caller that clears it restores the terminal.
 static ACTIVE: AtomicBool = AtomicBool::new(false);
@@ -32,19 +35,24 @@ static ACTIVE: AtomicBool = AtomicBool::new(false);
 pub struct Screen {
     /// Never dropped: its destructor shows the cursor again, and panics if the terminal is closed.
     terminal: ManuallyDrop<Terminal<CrosstermBackend<Stdout>>>,
+    mouse: bool,
+    /// What the terminal shows, and its cursor.
+    shown: (Buffer, Option<(u16, u16)>),
 }
 
 impl Screen {
     /// Sets up the terminal. If a step fails, the earlier ones are undone.
-    pub fn enter() -> io::Result<Self> {
+    pub fn enter(mouse: bool) -> io::Result<Self> {
         // The theme handles NO_COLOR. The library's own handling writes resets that also clear bold
         // and reverse.
         crossterm::style::force_color_output(true);
         hook_panics();
-        let entered = take().and_then(|()| Terminal::new(CrosstermBackend::new(stdout())));
+        let entered = take(mouse).and_then(|()| Terminal::new(CrosstermBackend::new(stdout())));
         match entered {
             Ok(terminal) => Ok(Self {
                 terminal: ManuallyDrop::new(terminal),
+                mouse,
+                shown: Default::default(),
             }),
             Err(error) => {
                 leave();
@@ -53,18 +61,42 @@ impl Screen {
         }
     }
 
-    pub fn draw(&mut self, render: impl FnOnce(&mut Frame)) -> io::Result<()> {
+    /// `render` returns the position of the cursor, if it is visible.
+    pub fn draw(
+        &mut self,
+        render: impl FnOnce(&mut Buffer, Rect) -> Option<(u16, u16)>,
+    ) -> io::Result<()> {
         if !ACTIVE.load(Ordering::SeqCst) {
             // A task panicked and restored the terminal; drawing would hide the panic message.
             return Err(io::Error::other(
                 "a task of the console panicked, see above",
             ));
         }
+        let (width, height) = self.size()?;
+        let area = Rect::new(0, 0, width, height);
+        let mut buf = Buffer::empty(area);
+        let cursor = render(&mut buf, area);
+        if (&buf, cursor) == (&self.shown.0, self.shown.1) {
+            return Ok(());
+        }
         queue!(stdout(), BeginSynchronizedUpdate)?;
-        let drawn = self.terminal.draw(render).map(|_| ());
+        let drawn = self.terminal.draw(|frame| {
+            // after another resize, its event draws again
+            if frame.area() == area {
+                frame.buffer_mut().content.clone_from(&buf.content);
+            }
+            if let Some(cursor) = cursor {
+                frame.set_cursor_position(cursor);
+            }
+        });
+        let drawn = drawn.map(|frame| frame.area == area);
+        self.shown = match drawn {
+            Ok(true) => (buf, cursor),
+            _ => Default::default(),
+        };
         // Also after a failure: otherwise the terminal would show no further updates.
         execute!(stdout(), EndSynchronizedUpdate)?;
-        drawn
+        drawn.map(drop)
     }
 
     pub fn size(&self) -> io::Result<(u16, u16)> {
@@ -89,7 +121,8 @@ impl Screen {
     pub fn lend<T>(&mut self, job: impl FnOnce() -> T) -> io::Result<T> {
         leave();
         let done = job();
-        take()?;
+        take(self.mouse)?;
+        self.shown = Default::default();
         // A new one redraws everything. Clearing the old one would query the cursor position, and the
         // reply would arrive as key input.
         self.terminal = ManuallyDrop::new(Terminal::new(CrosstermBackend::new(stdout()))?);
@@ -103,10 +136,11 @@ impl Drop for Screen {
     }
 }
 
-fn take() -> io::Result<()> {
+fn take(mouse: bool) -> io::Result<()> {
     ACTIVE.store(true, Ordering::SeqCst);
     enable_raw_mode()?;
-    execute!(stdout(), EnterAlternateScreen, EnableBracketedPaste)
+    let mouse = Print(if mouse { MOUSE_ON } else { "" });
+    execute!(stdout(), EnterAlternateScreen, EnableBracketedPaste, mouse)
 }
 
 /// Restores the terminal, once. Errors are ignored, because there is no place left to show them.
@@ -117,6 +151,7 @@ pub fn leave() {
     let _ = execute!(
         stdout(),
         EndSynchronizedUpdate,
+        Print(MOUSE_OFF),
         DisableBracketedPaste,
         ResetColor,
         LeaveAlternateScreen,

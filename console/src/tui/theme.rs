@@ -1,9 +1,11 @@
 //! Colours, attributes and glyphs.
 //!
-//! - Styles never set a background colour.
+//! - Text and background are the terminal's own. Amber and red mean trouble, and nothing else.
 //! - The tier without colours sets only bold, dim and reverse. A colour reset would clear these
 //!   attributes, as the terminal library's own `NO_COLOR` handling does.
 //! - No state is shown by colour alone: each has a glyph and a word.
+
+mod palette;
 
 use ratatui::style::{Color, Modifier, Style};
 use ringmaster_ops::cluster::Badge;
@@ -13,7 +15,9 @@ use ringmaster_shared::{
 };
 
 pub use crate::config::ColorTier as Tier;
-use crate::config::clusters::NameColor;
+use crate::config::{Background, Display, clusters::NameColor};
+pub use palette::NodeColor;
+use palette::{Paint, Palette};
 
 /// The meaning of a text; the theme maps it to a style.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -31,6 +35,7 @@ pub enum Tone {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Glyphs {
     pub good: &'static str,
+    pub done: &'static str,
     pub warn: &'static str,
     pub bad: &'static str,
     pub stopped: &'static str,
@@ -55,6 +60,7 @@ pub struct Glyphs {
 
 pub const UNICODE: Glyphs = Glyphs {
     good: "●",
+    done: "✓",
     warn: "▲",
     bad: "✖",
     stopped: "■",
@@ -69,8 +75,8 @@ pub const UNICODE: Glyphs = Glyphs {
     caret_up: "▲",
     arrow: "→",
     select: "▸",
-    sort_up: "▲",
-    sort_down: "▼",
+    sort_up: "↑",
+    sort_down: "↓",
     spark: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
     bar_full: "█",
     bar_empty: "░",
@@ -78,6 +84,7 @@ pub const UNICODE: Glyphs = Glyphs {
 
 pub const ASCII: Glyphs = Glyphs {
     good: "*",
+    done: "+",
     warn: "!",
     bad: "X",
     stopped: "#",
@@ -99,42 +106,11 @@ pub const ASCII: Glyphs = Glyphs {
     bar_empty: ".",
 };
 
-/// Colours of nodes on the ring, readable on dark and on light backgrounds. Plain blue is missing
-/// because many dark themes make it unreadable. Letters show the same.
-const NODE_16: [Color; 6] = [
-    Color::Cyan,
-    Color::Magenta,
-    Color::LightBlue,
-    Color::Yellow,
-    Color::Green,
-    Color::LightRed,
-];
-const NODE_256: [u8; 16] = [
-    38, 172, 133, 71, 67, 173, 97, 143, 201, 27, 197, 58, 93, 95, 28, 105,
-];
-const NODE_TRUE: [(u8, u8, u8); 16] = [
-    (66, 165, 217),
-    (222, 143, 5),
-    (196, 105, 160),
-    (3, 158, 115),
-    (92, 122, 214),
-    (213, 94, 60),
-    (148, 115, 190),
-    (150, 140, 60),
-    (226, 70, 226),
-    (40, 90, 235),
-    (230, 40, 110),
-    (100, 100, 100),
-    (125, 55, 225),
-    (150, 30, 150),
-    (40, 110, 30),
-    (20, 175, 40),
-];
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Theme {
     pub tier: Tier,
     pub glyphs: Glyphs,
+    background: Background,
 }
 
 impl Default for Theme {
@@ -143,11 +119,23 @@ impl Default for Theme {
     }
 }
 
+impl From<Display> for Theme {
+    fn from(display: Display) -> Self {
+        Self {
+            background: display.background,
+            ..Self::new(display.tier, display.ascii)
+        }
+    }
+}
+
 #[allow(clippy::unused_self)] // callers get every style from the theme, also constant ones
 impl Theme {
     pub fn new(tier: Tier, ascii: bool) -> Self {
-        let glyphs = if ascii { ASCII } else { UNICODE };
-        Self { tier, glyphs }
+        Self {
+            tier,
+            glyphs: if ascii { ASCII } else { UNICODE },
+            background: Background::DARK,
+        }
     }
 
     pub fn is_mono(&self) -> bool {
@@ -158,26 +146,65 @@ impl Theme {
         self.glyphs.good == ASCII.good
     }
 
-    pub fn style(&self, tone: Tone) -> Style {
-        let style = Style::new();
-        if self.is_mono() {
-            return match tone {
-                Tone::Good | Tone::Busy => style,
-                Tone::Quiet => style.add_modifier(Modifier::DIM),
-                Tone::Warn | Tone::Bad => style.add_modifier(Modifier::BOLD),
-            };
+    /// Whether the palette applies. The terminal's own sixteen colours have no shades.
+    pub fn has_shades(&self) -> bool {
+        self.tier >= Tier::Ansi256
+    }
+
+    fn palette(&self) -> &'static Palette {
+        Palette::on(self.background)
+    }
+
+    /// `basic` is for sixteen colours, `mono` for none.
+    fn paint(&self, paint: Paint, basic: Style, mono: Style) -> Style {
+        match self.tier {
+            Tier::None => mono,
+            Tier::Ansi16 => basic,
+            Tier::Ansi256 | Tier::True => Style::new().fg(paint.color(self.tier)),
         }
-        // the terminal's own palette is right for its background; the others are readable on any
-        let [good, busy, warn, bad] = match self.tier {
-            Tier::None | Tier::Ansi16 => [Color::Green, Color::Cyan, Color::Yellow, Color::Red],
-            Tier::Ansi256 | Tier::True => [28, 31, 136, 160].map(Color::Indexed),
-        };
+    }
+
+    /// The colour of a tone alone, for shapes.
+    pub fn ink(&self, tone: Tone) -> Style {
+        let (palette, plain) = (self.palette(), Style::new());
         match tone {
-            Tone::Quiet => style.add_modifier(Modifier::DIM),
-            Tone::Good => style.fg(good),
-            Tone::Busy => style.fg(busy),
-            Tone::Warn => style.fg(warn),
-            Tone::Bad => style.fg(bad).add_modifier(Modifier::BOLD),
+            Tone::Quiet => self.paint(palette.label, plain.dim(), plain.dim()),
+            Tone::Good => self.paint(palette.good, plain.green(), plain),
+            Tone::Busy => plain,
+            Tone::Warn => self.paint(palette.warn, plain.yellow(), plain),
+            Tone::Bad => self.paint(palette.bad, plain.red(), plain),
+        }
+    }
+
+    pub fn style(&self, tone: Tone) -> Style {
+        match tone {
+            Tone::Busy | Tone::Bad => self.ink(tone).bold(),
+            Tone::Warn if self.is_mono() => self.bold(),
+            Tone::Quiet | Tone::Good | Tone::Warn => self.ink(tone),
+        }
+    }
+
+    /// For a verdict, a title or the main figure.
+    pub fn strong(&self, tone: Tone) -> Style {
+        match tone {
+            Tone::Quiet => self.quiet(),
+            _ => self.ink(tone).bold(),
+        }
+    }
+
+    /// Text on a block of the tone's colour.
+    pub fn block(&self, tone: Tone) -> Style {
+        self.ink(tone).bold().reversed()
+    }
+
+    /// The glyph of a state that has none of its own.
+    pub fn glyph(&self, tone: Tone) -> &'static str {
+        match tone {
+            Tone::Quiet => self.glyphs.pending,
+            Tone::Good => self.glyphs.good,
+            Tone::Busy => self.glyphs.busy,
+            Tone::Warn => self.glyphs.warn,
+            Tone::Bad => self.glyphs.bad,
         }
     }
 
@@ -193,30 +220,56 @@ impl Theme {
         Style::new().add_modifier(Modifier::BOLD)
     }
 
-    /// The selected row or tab.
-    pub fn selected(&self) -> Style {
-        Style::new().add_modifier(Modifier::REVERSED | Modifier::BOLD)
+    /// Borders, and the empty part of a bar.
+    pub fn faint(&self) -> Style {
+        let dim = Style::new().dim();
+        self.paint(self.palette().border, dim, dim)
     }
 
-    /// The colour of a node; `Reset` where no colour may be set.
-    pub fn node_color(&self, Badge(index): Badge) -> Color {
-        match self.tier {
-            Tier::None => Color::Reset,
-            Tier::Ansi16 => NODE_16[index % NODE_16.len()],
-            Tier::Ansi256 => Color::Indexed(NODE_256[index % NODE_256.len()]),
-            Tier::True => {
-                let (r, g, b) = NODE_TRUE[index % NODE_TRUE.len()];
-                Color::Rgb(r, g, b)
-            }
+    /// The border of the focused panel.
+    pub fn focus(&self) -> Style {
+        let plain = Style::new();
+        self.paint(self.palette().focus, plain.light_blue(), plain)
+    }
+
+    /// A key to press, and the title of the focused panel.
+    pub fn key(&self) -> Style {
+        self.focus().bold()
+    }
+
+    /// The open tab.
+    pub fn selected(&self) -> Style {
+        self.key().reversed()
+    }
+
+    /// The background of a selected row or a command.
+    pub fn shade(&self) -> Style {
+        if self.has_shades() {
+            Style::new().bg(self.palette().shade.color(self.tier))
+        } else {
+            Style::new()
         }
     }
 
-    /// For lines that matter less than those of a node.
-    pub fn quiet_color(&self) -> Color {
-        match self.tier {
-            Tier::None => Color::Reset,
-            Tier::Ansi16 => Color::DarkGray,
-            Tier::Ansi256 | Tier::True => Color::Indexed(244),
+    pub fn node(&self, color: NodeColor) -> Style {
+        let (index, plain) = (color.index(), Style::new());
+        let basic = [Color::LightBlue, Color::Magenta][index % 2];
+        self.paint(self.palette().nodes[index], plain.fg(basic), plain)
+    }
+
+    /// For a node that is well while something else deserves the attention.
+    pub fn node_muted(&self, color: NodeColor) -> Style {
+        let dim = Style::new().dim();
+        self.paint(self.palette().muted[color.index()], dim, dim)
+    }
+
+    /// Moves a true colour toward the background, by a share from 0 to 1.
+    pub fn faded(&self, style: Style, share: f64) -> Style {
+        match style.fg {
+            Some(Color::Rgb(red, green, blue)) => {
+                style.fg(palette::mix([red, green, blue], self.background.0, share))
+            }
+            _ => style,
         }
     }
 
@@ -232,17 +285,13 @@ impl Theme {
             NameColor::Cyan => Some(Color::Cyan),
         };
         match color.filter(|_| !self.is_mono()) {
-            Some(color) => self.selected().fg(color),
-            None => self.selected(),
+            Some(color) => self.bold().reversed().fg(color),
+            None => self.bold(),
         }
     }
 
     pub fn node_style(&self, badge: Badge) -> Style {
-        if self.is_mono() {
-            Style::new()
-        } else {
-            Style::new().fg(self.node_color(badge))
-        }
+        self.node(NodeColor(badge.0))
     }
 }
 
@@ -352,7 +401,13 @@ mod tests {
         let theme = Theme::new(Tier::None, false);
         let tones = [Tone::Quiet, Tone::Good, Tone::Busy, Tone::Warn, Tone::Bad];
         let mut styles: Vec<Style> = tones.map(|t| theme.style(t)).to_vec();
-        styles.extend([theme.selected(), theme.bold(), theme.node_style(Badge(3))]);
+        styles.extend([
+            theme.selected(),
+            theme.bold(),
+            theme.node(NodeColor(3)),
+            theme.shade(),
+            theme.faint(),
+        ]);
         for style in styles {
             assert_eq!((style.fg, style.bg), (None, None));
         }

@@ -1,42 +1,93 @@
 //! What every screen draws from, beside its own state: the context, and values derived from it once per frame.
 
 pub mod ring_view;
+pub mod standing;
+pub mod work;
 
-use std::time::Duration;
+use std::{rc::Rc, time::Duration};
 
-use ratatui::layout::Rect;
+use jiff::Timestamp;
+use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Known, sees_only_itself},
+    cluster::{Cluster, Known, Trouble, sees_only_itself},
     doctor::{Finding, diagnose},
+    format,
     link::LinkState,
 };
+use ringmaster_shared::{
+    event::Severity,
+    id::NodeId,
+    member::{Lifecycle, MemberStatus},
+};
 
-use crate::tui::{context::Context, theme::Theme, widget::Freshness};
+use crate::tui::{
+    context::{
+        Context,
+        rows::{self, MemberRow, RingRole},
+    },
+    theme::{Mark, NodeColor, Theme, Tone},
+    widget::Freshness,
+};
 use ring_view::RingView;
+use standing::Standing;
 
-/// Minimum size of the full layout.
-const FULL_WIDTH: u16 = 100;
-const FULL_HEIGHT: u16 = 30;
+/// Rows of the terminal that are not the screen's: tabs, headline and footer.
+pub const FRAME_ROWS: u16 = 3;
+/// With more nodes, pictures show zones, and name only the nodes in trouble.
+pub const NAMED_NODES_MAX: usize = 16;
+
+/// The three layouts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Size {
+    Compact,
+    Normal,
+    Large,
+}
+
+impl Size {
+    /// `area` is that of a screen.
+    pub fn of(area: Rect) -> Self {
+        match (area.width, area.height.saturating_add(FRAME_ROWS)) {
+            (160.., 48..) => Self::Large,
+            (110.., 32..) => Self::Normal,
+            _ => Self::Compact,
+        }
+    }
+}
 
 pub struct View<'a> {
     pub ctx: &'a Context,
-    /// The live or the frozen state.
+    /// The live or the frozen state, and the clocks that belong to it.
     pub cluster: &'a Cluster,
+    pub now_ms: u64,
+    pub utc: Timestamp,
     pub theme: Theme,
     pub findings: Vec<Finding>,
-    pub ring: RingView,
+    pub ring: Rc<RingView>,
+    /// All known nodes, the worst first.
+    pub members: Vec<MemberRow>,
+    pub standing: Standing,
 }
 
 impl<'a> View<'a> {
     pub fn new(ctx: &'a Context) -> Self {
         let cluster = ctx.shown();
-        Self {
+        let now_ms = ctx.frozen.as_ref().map_or(ctx.now_ms, |f| f.since_ms);
+        let frozen_for = Duration::from_millis(ctx.now_ms.saturating_sub(now_ms));
+        let utc = ctx.utc.checked_sub(frozen_for).unwrap_or(ctx.utc);
+        let mut view = Self {
             ctx,
             cluster,
-            theme: Theme::new(ctx.display.tier, ctx.display.ascii),
-            findings: diagnose(cluster, &ctx.link, ctx.now_ms, ctx.utc),
-            ring: RingView::new(cluster),
-        }
+            now_ms,
+            utc,
+            theme: Theme::from(ctx.display),
+            findings: diagnose(cluster, &ctx.link, now_ms, utc),
+            ring: RingView::of(cluster),
+            members: rows::worst_first(cluster),
+            standing: Standing::default(),
+        };
+        view.standing = Standing::of(&view);
+        view
     }
 
     /// The age of a value. Without a connection every value is stale.
@@ -44,11 +95,11 @@ impl<'a> View<'a> {
         let Some(known) = known else {
             return Freshness::default();
         };
-        let age = known.age_ms(self.ctx.now_ms);
+        let age = known.age_ms(self.now_ms);
         let cut = self.ctx.link.state == LinkState::Disconnected;
         Freshness {
             age: Some(Duration::from_millis(age)),
-            stale: cut || known.is_stale(self.ctx.now_ms),
+            stale: cut || known.is_stale(self.now_ms),
         }
     }
 
@@ -63,8 +114,94 @@ impl<'a> View<'a> {
         status.is_some_and(|s| sees_only_itself(&s.value))
     }
 
-    /// Whether the full layout fits.
-    pub fn is_roomy(area: Rect) -> bool {
-        area.width >= FULL_WIDTH && area.height >= FULL_HEIGHT - 5
+    /// The warnings and errors, the worst first.
+    pub fn problems(&self) -> impl Iterator<Item = &Finding> {
+        self.findings.iter().filter(|f| f.severity > Severity::Info)
+    }
+
+    pub fn member(&self, id: &NodeId) -> Option<&MemberRow> {
+        self.members.iter().find(|row| row.id == *id)
+    }
+
+    /// The members of the ring, the worst first.
+    pub fn ring_members(&self) -> impl Iterator<Item = &MemberRow> {
+        self.members.iter().filter(|row| row.owns_percent.is_some())
+    }
+
+    /// In a small ring each node has its own colour, in a larger one each zone.
+    pub fn color(&self, id: &NodeId) -> NodeColor {
+        let (ring, own) = (&self.ring, self.cluster.badges.of(id).0);
+        match (ring.members.len(), ring.index_of(id)) {
+            (..=3, _) => NodeColor::spread(own),
+            (..=NodeColor::COUNT, _) | (_, None) => NodeColor(own),
+            (..=NAMED_NODES_MAX, _) if ring.zones.len() == 1 => NodeColor(own),
+            (_, Some(index)) => NodeColor::spread(ring.members[index].zone),
+        }
+    }
+
+    /// The name of a node in its colour, or in that of its trouble.
+    pub fn name(&self, id: &NodeId) -> Span<'static> {
+        let style = match self.member(id).map(|row| self.mark(row).tone) {
+            Some(tone @ (Tone::Warn | Tone::Bad)) => self.theme.strong(tone),
+            _ => self.theme.node(self.color(id)).bold(),
+        };
+        Span::styled(id.to_string(), style)
+    }
+
+    /// Symbol, word and colour of a node's state.
+    pub fn mark(&self, row: &MemberRow) -> Mark {
+        let theme = &self.theme;
+        let warning = |word| Mark {
+            glyph: theme.glyphs.warn,
+            word,
+            tone: Tone::Warn,
+        };
+        let lifecycle = row.lifecycle.unwrap_or(Lifecycle::Serving);
+        let serves = row.status == Some(MemberStatus::Alive) && lifecycle == Lifecycle::Serving;
+        match (row.trouble, row.moves, row.status) {
+            (Some(trouble), ..) => warning(trouble.word()),
+            _ if serves && row.read_only => warning("read-only"),
+            (_, Some(moves), _) if serves => theme.ring_change_mark(moves == RingRole::In),
+            (.., Some(status)) => theme.member(status, lifecycle),
+            // a connected node that sees only itself lists no other
+            _ if row.lifecycle.is_some() && self.sees_only_itself() => {
+                theme.member(MemberStatus::Alive, lifecycle)
+            }
+            _ => Mark {
+                glyph: theme.glyphs.pending,
+                word: row.state_word(),
+                tone: Tone::Quiet,
+            },
+        }
+    }
+
+    /// The word of a node's state, with its age or its measure unless it is well: `dead 2m`, `slow 310 ms`.
+    pub fn state_text(&self, row: &MemberRow) -> String {
+        let mark = self.mark(row);
+        let since = row.state_since().filter(|_| mark.tone != Tone::Good);
+        let detail = match row.trouble {
+            Some(Trouble::Unstable { times }) => Some(format!("{times} x")),
+            Some(Trouble::Slow { ms, .. }) => Some(format!("{ms} ms")),
+            Some(Trouble::CutOff) | None => {
+                since.map(|t| format::age_short(format::between(t, self.utc)))
+            }
+        };
+        detail.map_or(mark.word.to_owned(), |detail| {
+            format!("{} {detail}", mark.word)
+        })
+    }
+
+    /// `● serving` or `✖ dead 2m`; without the age if that would take more than `room` cells.
+    pub fn state(&self, row: &MemberRow, room: usize) -> [Span<'static>; 2] {
+        let (theme, mark) = (&self.theme, self.mark(row));
+        let text = Some(self.state_text(row)).filter(|text| format::width(text) + 2 <= room);
+        let style = match mark.tone {
+            Tone::Good => theme.quiet(),
+            tone => theme.strong(tone),
+        };
+        [
+            Span::styled(format!("{} ", mark.glyph), theme.style(mark.tone)),
+            Span::styled(text.unwrap_or(mark.word.to_owned()), style),
+        ]
     }
 }

@@ -1,6 +1,12 @@
 //! `ringmaster open`: the dashboard with a bundle. It has no client, so nothing here can reach a cluster.
 
-use std::{fs::File, path::Path, process::ExitCode, time::Duration};
+use std::{
+    fs::File,
+    io::{IsTerminal, stdout},
+    path::Path,
+    process::ExitCode,
+    time::Duration,
+};
 
 use anyhow::Context as _;
 use crossterm::event::EventStream;
@@ -34,8 +40,11 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
     let bundle = block_in_place(read).with_context(|| format!("cannot open {}", path.display()));
     let shown = match bundle {
         Ok(bundle) => {
-            let display = Settings::new(common, Vec::new()).display;
-            show(dashboard(&bundle, display)).await
+            let mut settings = Settings::new(common, Vec::new());
+            if stdout().is_terminal() {
+                settings.adapt_to_terminal();
+            }
+            show(dashboard(&bundle, settings.display), settings.mouse).await
         }
         Err(error) => Err(error),
     };
@@ -56,15 +65,15 @@ fn dashboard(bundle: &Bundle, display: Display) -> App {
     app
 }
 
-async fn show(mut app: App) -> anyhow::Result<Exit> {
-    let mut screen = Screen::enter().context("the dashboard needs a terminal")?;
+async fn show(mut app: App, mouse: bool) -> anyhow::Result<Exit> {
+    let mut screen = Screen::enter(mouse).context("the dashboard needs a terminal")?;
     app.ctx.size = screen.size()?;
     let mut keys = EventStream::new();
     let mut signals = DashboardSignals::new()?;
     let mut seconds = interval(Duration::from_millis(SECOND_MS));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        screen.draw(|frame| frame::draw(frame, &app))?;
+        screen.draw(|buf, area| frame::draw(buf, area, &app))?;
         let event = tokio::select! {
             event = keys.next() => event,
             end = signals.next() => return Ok(end),

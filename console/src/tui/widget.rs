@@ -2,10 +2,12 @@
 //!
 //! They accept any area, even an empty one, and never draw outside it.
 
-pub mod circle;
+pub mod bar;
 pub mod confirm;
+pub mod digits;
 pub mod graph;
 pub mod prompt;
+pub mod ring;
 pub mod spark;
 pub mod strip;
 pub mod table;
@@ -14,7 +16,7 @@ pub mod toast;
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
-    style::{Modifier, Style},
+    style::{Color, Modifier, Style},
     text::{Line, Span},
 };
 use ringmaster_ops::format;
@@ -113,6 +115,115 @@ pub fn draw_right(buf: &mut Buffer, area: Rect, line: &Line<'_>, taken: usize) {
     }
 }
 
+/// A line in the middle of the top row of `area`.
+pub fn draw_centered(buf: &mut Buffer, area: Rect, line: &Line<'_>) {
+    let row = Rect {
+        height: area.height.min(1),
+        ..area
+    };
+    draw_line(buf, centered(row, cells(line.width()), 1), line);
+}
+
+/// `left` and `right` at the two ends of one row. `left` is cut if both do not fit.
+pub fn draw_ends(buf: &mut Buffer, area: Rect, left: Line<'_>, right: &Line<'_>) {
+    let gap = usize::from(right.width() > 0);
+    let room = usize::from(area.width).saturating_sub(right.width() + gap);
+    draw_line(buf, area, &fit(left, room));
+    draw_right(buf, area, right, 0);
+}
+
+/// A width or a count as a number of cells.
+pub fn cells(count: usize) -> u16 {
+    u16::try_from(count).unwrap_or(u16::MAX)
+}
+
+/// Cuts a line to `width` cells; a cut line ends in an ellipsis.
+pub fn fit(mut line: Line<'_>, width: usize) -> Line<'_> {
+    if line.width() <= width {
+        return line;
+    }
+    let mut room = width;
+    line.spans.retain_mut(|span| {
+        let is_kept = room > 0;
+        if span.width() >= room {
+            span.content = format::truncate(&format!("{}  ", span.content), room, "…").into();
+            room = 0;
+        } else {
+            room -= span.width();
+        }
+        is_kept
+    });
+    line
+}
+
+/// Cuts a name at its start, because the names of nodes differ at their end.
+pub fn name_end(name: &str, width: usize) -> String {
+    let backwards: String = name.chars().rev().collect();
+    format::truncate(&backwards, width, "…")
+        .chars()
+        .rev()
+        .collect()
+}
+
+/// Marks a row as selected: a mark in its first cell, and a shade. It keeps its colours.
+pub fn select(buf: &mut Buffer, row: Rect, theme: &Theme) {
+    let mark = if theme.has_shades() { "▌" } else { "▸" };
+    draw_line(buf, row, &Line::styled(mark, theme.focus()));
+    buf.set_style(row.intersection(buf.area), theme.shade());
+}
+
+/// A command to type, on a shaded row.
+pub fn command(buf: &mut Buffer, row: Rect, mut line: Line<'_>, theme: &Theme) {
+    line.spans.insert(0, Span::raw(" "));
+    draw_line(buf, row, &fit(line, usize::from(row.width)));
+    buf.set_style(row.intersection(buf.area), theme.shade());
+}
+
+/// The first `width` columns of an area, and the others.
+pub fn beside(area: Rect, width: u16) -> [Rect; 2] {
+    let width = width.min(area.width);
+    [
+        Rect { width, ..area },
+        Rect {
+            x: area.x + width,
+            width: area.width - width,
+            ..area
+        },
+    ]
+}
+
+/// The first `height` rows of an area, and the others.
+pub fn above(area: Rect, height: u16) -> [Rect; 2] {
+    let mut rows = Rows::new(area);
+    [rows.take(height), rows.rest()]
+}
+
+/// Draws the thumb of a scroll bar on `track`, a panel's right border, if not all `total` rows fit beside it.
+pub fn scroll_bar(buf: &mut Buffer, track: Rect, top: usize, total: usize, theme: &Theme) {
+    let height = usize::from(track.height);
+    if height == 0 || total <= height {
+        return;
+    }
+    let length = (height * height / total).max(1);
+    let from = (top.min(total - height) * (height - length)).div_ceil(total - height);
+    for row in track.rows().skip(from).take(length) {
+        draw_line(buf, row, &Line::styled("┃", theme.focus()));
+    }
+}
+
+/// Takes all colours from an area, to mark it as outdated.
+pub fn grey(buf: &mut Buffer, area: Rect, theme: &Theme) {
+    let faint = theme.faint().fg;
+    for position in area.intersection(buf.area).positions() {
+        let cell = &mut buf[position];
+        cell.modifier.remove(Modifier::BOLD);
+        if Some(cell.fg) != faint {
+            cell.fg = Color::Reset;
+            cell.set_style(theme.quiet());
+        }
+    }
+}
+
 pub fn rule(buf: &mut Buffer, area: Rect, theme: &Theme) {
     let text = theme.glyphs.rule.repeat(usize::from(area.width));
     draw_line(buf, area, &Line::styled(text, theme.quiet()));
@@ -176,15 +287,22 @@ pub fn to_ascii(buf: &mut Buffer, area: Rect) {
                 continue;
             }
             let plain = match symbol {
-                "↑" => "^",
-                "↓" => "v",
+                "╭" | "╮" | "╰" | "╯" | "├" | "└" | "✓" => "+",
+                "─" | "□" | "–" | "—" => "-",
+                "━" => "=",
+                "■" | "█" | "▀" | "▄" | "┃" => "#",
+                "●" | "◆" => "*",
+                "○" | "•" => ".",
+                "▲" | "≠" => "!",
+                "✖" => "X",
+                "↑" | "△" => "^",
+                "↓" | "▾" => "v",
                 "←" => "<",
-                "→" => ">",
-                "·" => "|",
-                "…" => "~",
-                "–" | "—" => "-",
+                "→" | "▸" | "▌" => ">",
+                "·" | "│" => "|",
+                "…" | "◐" => "~",
                 "µ" => "u",
-                "≠" => "!",
+                dots if dots.starts_with(|c| ('⠀'..='⣿').contains(&c)) => ":",
                 _ => "?",
             };
             buf[(x, y)].set_symbol(plain);
@@ -226,22 +344,8 @@ pub fn frame(buf: &mut Buffer, area: Rect, title: &str, style: Style, theme: &Th
         ..area
     };
     clear(buf, around);
-    let set = if theme.is_ascii() {
-        border::Set {
-            top_left: "+",
-            top_right: "+",
-            bottom_left: "+",
-            bottom_right: "+",
-            vertical_left: "|",
-            vertical_right: "|",
-            horizontal_top: "-",
-            horizontal_bottom: "-",
-        }
-    } else {
-        border::PLAIN
-    };
     let block = Block::bordered()
-        .border_set(set)
+        .border_set(border::ROUNDED)
         .border_style(style)
         .title(Span::styled(format!(" {title} "), theme.bold()))
         .padding(Padding::horizontal(1));

@@ -160,7 +160,7 @@ impl Code {
     }
 
     /// About the connection of this console, which says nothing about the cluster.
-    pub(super) fn is_about_this_console(self) -> bool {
+    pub fn is_about_this_console(self) -> bool {
         matches!(
             self,
             Self::ConsoleDisconnected | Self::ConsoleFallback | Self::ConsoleSeesOne

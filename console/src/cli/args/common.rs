@@ -9,6 +9,7 @@ use clap::{
 use ringmaster_client::admin::Access;
 use ringmaster_ops::link::ENDPOINTS_DEFAULT;
 
+use crate::config::background::ThemeChoice;
 use crate::config::{
     clusters::{self, Clusters},
     color::ColorChoice,
@@ -69,6 +70,12 @@ pub struct Common {
     /// Draw with ASCII characters only
     #[arg(long, global = true)]
     pub ascii: bool,
+    /// The palette for a dark or a light terminal; auto asks the terminal
+    #[arg(long, global = true, value_name = "THEME", default_value = "auto")]
+    pub theme: ThemeChoice,
+    /// Leave the mouse to the terminal
+    #[arg(long, global = true)]
+    pub no_mouse: bool,
 }
 
 impl Common {

@@ -45,6 +45,11 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
         Action::Page(by) => command = screen.act(ctx, Action::Step(by * page)),
         _ => command = screen.act(ctx, action),
     }
+    run_or_warn(app, command);
+}
+
+/// Runs what a screen returned.
+pub(super) fn run_or_warn(app: &mut App, command: Option<Command>) {
     if let Some(command) = command {
         let result = run(app, command);
         app.ctx.warn_on(result);

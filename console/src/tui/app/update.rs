@@ -7,7 +7,7 @@ use ringmaster_ops::{
     progress::Progress,
 };
 
-use super::{App, act, input, merging, orders};
+use super::{App, act, input, merging, mouse, orders};
 use crate::tui::{
     action::ScreenId,
     context::{Cause, Context, LinkChange, Tone},
@@ -54,6 +54,7 @@ fn handle(app: &mut App, msg: Msg) {
     let (data, procedures) = (&mut app.screens.data, &mut app.screens.procedures);
     match msg {
         Msg::Key(key) => press(app, &key),
+        Msg::Mouse(event) => mouse::handle(app, event),
         Msg::Paste(text) => input::paste(app, &text),
         Msg::Size(columns, rows) => ctx.size = (columns, rows),
         Msg::Second => second(ctx),

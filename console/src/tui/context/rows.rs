@@ -5,8 +5,12 @@
 use std::cmp::Ordering;
 
 use jiff::Timestamp;
-use ringmaster_ops::cluster::{Cluster, Trouble, natural, state_since};
+use ringmaster_ops::{
+    cluster::{Cluster, Figures, Trouble, natural, state_since},
+    format,
+};
 use ringmaster_shared::{
+    api::health::CopyProgress,
     id::NodeId,
     member::{Lifecycle, Load, MemberStatus},
 };
@@ -38,32 +42,40 @@ pub enum MemberColumn {
     Node,
     State,
     Zone,
-    Owns,
+    Address,
     Keys,
-    Puts,
-    Gets,
+    Requests,
     P99,
     Hints,
+    Cpu,
+    Memory,
+    Data,
+    DiskFree,
     Sync,
-    Disk,
+    Owns,
+    Version,
     Up,
     Health,
     SeenBy,
 }
 
 impl MemberColumn {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 18] = [
         Self::Node,
         Self::State,
         Self::Zone,
-        Self::Owns,
+        Self::Address,
         Self::Keys,
-        Self::Puts,
-        Self::Gets,
+        Self::Requests,
         Self::P99,
         Self::Hints,
+        Self::Cpu,
+        Self::Memory,
+        Self::Data,
+        Self::DiskFree,
         Self::Sync,
-        Self::Disk,
+        Self::Owns,
+        Self::Version,
         Self::Up,
         Self::Health,
         Self::SeenBy,
@@ -96,6 +108,9 @@ pub struct MemberRow {
     /// The last known load, also of an unreachable node.
     pub last_load: Option<Load>,
     pub uptime_s: Option<u64>,
+    /// Empty if it is not a member.
+    pub version: String,
+    pub figures: Figures,
     /// The health score it reports; 0 is healthy. `None` while it does not answer.
     pub health: Option<u32>,
     /// The connected node reaches it over TCP only, although its own UDP works.
@@ -112,8 +127,6 @@ pub struct MemberRow {
     pub is_current: bool,
     /// Its role in the current ring change.
     pub moves: Option<RingRole>,
-    /// How long its disk takes to sync a write; `None` without recent ones.
-    pub sync_us: Option<u32>,
     /// It reports that it refuses writes.
     pub read_only: bool,
     /// Why it did not answer this console.
@@ -168,6 +181,26 @@ impl MemberRow {
         }
     }
 
+    /// Its figures, unless they are the last ones of a silent node.
+    pub fn current(&self) -> Option<&Figures> {
+        self.figures.is_current.then_some(&self.figures)
+    }
+
+    pub fn copying(&self) -> Option<CopyProgress> {
+        self.current()?.copying
+    }
+
+    /// Reads and writes per second.
+    pub fn requests(&self) -> Option<u64> {
+        self.load
+            .map(|l| u64::from(l.gets_per_s) + u64::from(l.puts_per_s))
+    }
+
+    pub fn serves(&self) -> bool {
+        self.status.is_some_and(MemberStatus::is_reachable)
+            && self.lifecycle == Some(Lifecycle::Serving)
+    }
+
     /// Whether an operator has to look at it first.
     pub fn is_in_trouble(&self) -> bool {
         self.read_only || self.state_rank() > 2
@@ -189,11 +222,17 @@ pub fn all_members(cluster: &Cluster) -> Vec<MemberRow> {
     ids.into_iter().map(|id| row(cluster, id)).collect()
 }
 
+/// All known nodes, the worst first.
+pub fn worst_first(cluster: &Cluster) -> Vec<MemberRow> {
+    let mut rows = all_members(cluster);
+    rows.sort_by(|a, b| by_trouble(a, b).then_with(|| natural(&a.id, &b.id)));
+    rows
+}
+
 /// The members of the ring, the worst first.
 pub fn ring_members(cluster: &Cluster) -> Vec<MemberRow> {
-    let mut rows = all_members(cluster);
+    let mut rows = worst_first(cluster);
     rows.retain(|row| row.owns_percent.is_some());
-    rows.sort_by(|a, b| by_trouble(a, b).then_with(|| natural(&a.id, &b.id)));
     rows
 }
 
@@ -216,6 +255,14 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         .or(own.map(|s| &s.node.zone));
     let viewer = members.map(|m| &m.current_node);
     let viewer_lacks_udp = viewer.is_some_and(|v| cluster.own_udp_blocked_since(v).is_some());
+    // as of the member list, so that stale data keeps the picture that it had
+    let figures = cluster.figures(&id, cluster.members.as_ref().map_or(0, |m| m.received_ms));
+    let running = figures
+        .started
+        .zip(figures.as_of)
+        .filter(|_| figures.is_current);
+    let relayed_uptime_s =
+        running.map(|(started, as_of)| format::between(started, as_of).as_secs());
     MemberRow {
         address: address.cloned().unwrap_or_default(),
         zone: zone.cloned().unwrap_or_default(),
@@ -225,7 +272,12 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         owns_percent: place.map(|p| p.owns_percent),
         load: info.filter(|_| reachable).map(|i| i.load),
         last_load: info.map(|i| i.load),
-        uptime_s: own.filter(|_| answers).map(|s| s.node.uptime_seconds),
+        uptime_s: own
+            .filter(|_| answers)
+            .map(|s| s.node.uptime_seconds)
+            .or(relayed_uptime_s),
+        version: info.map(|i| i.version.clone()).unwrap_or_default(),
+        figures,
         health: own
             .filter(|_| answers)
             .and_then(|s| s.gossip.as_ref())
@@ -239,7 +291,6 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
             (_, true) => Some(RingRole::Out),
             _ => None,
         }),
-        sync_us: own.filter(|_| answers).and_then(|s| s.storage.sync_us),
         read_only: answers && own.is_some_and(|s| s.storage.read_only),
         is_foreign: own.is_some_and(|own| {
             let theirs = &own.cluster.cluster_id;
@@ -255,9 +306,8 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
 }
 
 /// The rows to show: filtered, and sorted with the id as tie-break.
-pub fn members(cluster: &Cluster, state: &TableState) -> Vec<MemberRow> {
+pub fn members(mut rows: Vec<MemberRow>, state: &TableState) -> Vec<MemberRow> {
     let filter = Filter::parse(&state.filter);
-    let mut rows = all_members(cluster);
     rows.retain(|r| {
         filter.matches(&[
             ("node", r.id.as_str()),
@@ -298,6 +348,8 @@ fn compare(a: &MemberRow, b: &MemberRow, column: MemberColumn) -> Ordering {
         let of = |r: &MemberRow| r.last_load.as_ref().map(f);
         of(a).cmp(&of(b))
     };
+    let figure =
+        |f: fn(&Figures) -> Option<u64>| a.current().and_then(f).cmp(&b.current().and_then(f));
     match column {
         MemberColumn::Node => natural(&a.id, &b.id),
         MemberColumn::State => a.state_rank().cmp(&b.state_rank()),
@@ -307,12 +359,16 @@ fn compare(a: &MemberRow, b: &MemberRow, column: MemberColumn) -> Ordering {
             share(a).total_cmp(&share(b))
         }
         MemberColumn::Keys => last(|l| l.keys),
-        MemberColumn::Puts => load(|l| l.puts_per_s.into()),
-        MemberColumn::Gets => load(|l| l.gets_per_s.into()),
+        MemberColumn::Address => a.address.cmp(&b.address),
+        MemberColumn::Version => a.version.cmp(&b.version),
+        MemberColumn::Requests => a.requests().cmp(&b.requests()),
+        MemberColumn::Cpu => figure(|f| f.cpu_share.map(|share| format::whole(share * 1000.0))),
+        MemberColumn::Memory => figure(|f| f.memory_bytes),
+        MemberColumn::DiskFree => figure(|f| f.disk_free_bytes),
         MemberColumn::P99 => load(|l| l.p99_us.into()),
         MemberColumn::Hints => load(|l| l.hints.into()),
-        MemberColumn::Sync => a.sync_us.cmp(&b.sync_us),
-        MemberColumn::Disk => last(|l| l.bytes_on_disk),
+        MemberColumn::Sync => figure(|f| f.sync_us.map(u64::from)),
+        MemberColumn::Data => last(|l| l.bytes_on_disk),
         MemberColumn::Up => a.uptime_s.cmp(&b.uptime_s),
         MemberColumn::Health => a.health.cmp(&b.health),
         MemberColumn::SeenBy => a.seen_alive_by.cmp(&b.seen_alive_by),

@@ -1,101 +1,189 @@
-//! The last line: the keys of the open screen, and the most severe finding.
+//! The last row: the connection, the keys that work everywhere, and the most severe finding.
+
+use std::time::Duration;
 
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{format, link::LinkState};
+use ringmaster_shared::api::health::ProblemCode;
 
+use super::tabs::cluster_name;
 use crate::tui::{
     action::{Action, ScreenId},
-    context::Context,
-    keymap::Footer,
-    screen::Screen,
+    keymap::{COMMAND, Footer},
+    panel::draw_keys,
+    target::Target,
     theme::Tone,
-    view::View,
-    widget::{draw_line, draw_right},
+    view::{Size, View},
+    widget::{self, cells},
 };
 
-/// Minimum width for the long texts.
-const WIDE: usize = 100;
-
-pub const MOMENT: Footer = &[
-    (Action::InTime(-1), ",", "earlier"),
-    (Action::InTime(1), ".", "later"),
-    (Action::InTime(-12), "<", "by a minute"),
-    (Action::Back, "Esc", "now"),
+const KEYS: Footer = &[
+    (Action::Open(ScreenId::Help), "?", "help"),
+    COMMAND,
+    (Action::Quit, "Q", "quit"),
 ];
+const KEYS_WIDTH: usize = "? help  : command  Q quit".len();
+/// The details of the connection leave this much for the finding.
+const PROBLEM_MIN: usize = 24;
+const NAME_MAX: usize = 12;
 
-/// The keys that work in the current state, most useful first. A prompt takes the place of the footer.
-fn hints(ctx: &Context, screen: &dyn Screen) -> Footer {
-    if ctx.confirm.is_some() {
-        &[
-            (Action::Enter, "Enter", "confirm"),
-            (Action::Back, "Esc", "cancel"),
-        ]
-    } else if screen.shows_moment() && ctx.moment.is_some() {
-        MOMENT
-    } else {
-        screen.hints(ctx)
-    }
+pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
+    let width = usize::from(area.width);
+    let mut line = link(
+        view,
+        size,
+        width.saturating_sub(KEYS_WIDTH + PROBLEM_MIN + 4),
+    );
+    line.push_span(if size == Size::Compact { "  " } else { "    " });
+    widget::draw_line(buf, area, &line);
+    let after = |taken: usize| {
+        Rect {
+            x: area.x.saturating_add(cells(taken)),
+            ..area
+        }
+        .intersection(area)
+    };
+    let taken = line.width() + draw_keys(view, buf, after(line.width()), KEYS);
+    draw_problem(view, buf, after(taken + 2));
 }
 
-pub fn render(view: &View, screen: &dyn Screen, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let width = usize::from(area.width);
-    // the doctor screen shows the finding already
-    // what passes by itself does not take the place of the keys
-    let mut lasting = view.findings.iter().filter(|f| !f.is_passing());
-    let urgent = match view.ctx.screen {
-        ScreenId::Doctor => None,
-        _ => lasting.next(),
-    };
-    let urgent = urgent.map(|f| {
-        let mark = theme.severity(f.marked_as());
-        let room = (width / 2).max(30);
-        let key = ScreenId::Doctor.key();
-        let text = format::truncate(&f.title, room, theme.glyphs.ellipsis);
-        let what = match lasting.count() {
-            _ if width < WIDE => "why".to_owned(),
-            0 => "why and what to do".to_owned(),
-            more => format!("why, and {more} more"),
-        };
-        Line::from(vec![
-            Span::styled(format!("{} ", mark.glyph), theme.style(mark.tone)),
-            Span::styled(text, theme.bold()),
-            Span::styled(format!("  {key} {what} "), theme.quiet()),
-        ])
-    });
-    // while a dialog is open or a procedure runs, the keys have priority over the finding
-    let reserved = match &urgent {
-        Some(urgent) if view.ctx.confirm.is_none() && !screen.is_busy(view.ctx) => urgent.width(),
-        _ => 0,
-    };
+/// Details that do not fit in `room` are left out, the last first. The state and the badges always stay.
+fn link(view: &View, size: Size, room: usize) -> Line<'static> {
+    let (theme, connection) = (&view.theme, &view.ctx.link);
     let mut line = Line::from(" ");
-    for (_, keys, what) in hints(view.ctx, screen) {
-        let piece = [
-            Span::styled(*keys, theme.bold()),
-            Span::styled(format!(" {what}   "), theme.quiet()),
-        ];
-        let wide: usize = piece.iter().map(Span::width).sum();
-        if line.width() + wide > width.saturating_sub(reserved) {
+    if let Some(name) = cluster_name(view).filter(|_| size == Size::Compact) {
+        line.spans.extend(widget::fit(name.into(), NAME_MAX).spans);
+        line.push_span(" ");
+    }
+    let (tone, style) = match connection.state {
+        LinkState::Connected => (Tone::Good, theme.plain()),
+        LinkState::Fallback => (Tone::Warn, theme.strong(Tone::Warn)),
+        LinkState::Disconnected => (Tone::Bad, theme.strong(Tone::Bad)),
+    };
+    if connection.is_file {
+        let time = view.ctx.utc.strftime("%Y-%m-%d %H:%M:%S");
+        line.push_span(Span::styled(
+            format!(" FILE of {time} UTC "),
+            theme.selected(),
+        ));
+    } else {
+        line.push_span(Span::styled(
+            format!("{} ", theme.glyph(tone)),
+            theme.style(tone),
+        ));
+        line.push_span(Span::styled(connection.state.label(), style));
+    }
+    line.push_span(if size == Size::Compact { " " } else { "  " });
+    let badges = badges(view);
+    let is_brief = size == Size::Compact && connection.state == LinkState::Connected;
+    for detail in details(view).into_iter().filter(|_| !is_brief) {
+        let piece = Span::styled(format!("{} · ", format::printable(&detail)), theme.quiet());
+        if line.width() + piece.width() + badges.width() > room {
             break;
         }
-        line.spans.extend(piece);
+        line.push_span(piece);
     }
-    let taken = line.width();
-    draw_line(buf, area, &line);
-    match urgent {
-        Some(urgent) if reserved == 0 => draw_right(buf, area, &urgent, taken),
-        Some(urgent) => draw_right(buf, area, &urgent, taken.min(width - reserved.min(width))),
-        None if view.ctx.screen != ScreenId::Doctor => {
-            let healthy = Line::styled(
-                format!("{} no problems ", theme.glyphs.good),
-                theme.style(Tone::Good),
-            );
-            draw_right(buf, area, &healthy, taken);
-        }
-        None => {}
+    line.spans.extend(badges.spans);
+    line
+}
+
+/// Most important first.
+fn details(view: &View) -> Vec<String> {
+    let link = &view.ctx.link;
+    let age = |ms: u64| format::age(Duration::from_millis(ms));
+    let retry = match link.next_retry_ms {
+        Some(at) => format!(
+            "try {} in {}",
+            link.attempt + 1,
+            age(at.saturating_sub(view.ctx.now_ms))
+        ),
+        None => format!("try {} now", link.attempt.max(1)),
+    };
+    let endpoint = link.endpoint.clone();
+    let details = match link.state {
+        _ if link.is_file => vec![endpoint.map(|e| format!("as {e} saw it"))],
+        LinkState::Connected => vec![
+            endpoint,
+            link.access.uses_tls().then(|| "TLS".to_owned()),
+            view.cluster.token_name().map(str::to_owned),
+        ],
+        LinkState::Fallback => vec![
+            endpoint,
+            Some(format!("poll every {}", age(link.poll_ms))),
+            Some(format!("ws {retry}")),
+        ],
+        LinkState::Disconnected => vec![Some(retry), endpoint.map(|e| format!("last {e}"))],
+    };
+    details.into_iter().flatten().collect()
+}
+
+fn badges(view: &View) -> Line<'static> {
+    let theme = &view.theme;
+    let mut line = Line::default();
+    if is_open(view) {
+        line.push_span(Span::styled("open ", theme.strong(Tone::Warn)));
     }
+    line.push_span(if view.ctx.read_only { "RO" } else { "RW" });
+    if let Some(frozen) = &view.ctx.frozen {
+        let s = view.ctx.now_ms.saturating_sub(frozen.since_ms) / 1000;
+        let text = format!(" FROZEN {:02}:{:02} +{} ", s / 60, s % 60, frozen.held);
+        line.spans
+            .extend([Span::raw(" "), Span::styled(text, theme.selected())]);
+    }
+    line
+}
+
+/// Whether other machines reach the connected node, and it does not enforce access.
+fn is_open(view: &View) -> bool {
+    let status = view.cluster.status.as_ref().map(|s| &s.value);
+    status.is_some_and(|status| {
+        let enforces = status.access.as_ref().is_some_and(|access| access.enforced);
+        let mut problems = status.cluster.problems.iter();
+        !enforces
+            && problems.any(|problem| problem.known_code() == Some(ProblemCode::OpenToNetwork))
+    })
+}
+
+fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
+    let theme = &view.theme;
+    // what passes by itself is no problem
+    let Some(finding) = view.findings.iter().find(|f| !f.is_passing()) else {
+        return widget::draw_right(buf, area, &Line::styled("no problems ", theme.quiet()), 0);
+    };
+    let mark = theme.severity(finding.marked_as());
+    let why = Line::from(vec![
+        Span::styled(format!("  {}", ScreenId::Doctor.key()), theme.key()),
+        Span::styled(" why ", theme.quiet()),
+    ]);
+    let style = if mark.tone == Tone::Good {
+        theme.quiet()
+    } else {
+        theme.strong(mark.tone)
+    };
+    let room = usize::from(area.width).saturating_sub(why.width());
+    let whole = format!("{} {}", mark.glyph, finding.title);
+    // the first clause of a title stands by itself
+    let clause = whole
+        .split([';', ':'])
+        .next()
+        .filter(|_| format::width(&whole) > room);
+    let mut line = widget::fit(
+        Span::styled(clause.unwrap_or(&whole).to_owned(), style).into(),
+        room,
+    );
+    line.spans.extend(why.spans);
+    widget::draw_right(buf, area, &line, 0);
+    let width = cells(line.width()).min(area.width);
+    let place = Rect {
+        x: area.right() - width,
+        width,
+        ..area
+    };
+    view.ctx
+        .targets
+        .add(place, Target::Key(Action::Open(ScreenId::Doctor)));
 }

@@ -1,17 +1,10 @@
 //! The keys of all screens, their help and their footers.
 
 use crossterm::event::KeyModifiers;
+use ratatui::{buffer::Buffer, layout::Rect};
 
 use super::*;
-use crate::tui::{
-    fixture,
-    frame::footer::MOMENT,
-    screen::{
-        KEYMAP,
-        members::{DOWN_NODE, DRAINED_NODE, MATRIX, NODE},
-        procedures::{CHANGING, CHOOSING, PLAN, PLAN_AGAIN, PREVIEW, RUNNING},
-    },
-};
+use crate::tui::{fixture, frame, screen::KEYMAP, target::Target};
 
 fn press(code: KeyCode) -> KeyEvent {
     KeyEvent::new(code, KeyModifiers::NONE)
@@ -121,30 +114,37 @@ fn escape_never_quits() {
 }
 
 #[test]
-fn the_footer_names_only_keys_that_work_there() {
-    let procedures = [
-        (ScreenId::Overview, MOMENT),
-        (ScreenId::Members, MATRIX),
-        (ScreenId::Members, NODE),
-        (ScreenId::Members, DRAINED_NODE),
-        (ScreenId::Members, DOWN_NODE),
-        (ScreenId::Procedures, RUNNING),
-        (ScreenId::Procedures, PREVIEW),
-        (ScreenId::Procedures, CHOOSING),
-        (ScreenId::Procedures, PLAN),
-        (ScreenId::Procedures, PLAN_AGAIN),
-        (ScreenId::Procedures, CHANGING),
-    ];
-    let app = fixture::healthy();
-    let screens = ScreenId::ALL.map(|s| (s, app.screens.get(s).hints(&app.ctx)));
-    for (screen, footer) in screens.into_iter().chain(procedures) {
-        assert!(!footer.is_empty(), "{screen:?}");
-        for (action, keys, _) in footer {
-            let bound = bindings(KEYMAP, screen).iter().any(|b| {
+fn panels_name_only_keys_that_work_there() {
+    let area = Rect::new(0, 0, 200, 60);
+    for (name, mut app) in fixture::all() {
+        for screen in ScreenId::ALL {
+            app.screen = screen;
+            let mut buf = Buffer::empty(area);
+            frame::draw(&mut buf, area, &app);
+            // below the tabs and the headline, and before the finding of the footer
+            let hints = app
+                .targets
+                .all()
+                .into_iter()
+                .filter(|(place, _)| place.y > 1 && place.right() < area.right());
+            let mut checked = 0;
+            for (place, target) in hints {
+                let Target::Key(action) = target else {
+                    continue;
+                };
+                let text: String = place.positions().map(|at| buf[at].symbol()).collect();
+                let keys = text.split_whitespace().next().unwrap_or_default();
                 let arrows = keys.chars().all(|c| "←↓↑→".contains(c));
-                b.action == *action && (arrows || b.hint.keys.contains(keys))
-            });
-            assert!(bound, "{keys} on {screen:?}");
+                let is_bound =
+                    |b: &Binding| b.action == action && (arrows || b.hint.keys.contains(keys));
+                let is_covered = app.confirm.is_some() || app.toast.is_some();
+                assert!(
+                    is_covered || bindings(KEYMAP, screen).iter().any(is_bound),
+                    "{text} on {screen:?} of {name}"
+                );
+                checked += 1;
+            }
+            assert!(checked > 0 || app.prompt.is_some(), "{screen:?} of {name}");
         }
     }
 }

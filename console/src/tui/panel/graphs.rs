@@ -1,261 +1,234 @@
-//! The load over time: a graph for each measure, and in it an area or a line for each node, in the colour of its letter.
-//! All graphs share one cursor in time.
+//! The load over time, a panel for each measure. All graphs share one cursor in time.
 
 use ratatui::{
     buffer::Buffer,
-    layout::{Constraint, Layout, Rect},
+    layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{
-    cluster::{NodeRecord, median},
-    format,
-};
-use ringmaster_shared::{
-    id::NodeId,
-    load_history::{LoadSample, STEP_S},
-};
+use ringmaster_ops::{cluster::Metric, format};
+use ringmaster_shared::{id::NodeId, load_history::STEP_S};
 
+use super::{KeyHint, Panel};
 use crate::tui::{
+    action::Action,
     context::moment::time_of,
-    theme::Tone,
+    theme::{NodeColor, Tone},
     view::View,
-    widget::{
-        self,
-        graph::{self, Curve, Graph},
-        spark,
-    },
+    widget::graph::{self, Graph},
 };
 
-/// A narrower graph shows less than four minutes.
-const WIDTH_MIN: u16 = 32;
+/// The keys while the cursor is in the past.
+const MOMENT: &[KeyHint] = &[
+    (Action::Back, "Esc", "now"),
+    (Action::InTime(-1), ",", "earlier"),
+    (Action::InTime(1), ".", "later"),
+    (Action::InTime(-12), "<", "a minute"),
+];
 
-struct Measure {
-    title: &'static str,
-    /// In a unit that is a whole number.
-    read: fn(&LoadSample) -> Option<u64>,
-    number: fn(f64) -> String,
-    /// Of all nodes: their sum, shown as areas on each other, or else the worst, shown as lines.
-    adds_up: bool,
-    /// The title also counts the refused requests.
-    has_refused: bool,
+/// About the most that a graph shows.
+const SPAN_MAX_S: u64 = 600;
+/// The figure of a graph is the mean of so many seconds.
+const FIGURE_S: u64 = 3;
+/// The least top of a scale of requests per second.
+pub const REQUESTS_LEAST: f64 = 10.0;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Chart {
+    Requests,
+    Latency,
+    Sync,
+    /// Of a node: those that the others hold for it.
+    Hints,
+    Cpu,
+    Memory,
 }
 
-impl Measure {
-    fn all(&self, values: impl Iterator<Item = u64>) -> Option<u64> {
-        if self.adds_up {
-            values.reduce(u64::saturating_add)
-        } else {
-            values.max()
+struct Look {
+    title: &'static str,
+    metric: Metric,
+    /// Of the metric, for one of the scale.
+    unit: f64,
+    /// The least top of the scale.
+    least: f64,
+    color: usize,
+}
+
+impl Chart {
+    fn look(self) -> Look {
+        let (title, metric, unit, least, color) = match self {
+            Self::Requests => ("Requests", Metric::Requests, 1.0, REQUESTS_LEAST, 1),
+            Self::Latency => ("Latency", Metric::P99, 1e3, 1.0, 3),
+            Self::Sync => ("Disk sync", Metric::Sync, 1e3, 1.0, 0),
+            Self::Hints => ("Hints", Metric::HintsFor, 1.0, 10.0, 5),
+            Self::Cpu => ("CPU", Metric::Cpu, 0.01, 10.0, 2),
+            Self::Memory => ("Memory", Metric::Memory, 1e6, 10.0, 4),
+        };
+        Look {
+            title,
+            metric,
+            unit,
+            least,
+            color,
         }
     }
 }
 
-fn whole(value: f64) -> String {
-    format::count_short(format::whole(value))
-}
-
-fn millis(us: f64) -> String {
-    if us == 0.0 {
-        return "0".to_owned();
-    }
-    format::ms_from_us(u32::try_from(format::whole(us)).unwrap_or(u32::MAX))
-}
-
-/// What matters most comes first, because narrow terminals show only some.
-const MEASURES: [Measure; 4] = [
-    Measure {
-        title: "requests/s",
-        read: |s| Some(u64::from(s.puts_per_s) + u64::from(s.gets_per_s)),
-        number: whole,
-        adds_up: true,
-        has_refused: true,
-    },
-    Measure {
-        title: "p99 ms",
-        // without requests there is no latency
-        read: |s| (s.p99_us > 0).then_some(s.p99_us.into()),
-        number: millis,
-        adds_up: false,
-        has_refused: false,
-    },
-    Measure {
-        title: "sync ms",
-        read: |s| s.sync_us.map(u64::from),
-        number: millis,
-        adds_up: false,
-        has_refused: false,
-    },
-    Measure {
-        title: "hints",
-        read: |s| Some(s.hints.into()),
-        number: whole,
-        adds_up: true,
-        has_refused: false,
-    },
-];
-
-/// The steps of time that a graph shows.
+/// The seconds that a graph shows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Window {
-    first: u64,
-    columns: usize,
+    from_s: u64,
+    span_s: u64,
 }
 
 impl Window {
-    /// Ends with the latest sample. A cursor before it is in the middle.
-    fn new(latest: u64, moment: Option<u64>, columns: usize) -> Self {
-        let of = |last: u64| (last + 1).saturating_sub(columns as u64);
-        let live = of(latest);
-        let first = match moment {
-            Some(moment) if moment < live => of(moment + columns as u64 / 2),
-            _ => live,
+    /// As long as the data, and up to now. A cursor before it is in the middle.
+    ///
+    /// Columns begin at multiples of their length, so the past does not change from frame to frame.
+    fn new(first_s: u64, now_s: u64, cursor_s: Option<u64>, columns: usize) -> Self {
+        let (known, columns) = (now_s.saturating_sub(first_s) + 1, (columns as u64).max(2));
+        let step = known
+            .div_ceil(columns)
+            .min((SPAN_MAX_S + columns / 2) / columns)
+            .max(1);
+        let span_s = if 2 * known <= columns {
+            columns / 2
+        } else {
+            step * columns
         };
-        Self { first, columns }
+        let ending_at = |last_s: u64| ((last_s / step + 1) * step).saturating_sub(span_s);
+        let from_s = match cursor_s {
+            Some(cursor_s) if cursor_s < ending_at(now_s) => ending_at(cursor_s + span_s / 2),
+            _ => ending_at(now_s),
+        };
+        Self { from_s, span_s }
     }
 
-    fn steps(self) -> impl Iterator<Item = u64> {
-        self.first..self.first + self.columns as u64
-    }
-}
-
-/// Has no graph of its own: it is a line in that of the requests.
-const REFUSED: Measure = Measure {
-    title: "refused/s",
-    read: |s| Some(s.refused_per_s.into()),
-    number: whole,
-    adds_up: true,
-    has_refused: false,
-};
-
-/// Rows of the graphs on a screen of this size.
-pub fn height(area: Rect) -> u16 {
-    (area.height / 4).clamp(7, 14)
-}
-
-/// That of the newest step may still be missing: the one before it is shown until it comes.
-fn sample(node: &NodeRecord, step: u64, newest: u64) -> Option<LoadSample> {
-    let history = &node.load_history;
-    let before = || history.at(step.checked_sub(1)?);
-    let late = || (step == newest).then(before).flatten();
-    history.at(step).or_else(late)
-}
-
-/// All nodes together, or one beside the median of the others.
-pub fn draw(view: &View, buf: &mut Buffer, area: Rect, only: Option<&NodeId>) {
-    let shown = usize::from(area.width / WIDTH_MIN).min(MEASURES.len());
-    let places = Layout::horizontal(vec![Constraint::Fill(1); shown]).split(area);
-    for (measure, place) in MEASURES.iter().zip(places.iter()) {
-        draw_one(view, buf, *place, measure, only);
-    }
-}
-
-/// The same measures of all nodes in one line, for screens without room for graphs.
-pub fn draw_line(view: &View, buf: &mut Buffer, area: Rect) {
-    // without a time axis, old numbers would look like the current ones
-    let newest = if view.ctx.frozen.is_some() {
-        view.ctx.latest_step()
-    } else {
-        u64::try_from(view.ctx.utc.as_second()).unwrap_or_default() / STEP_S
-    };
-    let last = view.ctx.moment.unwrap_or(newest);
-    let samples = |step| {
-        let nodes = view.cluster.nodes.values();
-        nodes.filter_map(move |node| sample(node, step, newest))
-    };
-    let has_refused = samples(last).any(|sample| sample.refused_per_s > 0);
-    // the first one is on the narrowest terminal too
-    let refused = has_refused.then_some(&REFUSED);
-
-    // label, number and gaps take 23 cells; the rest is for the samples
-    let shown = usize::from(area.width / 38).clamp(1, MEASURES.len());
-    let each = (usize::from(area.width).saturating_sub(1) / shown).saturating_sub(23);
-    let steps = (last + 1).saturating_sub(each as u64)..=last;
-    let mut line = Line::from(" ");
-    for measure in refused.into_iter().chain(&MEASURES).take(shown) {
-        let at = |step| measure.all(samples(step).filter_map(|s| (measure.read)(&s)));
-        let values = steps
-            .clone()
-            .map(|step| at(step).map_or(f64::NAN, |v| v as f64));
-        let values: Vec<f64> = values.collect();
-        let mut spans = spark::labelled(measure.title, &values, measure.number, each, &view.theme);
-        if measure.title == REFUSED.title {
-            let bad = view.theme.style(Tone::Bad);
-            for span in &mut spans {
-                span.style = bad;
-            }
+    fn text(self) -> String {
+        match self.span_s {
+            ..90 => format!("last {} s", (self.span_s + 5) / 10 * 10),
+            _ => format!("last {} min", (self.span_s + 30) / 60),
         }
-        line.spans.extend(spans);
-        line.push_span(Span::raw("   "));
     }
-    widget::draw_line(buf, area, &line);
 }
 
-fn draw_one(view: &View, buf: &mut Buffer, area: Rect, measure: &Measure, only: Option<&NodeId>) {
-    let theme = &view.theme;
-    let latest = view.ctx.latest_step();
-    let moment = view.ctx.moment;
-    let window = Window::new(latest, moment, graph::columns(area));
-    let nodes = view.cluster.nodes.iter();
-    let (shown, others): (Vec<_>, Vec<_>) =
-        nodes.partition(|(id, _)| only.is_none_or(|o| o == *id));
-    let value = |node: &NodeRecord, step| (measure.read)(&sample(node, step, latest)?);
-    let usual = |step| median(others.iter().filter_map(|(_, n)| value(n, step)).collect());
-    let curve = |color, value: &dyn Fn(u64) -> Option<u64>| Curve {
-        color,
-        points: window.steps().map(|at| Some(value(at)? as f64)).collect(),
-    };
-    let each = shown.iter().map(|(id, node)| {
-        let color = theme.node_color(view.cluster.badges.of(id));
-        curve(color, &|at| value(node, at))
-    });
-    let (areas, mut lines): (Vec<_>, Vec<_>) = each.partition(|_| measure.adds_up);
-    lines.insert(0, curve(theme.quiet_color(), &usual));
+/// The last second that is over.
+pub fn now_s(view: &View) -> u64 {
+    u64::try_from(view.utc.as_second() - 1).unwrap_or_default()
+}
 
-    if measure.has_refused {
-        let refused = |at| {
-            let samples = shown.iter().filter_map(|(_, n)| sample(n, at, latest));
-            let sum: u64 = samples.map(|s| u64::from(s.refused_per_s)).sum();
-            (sum > 0).then_some(sum)
-        };
-        lines.push(curve(
-            theme.style(Tone::Bad).fg.unwrap_or_default(),
-            &refused,
-        ));
-    }
-
-    let step = moment.unwrap_or(latest);
-    let here = shown.iter().filter_map(|(_, n)| sample(n, step, latest));
-    let here: Vec<LoadSample> = here.collect();
-    let values = here.iter().filter_map(measure.read);
-    let all = measure.all(values);
-    let number = |value: Option<u64>| {
-        let dash = || theme.glyphs.dash.to_owned();
-        value.map_or_else(dash, |v| (measure.number)(v as f64))
+/// The value now, or at the cursor.
+fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
+    let (from_s, to_s) = match view.ctx.moment {
+        Some(step) => (step * STEP_S, (step + 1) * STEP_S - 1),
+        None => (now_s(view).saturating_sub(FIGURE_S - 1), now_s(view)),
     };
-    let mut title = vec![
-        Span::styled(format!(" {}  ", measure.title), theme.quiet()),
-        Span::styled(number(all), theme.bold()),
-    ];
-    if only.is_some() {
-        let text = format!("  others {}", number(usual(step)));
-        title.push(Span::styled(text, theme.quiet()));
-    }
-    let refused: u64 = here.iter().map(|s| u64::from(s.refused_per_s)).sum();
-    if measure.has_refused && refused > 0 {
-        let text = format!("  {} refused", format::count(refused));
-        title.push(Span::styled(text, theme.style(Tone::Bad)));
-    }
-    let last = window.first + window.columns.saturating_sub(1) as u64;
-    let cursor = moment.and_then(|moment| usize::try_from(moment.checked_sub(window.first)?).ok());
+    view.cluster
+        .series(node, metric, from_s, to_s, 1)
+        .pop()
+        .flatten()
+}
+
+/// Of one node, or of the whole cluster.
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Option<&NodeId>) {
+    let look = chart.look();
+    let panel = Panel::new(look.title).figure(figure(view, chart, node, area.width));
+    let window = window(
+        view,
+        Rect {
+            width: area.width.saturating_sub(4),
+            ..area
+        },
+    );
+    let panel = match view.ctx.moment {
+        Some(step) if chart == Chart::Requests => {
+            panel.keys(MOMENT).note(format::clock(time_of(step)))
+        }
+        Some(step) => panel.note(format!("at {}", format::clock(time_of(step)))),
+        None => panel.note(window.text()),
+    };
+    let inside = panel.draw(view, buf, area);
+    draw_dots(view, buf, inside.text, chart, node);
+}
+
+fn window(view: &View, area: Rect) -> Window {
+    let now_s = now_s(view);
+    let first_s = view.cluster.first_sample_s(None).unwrap_or(now_s);
+    Window::new(
+        first_s,
+        now_s,
+        view.ctx.moment.map(|step| step * STEP_S),
+        graph::columns(area),
+    )
+}
+
+/// The graph without its panel.
+pub fn draw_dots(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Option<&NodeId>) {
+    let (theme, look, columns) = (&view.theme, chart.look(), graph::columns(area));
+    let Window { from_s, span_s } = window(view, area);
+    let series = |metric| -> Vec<Option<f64>> {
+        let points = view
+            .cluster
+            .series(node, metric, from_s, from_s + span_s - 1, columns);
+        points
+            .into_iter()
+            .map(|point| Some(point? / look.unit))
+            .collect()
+    };
+    let cursor = view
+        .ctx
+        .moment
+        .and_then(|step| (step * STEP_S).checked_sub(from_s));
     Graph {
-        title: Line::from(title),
-        areas,
-        lines,
-        number: measure.number,
-        times: [window.first, last].map(|step| format::clock(time_of(step))),
-        cursor: cursor.filter(|column| *column < window.columns),
+        points: &series(look.metric),
+        failed: &if chart == Chart::Requests {
+            series(Metric::Refused)
+        } else {
+            Vec::new()
+        },
+        style: theme.node(NodeColor(look.color)),
+        is_filled: true,
+        least: look.least,
+        cursor: cursor.map(|second| (second * columns as u64 / span_s) as usize),
     }
     .render(buf, area, theme);
+}
+
+/// `3,120/s · 2,246 get · 874 put`, `p99 3.0 ms`; for a panel of this width.
+pub fn figure(view: &View, chart: Chart, node: Option<&NodeId>, width: u16) -> Line<'static> {
+    let (theme, look) = (&view.theme, chart.look());
+    let Some(now) = value(view, node, look.metric).map(|value| value / look.unit) else {
+        return Line::from(theme.glyphs.dash);
+    };
+    let count = |value: f64| format::count(format::whole(value));
+    let millis = || format::ms_from_us(u32::try_from(format::whole(now * 1e3)).unwrap_or(u32::MAX));
+    let (before, number, after) = match chart {
+        Chart::Requests => ("", count(now), "/s"),
+        Chart::Latency => ("p99 ", millis(), " ms"),
+        Chart::Sync => ("", millis(), " ms"),
+        Chart::Hints => ("", count(now), " pending"),
+        Chart::Cpu => ("", count(now), "%"),
+        Chart::Memory => ("", count(now), " MB"),
+    };
+    let mut line = Line::from(vec![
+        Span::raw(before),
+        Span::styled(number, theme.bold()),
+        Span::raw(after),
+    ]);
+    if chart != Chart::Requests {
+        return line;
+    }
+    let [gets, puts, refused] =
+        [Metric::Gets, Metric::Puts, Metric::Refused].map(|m| value(view, node, m).unwrap_or(0.0));
+    if refused > 0.0 {
+        let text = format!("{} {}/s refused", theme.glyphs.bad, count(refused.ceil()));
+        return Span::styled(text, theme.strong(Tone::Bad)).into();
+    }
+    let kinds = format!(" · {} get · {} put", count(gets), count(puts));
+    // the title, two blanks around each text, the corners and a piece of the border
+    if look.title.len() + line.width() + format::width(&kinds) + 10 <= usize::from(width) {
+        line.push_span(kinds);
+    }
+    line
 }
 
 #[cfg(test)]
@@ -263,15 +236,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_follows_the_cursor_back_in_time() {
-        let first = |moment| Window::new(1_000, moment, 100).first;
-        assert_eq!([None, Some(990), Some(901)].map(first), [901; 3]);
-        assert_eq!(first(Some(900)), 851);
-        assert_eq!(first(Some(300)), 251);
-        assert_eq!(Window::new(5, None, 100).first, 0);
+    fn the_window_fits_the_data_up_to_ten_minutes() {
+        let span = |known: u64| Window::new(10_000 - known, 9_999, None, 100).span_s;
         assert_eq!(
-            Window::new(1_000, None, 3).steps().collect::<Vec<_>>(),
-            [998, 999, 1_000]
+            [1, 50, 51, 100, 101, 600, 3_600].map(span),
+            [50, 50, 100, 100, 200, 600, 600]
         );
+    }
+
+    #[test]
+    fn the_window_moves_by_whole_columns() {
+        let from = |now_s| Window::new(0, now_s, None, 100).from_s;
+        assert_eq!([6_000, 6_005, 6_006].map(from), [5_406, 5_406, 5_412]);
+    }
+
+    #[test]
+    fn the_window_follows_the_cursor_back_in_time() {
+        let from = |cursor_s| Window::new(0, 5_999, cursor_s, 100).from_s;
+        assert_eq!([None, Some(5_990), Some(5_400)].map(from), [5_400; 3]);
+        assert_eq!([Some(5_399), Some(3_000)].map(from), [5_100, 2_706]);
+        assert_eq!(Window::new(0, 5, None, 100).from_s, 0);
     }
 }

@@ -2,233 +2,341 @@
 
 use std::time::Duration;
 
-use ratatui::{buffer::Buffer, layout::Rect, style::Style, text::Line};
-use ringmaster_ops::{cluster::Trouble, format};
-use ringmaster_shared::member::{Lifecycle, MemberStatus};
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
+use ringmaster_ops::{cluster::Metric, format};
 
+use super::{KeyHint, Panel, graphs, node_grid};
 use crate::tui::{
-    action::ScreenId,
-    context::rows::{MemberColumn, MemberRow, RingRole, members},
-    theme::{Mark, Tone, node_letter},
-    view::View,
-    widget::table::{Cell, Column, Sort, Table},
+    action::{Action, NodeAction, ScreenId},
+    context::{
+        Context,
+        rows::{MemberColumn, MemberRow, members},
+    },
+    target::Target,
+    theme::Tone,
+    view::{NAMED_NODES_MAX, View},
+    widget::{
+        self, cells, spark,
+        table::{Cell, Column, Sort, Table},
+    },
 };
 
-const STATE_WIDTH: usize = 15;
+/// The name of the panel, for the wheel.
+pub const NAME: &str = "nodes";
 
-/// The letter, then one column for each of [`MemberColumn::ALL`].
-/// The width of state and sight does not follow their texts, so an incident moves no column.
-const fn columns(seen: &'static str, health_rank: u8) -> [Column; 15] {
+pub const KEYS: &[KeyHint] = &[
+    (Action::Enter, "Enter", "open"),
+    (Action::Open(ScreenId::Log), "l", "log"),
+    (Action::Search, "/", "filter"),
+    (Action::Sort, "s", "sort"),
+    (Action::OnNode(NodeAction::Restart), "R", "restart"),
+    (Action::OnNode(NodeAction::Drain), "D", "drain"),
+];
+
+/// It does not follow the texts, so an incident moves no column.
+const STATE_WIDTH: usize = 12;
+const NAME_MAX: usize = 24;
+const SPARK_WIDTH: usize = 9;
+/// Seconds for each step of a sparkline.
+const SPARK_STEP_S: u64 = 5;
+/// Panels from this width have the unit in the head of the latency.
+const UNIT_WIDTH: u16 = 42;
+
+/// The sparkline is `None`. Narrow tables drop the last ones.
+type Order = [Option<MemberColumn>; 19];
+
+#[rustfmt::skip]
+const FOR_OVERVIEW: Order = {
+    use MemberColumn::{Address, Cpu, Data, DiskFree, Health, Hints, Keys, Memory, Node, Owns, P99, Requests, SeenBy, State, Sync, Up, Version, Zone};
     [
-        Column::left("", 1, 1),
-        Column::left("NODE", 8, 0).at_most(24),
-        Column::left("STATE", STATE_WIDTH, 0).at_most(STATE_WIDTH),
-        Column::left("ZONE", 4, 9).at_most(12),
-        Column::right("OWNS", 6, 4),
-        Column::right("KEYS", 7, 5),
-        Column::right("PUT/s", 6, 6),
-        Column::right("GET/s", 6, 6),
-        Column::right("p99 ms", 6, 7),
-        Column::right("HINTS", 5, 3),
-        Column::right("SYNC ms", 7, 12),
-        Column::right("DATA", 7, 8),
-        Column::right("UP", 7, 10),
-        Column::right("LAG", 3, health_rank),
-        Column::left(seen, 8, 2).at_most(seen.len()),
+        Some(Node), Some(State), Some(Requests), Some(P99), Some(Keys), None, Some(Zone), Some(Hints), Some(Cpu),
+        Some(Memory), Some(DiskFree), Some(Up), Some(Version), Some(Address), Some(Data), Some(SeenBy), Some(Sync),
+        Some(Owns), Some(Health),
     ]
+};
+
+#[rustfmt::skip]
+const FOR_MEMBERS: Order = {
+    use MemberColumn::{Address, Cpu, Data, DiskFree, Health, Hints, Keys, Memory, Node, Owns, P99, Requests, SeenBy, State, Sync, Up, Version, Zone};
+    [
+        Some(Node), Some(State), Some(SeenBy), Some(Requests), Some(Hints), Some(Keys), Some(P99), Some(Up), Some(Zone),
+        Some(Address), Some(DiskFree), Some(Version), Some(Cpu), Some(Memory), None, Some(Data), Some(Health),
+        Some(Sync), Some(Owns),
+    ]
+};
+
+/// From left to right: the sparkline stands before the requests.
+fn shown() -> impl Iterator<Item = Option<MemberColumn>> {
+    let with_spark = |column| {
+        (column == MemberColumn::Requests)
+            .then_some(None)
+            .into_iter()
+            .chain([Some(column)])
+    };
+    MemberColumn::ALL.into_iter().flat_map(with_spark)
+}
+
+fn column(view: &View, which: Option<MemberColumn>, width: u16) -> Column {
+    let order = if view.ctx.screen == ScreenId::Members {
+        FOR_MEMBERS
+    } else {
+        FOR_OVERVIEW
+    };
+    let rank = order
+        .iter()
+        .position(|other| *other == which)
+        .map_or(u8::MAX, |at| (at as u8).saturating_sub(1));
+    let Some(which) = which else {
+        return Column::right("", SPARK_WIDTH, rank);
+    };
+    match which {
+        MemberColumn::Node => Column::left("NODE", 6, 0),
+        MemberColumn::State => Column::left("STATE", STATE_WIDTH, 0),
+        MemberColumn::Zone if view.ring.zones.len() < 2 => Column::left("ZONE", 4, u8::MAX),
+        MemberColumn::Zone => Column::left("ZONE", 4, rank).at_most(12),
+        MemberColumn::Address => Column::left("ADDRESS", 7, rank).at_most(32),
+        MemberColumn::Keys => Column::right("KEYS", 6, rank),
+        MemberColumn::Requests => Column::right("REQ/s", 5, rank),
+        MemberColumn::P99 if width < UNIT_WIDTH => Column::right("p99", 4, rank),
+        MemberColumn::P99 => Column::right("p99 ms", 6, rank),
+        MemberColumn::Hints => Column::right("HINTS", 6, rank),
+        MemberColumn::Cpu => Column::right("CPU", 4, rank),
+        MemberColumn::Memory => Column::right("MEMORY", 6, rank),
+        MemberColumn::Data => Column::right("DATA", 6, rank),
+        MemberColumn::DiskFree => Column::right("DISK FREE", 9, rank),
+        MemberColumn::Sync => Column::right("SYNC ms", 7, rank),
+        MemberColumn::Owns => Column::right("OWNS", 6, rank),
+        MemberColumn::Version => Column::left("VERSION", 7, rank).at_most(16),
+        MemberColumn::Up => Column::right("UP", 3, rank),
+        MemberColumn::Health => Column::right("LAG", 3, rank),
+        MemberColumn::SeenBy => Column::right("SEEN BY", 8, rank),
+    }
+}
+
+/// Selects the node or sorts by the column under a click.
+pub fn point(ctx: &mut Context, target: &Target) {
+    match target {
+        Target::Node(id) => ctx.table.selected = Some(id.clone()),
+        Target::Column(index) => {
+            if let Some(column) = shown().nth(*index).flatten() {
+                ctx.table.descending = column == ctx.table.sort && !ctx.table.descending;
+                ctx.table.sort = column;
+            }
+        }
+        _ => {}
+    }
+}
+
+/// `4 of 5 serve`
+pub fn serving(view: &View) -> String {
+    let listed = || {
+        view.members
+            .iter()
+            .filter(|row| row.status.is_some() || row.owns_percent.is_some())
+    };
+    format!(
+        "{} of {} serve",
+        listed().filter(|row| row.serves()).count(),
+        listed().count()
+    )
 }
 
 pub struct MemberTable {
     rows: Vec<MemberRow>,
     selected: Option<usize>,
+    /// On Overview, a large cluster has a glyph for each node.
+    is_grid: bool,
 }
 
 impl MemberTable {
     pub fn new(view: &View) -> Self {
         let state = &view.ctx.table;
-        let rows = members(view.cluster, state);
-        let selected = state.cursor(&rows);
-        Self { rows, selected }
+        let rows = members(view.members.clone(), state);
+        let is_plain = state.filter.is_empty() && state.sort == MemberColumn::Node;
+        let is_grid =
+            view.ctx.screen == ScreenId::Overview && is_plain && rows.len() > NAMED_NODES_MAX;
+        Self {
+            selected: state.cursor(&rows),
+            rows,
+            is_grid,
+        }
     }
 
-    /// Lines needed to show all rows.
-    pub fn height(&self) -> u16 {
-        self.rows.len() as u16 + 1
+    /// Rows of a panel of this width that shows all nodes.
+    pub fn height(&self, view: &View, width: u16) -> u16 {
+        if self.is_grid {
+            return node_grid::height(
+                view,
+                width.saturating_sub(4),
+                self.selected().map(|row| &row.id),
+            ) + 2;
+        }
+        cells(self.rows.len().max(1)).saturating_add(3)
     }
 
     pub fn selected(&self) -> Option<&MemberRow> {
         self.rows.get(self.selected?)
     }
 
-    pub fn len(&self) -> usize {
-        self.rows.len()
-    }
-
-    pub fn render(&self, view: &View, buf: &mut Buffer, area: Rect) {
+    /// Draws it in `panel`, and adds the figure.
+    pub fn draw(&self, view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
         let state = &view.ctx.table;
-        let column = MemberColumn::ALL.iter().position(|c| *c == state.sort);
-        let narrow = area.width < 100;
-        let seen = if narrow { "SEEN BY" } else { "SEEN ALIVE BY" };
-        let health_rank = if view.ctx.screen == ScreenId::Members {
-            3
-        } else {
-            11
+        let figure = match state.filter.as_str() {
+            "" => serving(view),
+            filter => format!(
+                "/{}  {} shown",
+                format::truncate(&format::printable(filter), 12, "…"),
+                self.rows.len()
+            ),
         };
+        let inside = panel.figure(figure).scrolls(NAME).draw(view, buf, area);
+        if self.is_grid {
+            return node_grid::draw(view, buf, inside.text, self.selected().map(|row| &row.id));
+        }
+        let columns: Vec<Column> = shown()
+            .map(|which| column(view, which, area.width))
+            .collect();
+        let name_max = usize::from(inside.full.width)
+            .saturating_sub(STATE_WIDTH + 5)
+            .min(NAME_MAX);
+        let sparks = sparks(view, &self.rows);
+        let row = |(row, spark): (&MemberRow, Cell)| {
+            shown()
+                .map(|which| {
+                    which.map_or_else(|| spark.clone(), |which| cell(view, row, which, name_max))
+                })
+                .collect()
+        };
+        let is_default = state.sort == MemberColumn::Node && !state.descending;
+        let sorted = shown()
+            .position(|which| which == Some(state.sort))
+            .filter(|_| !is_default);
         let table = Table {
-            columns: &columns(seen, health_rank),
-            rows: self.rows.iter().map(|r| cells(view, r, narrow)).collect(),
+            columns: &columns,
+            rows: self.rows.iter().zip(sparks).map(row).collect(),
             selected: self.selected,
-            sort: column.map(|c| Sort {
-                column: c + 1,
+            sort: sorted.map(|column| Sort {
+                column,
                 descending: state.descending,
             }),
             states: self.rows.iter().map(MemberRow::state_word).collect(),
             total: None,
         };
-        table.render(buf, area, &view.theme);
+        let places = table.render(buf, inside.full, &view.theme);
+        for (column, place) in places.heads {
+            view.ctx.targets.add(place, Target::Column(column));
+        }
+        for (index, place) in places.rows {
+            view.ctx
+                .targets
+                .add(place, Target::Node(self.rows[index].id.clone()));
+        }
+        if self.rows.is_empty() {
+            let [_, below] = widget::above(inside.text, 1);
+            widget::draw_line(
+                buf,
+                below,
+                &Line::styled(" No node matches; Esc clears.", view.theme.quiet()),
+            );
+        }
     }
 }
 
-/// Shows the filter while it hides rows.
-pub fn filter_line(view: &View, table: &MemberTable) -> Option<Line<'static>> {
-    let filter = &view.ctx.table.filter;
-    (!filter.is_empty()).then(|| {
-        let shown = format!(
-            " filter /{filter}   {} shown   Esc clears",
-            format::plural(table.len(), "node")
-        );
-        Line::styled(shown, view.theme.quiet())
-    })
-}
-
-/// Symbol, word and colour of a node's state.
-pub fn mark(view: &View, row: &MemberRow) -> Mark {
+/// The requests of each node, all on one scale.
+fn sparks(view: &View, rows: &[MemberRow]) -> Vec<Cell> {
     let theme = &view.theme;
-    if let Some(trouble) = row.trouble {
-        return Mark {
-            glyph: theme.glyphs.warn,
-            word: trouble.word(),
-            tone: Tone::Warn,
+    // whole steps, so that a sparkline changes only when a step is complete
+    let end = graphs::now_s(view) / SPARK_STEP_S * SPARK_STEP_S;
+    let from = end.saturating_sub(SPARK_STEP_S * SPARK_WIDTH as u64);
+    let series = |row: &MemberRow| {
+        view.cluster.series(
+            Some(&row.id),
+            Metric::Requests,
+            from,
+            end.saturating_sub(1),
+            SPARK_WIDTH,
+        )
+    };
+    let all: Vec<Vec<Option<f64>>> = rows.iter().map(series).collect();
+    let top = all
+        .iter()
+        .flatten()
+        .flatten()
+        .copied()
+        .fold(graphs::REQUESTS_LEAST, f64::max);
+    let cell = |(row, samples): (&MemberRow, &Vec<Option<f64>>)| {
+        let style = if row.load.is_some() {
+            theme.node_muted(view.color(&row.id))
+        } else {
+            theme.faint()
         };
-    }
-    let serving = row.status == Some(MemberStatus::Alive)
-        && row.lifecycle.is_none_or(|l| l == Lifecycle::Serving);
-    match row.moves {
-        _ if serving && row.read_only => {
-            return Mark {
-                glyph: theme.glyphs.warn,
-                word: "read-only",
-                tone: Tone::Warn,
-            };
-        }
-        Some(moves) if serving => return theme.ring_change_mark(moves == RingRole::In),
-        _ => {}
-    }
-    match (row.status, row.lifecycle) {
-        (Some(status), lifecycle) => view
-            .theme
-            .member(status, lifecycle.unwrap_or(Lifecycle::Serving)),
-        // a connected node that sees only itself lists no other
-        (None, Some(lifecycle)) if view.sees_only_itself() => {
-            view.theme.member(MemberStatus::Alive, lifecycle)
-        }
-        (None, _) => Mark {
-            glyph: view.theme.glyphs.pending,
-            word: row.state_word(),
-            tone: Tone::Quiet,
-        },
-    }
+        Cell::new(spark::line(samples, top, theme), style)
+    };
+    rows.iter().zip(&all).map(cell).collect()
 }
 
-fn cells(view: &View, row: &MemberRow, narrow: bool) -> Vec<Cell> {
+fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> Cell {
     let theme = &view.theme;
-    let none = || Cell::new(theme.glyphs.dash, theme.quiet());
-    let state = mark(view, row);
-    let since = row.state_since().filter(|_| state.tone != Tone::Good);
-    let since = since.map(|t| {
-        let age = format::between(t, view.ctx.utc);
-        let room = STATE_WIDTH.saturating_sub(format::width(state.word) + 3);
-        let mut texts = [format::age(age), format::age_short(age)].into_iter();
-        texts.find(|text| format::width(text) <= room)
-    });
-    let since = since.flatten();
-    let detail = match row.trouble {
-        Some(Trouble::Unstable { times }) => Some(format!("{times} x")),
-        Some(Trouble::Slow { ms, .. }) => Some(format!("{ms} ms")),
-        Some(Trouble::CutOff) => None,
-        None => since,
+    let quiet = |text: &str| Cell::new(format::printable(text), theme.quiet());
+    let number = |text: Option<String>| text.map_or_else(|| quiet(theme.glyphs.dash), Cell::from);
+    // of a silent node, the last known value
+    let last = |text: Option<String>| match text {
+        Some(text) if row.load.is_none() => quiet(&text),
+        text => number(text),
     };
-    let word = match detail {
-        Some(detail) => format!("{} {} {detail}", state.glyph, state.word),
-        None => format!("{} {}", state.glyph, state.word),
+    let unusual = |count: Option<u32>, usual: &str| match count {
+        Some(0) => quiet(usual),
+        Some(count) => Cell::new(format::count(count.into()), theme.style(Tone::Warn)),
+        None => number(None),
     };
-    let badge = view.ring.index_of(&row.id).map(|i| view.ring.badges[i]);
-    let letter_style = badge.map_or_else(Style::new, |b| theme.node_style(b));
-    let number = |v: Option<String>| v.map_or_else(none, Cell::from);
-    let load = row.load.as_ref();
-    let last = row.last_load.as_ref();
-    let p99 = load.map(|l| l.p99_us).filter(|p| *p > 0);
-    vec![
-        Cell::new(
-            badge.map_or(String::new(), |b| node_letter(b).to_string()),
-            letter_style,
+    let figures = row.current();
+    match column {
+        MemberColumn::Node => Cell(
+            view.name(&row.id)
+                .content(widget::name_end(row.id.as_str(), name_max))
+                .into(),
         ),
-        Cell::from(row.id.as_str()),
-        Cell::new(word, theme.style(state.tone)),
-        Cell::from(row.zone.as_str()),
-        number(row.owns_percent.map(format::percent)),
-        number(last.map(|l| format::count(l.keys))),
-        number(load.map(|l| format::count(l.puts_per_s.into()))),
-        number(load.map(|l| format::count(l.gets_per_s.into()))),
-        number(p99.map(format::ms_from_us)),
-        match load.map(|l| l.hints) {
-            Some(0) => Cell::new("0", theme.quiet()),
-            Some(n) => Cell::new(format::count(n.into()), theme.style(Tone::Warn)),
-            None => none(),
-        },
-        number(row.sync_us.map(format::ms_from_us)),
-        number(last.map(|l| format::bytes(l.bytes_on_disk))),
-        number(row.uptime_s.map(uptime)),
-        match row.health {
-            Some(0) => Cell::new("ok", theme.quiet()),
-            Some(score) => Cell::new(score.to_string(), theme.style(Tone::Warn)),
-            None => none(),
-        },
-        seen(view, row, narrow),
-    ]
-}
-
-/// Nodes report whole seconds, so no tenths.
-fn uptime(seconds: u64) -> String {
-    match seconds {
-        0..=9 => format!("{seconds} s"),
-        _ => format::age(Duration::from_secs(seconds)),
+        MemberColumn::State => Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
+        MemberColumn::Zone => Cell::from(format::printable(&row.zone)),
+        MemberColumn::Address => quiet(&row.address),
+        MemberColumn::Keys => last(row.last_load.map(|l| format::count(l.keys))),
+        MemberColumn::Requests => number(row.requests().map(format::count)),
+        MemberColumn::P99 => number(
+            row.load
+                .map(|l| l.p99_us)
+                .filter(|us| *us > 0)
+                .map(format::ms_from_us),
+        ),
+        MemberColumn::Hints => unusual(row.load.map(|l| l.hints), "0"),
+        MemberColumn::Cpu => number(
+            figures
+                .and_then(|f| f.cpu_share)
+                .map(|share| format!("{:.0}%", share * 100.0)),
+        ),
+        MemberColumn::Memory => number(figures.and_then(|f| f.memory_bytes).map(format::bytes)),
+        MemberColumn::Data => last(row.last_load.map(|l| format::bytes(l.bytes_on_disk))),
+        MemberColumn::DiskFree => last(row.figures.disk_free_bytes.map(format::bytes)),
+        MemberColumn::Sync => number(figures.and_then(|f| f.sync_us).map(format::ms_from_us)),
+        MemberColumn::Owns => number(row.owns_percent.map(format::percent)),
+        MemberColumn::Version => quiet(&row.version),
+        MemberColumn::Up => row.uptime_s.map_or_else(
+            || number(None),
+            |s| quiet(&format::age_short(Duration::from_secs(s))),
+        ),
+        MemberColumn::Health => unusual(row.health, "ok"),
+        MemberColumn::SeenBy => seen(view, row),
     }
 }
 
-fn seen(view: &View, row: &MemberRow, narrow: bool) -> Cell {
+fn seen(view: &View, row: &MemberRow) -> Cell {
     let theme = &view.theme;
-    let own_udp = row.own_udp_blocked_since.is_some();
-    let differs = match (own_udp, row.udp_blocked, row.disagrees) {
-        (true, _, _) => "no UDP",
-        (false, true, _) => "TCP only",
-        (false, false, true) => "differs",
-        (false, false, false) => "",
-    };
+    let warning = |text: String| Cell::new(text, theme.style(Tone::Warn));
     match row.seen_alive_by {
-        Some((seen, all)) => {
-            let style = if seen < all || !differs.is_empty() {
-                theme.style(Tone::Warn)
-            } else {
-                Style::new()
-            };
-            let text = match differs {
-                "" => format!("{seen} of {all}"),
-                differs if narrow => differs.to_owned(),
-                differs => format!("{seen} of {all} {differs}"),
-            };
-            Cell::new(text, style)
-        }
         None => Cell::new(theme.glyphs.dash, theme.quiet()),
+        Some(_) if row.own_udp_blocked_since.is_some() => warning("no UDP".to_owned()),
+        Some(_) if row.udp_blocked => warning("TCP only".to_owned()),
+        Some(_) if row.disagrees => warning("differs".to_owned()),
+        Some((seen, all)) if seen < all => warning(format!("{seen} of {all}")),
+        Some((seen, all)) => Cell::new(format!("{seen} of {all}"), theme.quiet()),
     }
 }

@@ -143,7 +143,7 @@ fn title(view: &View, state: &Events, shown: usize, back: usize) -> String {
     parts.join(", ")
 }
 
-pub(super) struct Entry {
+pub struct Entry {
     time: Timestamp,
     severity: Severity,
     code: String,
@@ -221,7 +221,7 @@ impl Entry {
     }
 
     /// `12:04:17  ✖ MEMBER_DEAD       node-3: …`, with the message on at most `lines_max` lines.
-    pub(super) fn lines(&self, view: &View, width: usize, lines_max: usize) -> Vec<Line<'static>> {
+    pub fn lines(&self, view: &View, width: usize, lines_max: usize) -> Vec<Line<'static>> {
         let theme = &view.theme;
         let mark = theme.severity(self.severity);
         let time = format::event_time(self.time, view.ctx.utc);
@@ -247,7 +247,7 @@ impl Entry {
 }
 
 /// All events up to the moment that is shown, oldest first.
-pub(super) fn entries(view: &View) -> Vec<Entry> {
+pub fn entries(view: &View) -> Vec<Entry> {
     let off = view.cluster.clocks_off(view.ctx.now_ms, view.ctx.utc);
     let mut events: Vec<Event> = view.cluster.events.iter().cloned().collect();
     // otherwise those of a node whose clock is ahead would hide newer ones

@@ -10,15 +10,28 @@ pub use crate::tui::{
     command::Command,
     context::Context,
     keymap::{BACK, COMMAND, Char, Code, Footer, Keys, MOVE, SELECT, on},
-    view::View,
+    target::Target,
+    view::{Size, View},
 };
 
 pub trait Screen {
     /// Handles one of its keys, or a movement. Returns a command for what lies outside this screen.
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command>;
 
-    /// The keys that work in the current state, most useful first.
-    fn hints(&self, ctx: &Context) -> Footer;
+    /// The keys of a screen that draws no panels.
+    fn hints(&self, _: &Context) -> Footer {
+        &[]
+    }
+
+    /// Handles a click on something that it has drawn. A double click is this, and then Enter.
+    fn point(&mut self, _: &mut Context, _: &Target) -> Option<Command> {
+        None
+    }
+
+    /// Handles the wheel over the named panel.
+    fn scroll(&mut self, ctx: &mut Context, _panel: &'static str, by: isize) -> Option<Command> {
+        self.act(ctx, Action::Step(by))
+    }
 
     /// Works for every size.
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect);
@@ -59,8 +72,9 @@ pub trait Screen {
         true
     }
 
-    /// Whether its keys have priority over the finding in the footer.
-    fn is_busy(&self, _: &Context) -> bool {
-        false
+    /// Whether it turns grey while no node answers.
+    fn is_outdated_with_cluster(&self, ctx: &Context) -> bool {
+        // a restart goes on while its nodes are silent
+        self.needs_cluster() && !(ctx.screen == ScreenId::Procedures && ctx.progress.is_some())
     }
 }

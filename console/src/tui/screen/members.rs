@@ -32,10 +32,7 @@ use crate::tui::{
         PromptKind,
         rows::{self, MemberRow},
     },
-    panel::{
-        graphs,
-        member_table::{MemberTable, filter_line, mark},
-    },
+    panel::{Panel, member_table::MemberTable},
     scroll::Scroll,
     theme::{Theme, Tone},
     widget::{self, Rows, spark},
@@ -156,24 +153,13 @@ impl Screen for Members {
         widget::heading(buf, rows.take(1), title, fresh, theme);
         let table = MemberTable::new(view);
         let room = (rows.left() / 2).max(3);
-        let place = rows.take(table.height().min(room));
-        table.render(view, buf, place);
-        if fresh.stale {
-            widget::dim(buf, place);
-        }
-        if let Some(line) = filter_line(view, &table) {
-            rows.line(buf, &line);
-        }
+        let place = rows.take(table.height(view, area.width).min(room));
+        table.draw(view, buf, place, Panel::new("Nodes"));
         match table.selected().and_then(|row| why(view, row)) {
             Some(line) => rows.line(buf, &line),
             None => rows.skip(1),
         }
-        let is_roomy = View::is_roomy(area);
-        let graphs = graphs::height(area);
-        let has_graphs = is_roomy && rows.left() >= graphs + DETAILS_HEIGHT;
-        if let (Some(row), true) = (table.selected(), has_graphs) {
-            graphs::draw(view, buf, rows.take(graphs), Some(&row.id));
-        }
+        let (is_roomy, has_graphs) = (area.width >= 100, false);
         let rest = rows.rest();
         if self.open.is_some() && !is_roomy {
             draw_detail(view, buf, rest, table.selected(), has_graphs);
@@ -220,7 +206,7 @@ pub(super) fn act_on_table(ctx: &mut Context, action: Action) -> Option<Command>
 
 /// Moves the selection by rows.
 fn select(ctx: &mut Context, by: isize) {
-    let rows = rows::members(ctx.shown(), &ctx.table);
+    let rows = rows::members(rows::all_members(ctx.shown()), &ctx.table);
     let Some(here) = ctx.table.cursor(&rows) else {
         return;
     };
@@ -263,7 +249,7 @@ fn why(view: &View, row: &MemberRow) -> Option<Line<'static>> {
         }
         (None, None) => return None,
     };
-    let mark = mark(view, row);
+    let mark = view.mark(row);
     let glyph = Span::styled(format!(" {} ", mark.glyph), view.theme.style(tone));
     let text = format!("{}: {}", row.id, format::printable(&reason));
     Some(Line::from(vec![glyph, Span::raw(text)]))
@@ -297,7 +283,7 @@ fn draw_detail(
     let info = view.cluster.members.as_ref();
     let info = info.and_then(|m| m.value.cluster_members.get(&row.id));
     let mut pairs: Vec<(&str, String)> = Vec::new();
-    let state = mark(view, row);
+    let state = view.mark(row);
     let since = row.state_since().map(|t| {
         let ago = format::age(format::between(t, view.ctx.utc));
         format!(", for {ago}")
@@ -482,7 +468,15 @@ fn last_minute(
         } else {
             format::count(format::whole(last))
         };
-        let graph = spark::line(&values, values.len().min(room), theme);
+        let graph = spark::line(
+            &values
+                .iter()
+                .take(room)
+                .map(|v| Some(*v))
+                .collect::<Vec<_>>(),
+            100.0,
+            theme,
+        );
         Some((label, format!("{graph}  {number}")))
     };
     all.into_iter().filter_map(line).collect()

@@ -145,15 +145,6 @@ impl Screen for Procedures {
     fn needs_cluster(&self) -> bool {
         false
     }
-
-    fn is_busy(&self, ctx: &Context) -> bool {
-        self.change.plan.is_some()
-            || self.change.choosing.is_some()
-            || self.preview.is_some()
-            || self.change.is_running()
-            || ctx.remote_restart().is_some()
-            || ctx.running().is_some()
-    }
 }
 
 impl Procedures {

@@ -20,7 +20,7 @@ use super::interface::{
 use crate::tui::{
     context::rows::{MemberRow, ring_members},
     theme::{Tone, node_letter},
-    view::ring_view::{Part, heat},
+    view::ring_view::Part,
     widget::{
         self, Rows,
         table::{Cell, Column, Table},
@@ -94,8 +94,8 @@ fn draw(view: &View, state: &Quorum, buf: &mut Buffer, area: Rect) {
     let title = format!(
         "{} partitions, {} each, quorum is {}",
         counts.total,
-        format::plural(view.ring.ranks(), "replica"),
-        view.ring.ranks() / 2 + 1
+        format::plural(view.ring.copies(), "replica"),
+        view.ring.copies() / 2 + 1
     );
     widget::heading(buf, rows.take(1), title, fresh, theme);
     let body = rows.rest();
@@ -105,7 +105,7 @@ fn draw(view: &View, state: &Quorum, buf: &mut Buffer, area: Rect) {
     rows.line(buf, &cursor_line(view, state));
     rows.skip(1);
     let gaps = gaps(view);
-    let nodes = view.ring.nodes.len() as u16 + 1;
+    let nodes = view.ring.members.len() as u16 + 1;
     let roomy = rows.left() > nodes + 3;
     let gap_room = if roomy {
         rows.left() - nodes - 1
@@ -174,7 +174,7 @@ fn draw_grid(view: &View, state: &Quorum, buf: &mut Buffer, rows: &mut Rows) {
         let label = format!(" {}  ", format::right(&first.to_string(), 5));
         let mut line = Line::from(Span::styled(label, theme.quiet()));
         for (i, part) in parts.iter().enumerate().skip(first).take(per_row) {
-            let (c, style) = heat(part, theme);
+            let (c, style) = (part.live, theme.style(part.copies().tone()));
             let style = if i == cursor { theme.selected() } else { style };
             line.push_span(Span::styled(c.to_string(), style));
         }
@@ -208,7 +208,7 @@ pub(super) fn replicas(view: &View, part: &Part) -> Vec<Span<'static>> {
                 (theme.glyphs.good, Tone::Good)
             };
             spans.push(Span::styled(format!("{glyph} "), theme.style(tone)));
-            spans.push(Span::raw(format!("{}{note}   ", view.ring.nodes[*i])));
+            spans.push(Span::raw(format!("{}{note}   ", view.ring.members[*i].id)));
         }
     }
     spans
@@ -242,7 +242,7 @@ fn gaps(view: &View) -> Vec<Line<'static>> {
     let line = |((health, missing), parts): (&(PartitionHealth, Vec<usize>), &Vec<usize>)| {
         let names: Vec<&str> = missing
             .iter()
-            .map(|i| view.ring.nodes[*i].as_str())
+            .map(|i| view.ring.members[*i].id.as_str())
             .collect();
         let (glyph, word, tone) = match health {
             PartitionHealth::Unavailable => (theme.glyphs.bad, "no quorum", Tone::Bad),
@@ -292,7 +292,7 @@ fn draw_nodes(view: &View, now: PartitionCounts, buf: &mut Buffer, area: Rect) {
         let Some(i) = index else {
             return Vec::new();
         };
-        let badge = view.ring.badges[i];
+        let badge = view.cluster.badges.of(id);
         let holds = view
             .ring
             .parts

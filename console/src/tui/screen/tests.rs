@@ -10,15 +10,22 @@ use crate::{
         action::ScreenId,
         app::App,
         fixture,
-        frame::{draw, draw_on, draw_view},
+        frame::{draw, draw_view},
         view::View,
     },
 };
 
+fn draw_frame(frame: &mut ratatui::Frame, app: &App) {
+    let area = frame.area();
+    draw(frame.buffer_mut(), area, app);
+}
+
 fn text(app: &App, width: u16, height: u16) -> String {
     let backend = TestBackend::new(width, height);
     let mut terminal = Terminal::new(backend).expect("a test terminal");
-    terminal.draw(|frame| draw(frame, app)).expect("drawn");
+    terminal
+        .draw(|frame| draw_frame(frame, app))
+        .expect("drawn");
     let rows = terminal
         .backend()
         .buffer()
@@ -39,31 +46,35 @@ fn on(app: &App, screen: ScreenId) -> App {
 
 fn with_display(app: &App, screen: ScreenId, tier: ColorTier, ascii: bool) -> App {
     let mut app = on(app, screen);
-    app.display = Display { tier, ascii };
+    app.display = Display {
+        tier,
+        ascii,
+        ..Display::default()
+    };
     app
 }
 
 #[test]
 fn a_node_that_just_started_shows_its_uptime() {
     let mut app = on(&fixture::healthy(), ScreenId::Overview);
-    for (seconds, shown) in [(0, "0 s"), (2, "2 s"), (10, "10 s"), (61, "1m 01s")] {
+    for (seconds, shown) in [(0, "0s"), (2, "2s"), (10, "10s"), (61, "61s"), (200, "3m")] {
         let node = app.cluster.nodes.values_mut().next().expect("a node");
         let status = &mut node.status.as_mut().expect("answered").value;
         status.node.uptime_seconds = seconds;
-        let text = text(&app, 140, 36);
+        let text = text(&app, 200, 60);
         assert!(text.contains(&format!("  {shown} ")), "{shown}:\n{text}");
     }
 }
 
 #[test]
-fn the_header_names_a_node_that_is_open_to_its_network() {
+fn the_footer_names_a_node_that_is_open_to_its_network() {
     let mut app = fixture::healthy();
     let shows = |app: &App| {
         [80, 120].map(|width| {
             text(app, width, 36)
                 .lines()
-                .next()
-                .is_some_and(|l| l.contains("  open  R"))
+                .last()
+                .is_some_and(|l| l.contains(" open R"))
         })
     };
     assert_eq!(shows(&app), [false; 2]);
@@ -244,19 +255,9 @@ fn a_small_terminal_shows_the_required_size() {
 }
 
 #[test]
-fn graphs_leave_room_for_the_details_of_a_node() {
-    let app = on(&fixture::trouble(), ScreenId::Members);
-    for (height, has_graphs) in [(36, false), (60, true)] {
-        let drawn = text(&app, 120, height);
-        assert!(drawn.contains(" process "), "{drawn}");
-        assert_eq!(drawn.contains("requests/s"), has_graphs, "{drawn}");
-    }
-}
-
-#[test]
 fn the_overview_counts_read_only_nodes_that_answer() {
     let mut app = on(&fixture::changes::read_only_node(), ScreenId::Overview);
-    assert!(text(&app, 120, 36).contains("1 read-only"));
+    assert!(text(&app, 120, 36).contains("▲ read-only"));
     let node = app.ctx.cluster.nodes.get_mut(&fixture::id("node-2"));
     node.expect("a node").error = Some(ringmaster_ops::cluster::NodeError::new(
         "connection refused",
@@ -272,9 +273,9 @@ fn the_overview_counts_read_only_nodes_that_answer() {
 fn the_overview_reports_no_outage_seen_only_by_an_isolated_node() {
     let app = on(&fixture::connected_to_standby(), ScreenId::Overview);
     let drawn = text(&app, 80, 24);
-    assert!(drawn.contains("health unknown"), "{drawn}");
+    assert!(drawn.contains("HEALTH UNKNOWN"), "{drawn}");
     assert!(
-        !drawn.contains("unavailable") && !drawn.contains("below"),
+        !drawn.contains("UNAVAILABLE") && !drawn.contains("keys down"),
         "{drawn}"
     );
 }
@@ -289,7 +290,9 @@ fn bytes(app: &App, width: u16, height: u16) -> String {
         let viewport = Viewport::Fixed(Rect::new(0, 0, width, height));
         let mut terminal =
             Terminal::with_options(backend, TerminalOptions { viewport }).expect("a terminal");
-        terminal.draw(|frame| draw(frame, app)).expect("drawn");
+        terminal
+            .draw(|frame| draw_frame(frame, app))
+            .expect("drawn");
     }
     String::from_utf8(out).expect("text")
 }
@@ -351,7 +354,7 @@ fn sixteen_colours_are_the_terminals_own() {
             let app = with_display(&app, screen, ColorTier::Ansi16, false);
             let area = Rect::new(0, 0, 120, 36);
             let mut buf = Buffer::empty(area);
-            draw_on(&mut buf, area, &app);
+            draw(&mut buf, area, &app);
             for cell in &buf.content {
                 let own = |c| !matches!(c, Color::Rgb(..) | Color::Indexed(_));
                 assert!(own(cell.fg) && own(cell.bg), "{name} {screen:?}: {cell:?}");
@@ -388,7 +391,7 @@ fn write_pictures() {
     for (name, app) in fixture::all() {
         for screen in ScreenId::ALL {
             for (tier, word) in [(ColorTier::Ansi16, "16"), (ColorTier::True, "true")] {
-                for (width, height) in [(80, 24), (120, 36)] {
+                for (width, height) in [(80, 24), (120, 36), (200, 60)] {
                     let app = with_display(&app, screen, tier, false);
                     let file = format!("{name}_{}_{word}_{width}", screen.title().to_lowercase());
                     let path = std::path::Path::new(&dir).join(file);

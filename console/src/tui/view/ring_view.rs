@@ -1,19 +1,56 @@
-//! The ring as drawn by the strip, the circle, the grid and the tables.
+//! The ring as the screens draw it: its members, the copies of each partition, and what may fail.
 //!
 //! Owners come from the topology, and health from the quorum rules shared with the daemon.
 
-use ratatui::style::{Modifier, Style};
-use ringmaster_ops::cluster::{Badge, Cluster};
-use ringmaster_shared::{id::NodeId, quorum::PartitionHealth};
+use std::{ops::Range, rc::Rc};
+
+use ringmaster_ops::{
+    cluster::{Cluster, natural},
+    format,
+    reach::{Fingerprint, Reach},
+};
+use ringmaster_shared::{
+    id::{NodeId, PartitionId},
+    quorum::{LostQuorums, PartitionHealth},
+    topology::Table,
+};
 
 use crate::tui::{
-    theme::{Theme, Tone, node_letter},
-    widget::strip::{Strip, StripRow, covers, majority},
+    memo::Memo,
+    theme::{Theme, Tone},
 };
+
+/// The classes of keys, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Copies {
+    NoQuorum,
+    Short,
+    All,
+}
+
+impl Copies {
+    pub const WORST_FIRST: [Self; 3] = [Self::NoQuorum, Self::Short, Self::All];
+
+    pub fn tone(self) -> Tone {
+        match self {
+            Self::NoQuorum => Tone::Bad,
+            Self::Short => Tone::Warn,
+            Self::All => Tone::Good,
+        }
+    }
+
+    pub fn glyph(self, theme: &Theme) -> &'static str {
+        match self {
+            Self::NoQuorum => theme.glyphs.bad,
+            Self::Short => theme.glyphs.warn,
+            Self::All => theme.glyphs.good,
+        }
+    }
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Part {
-    /// Indexes into [`RingView::nodes`], the primary first.
+    /// Indexes into [`RingView::members`], the primary first.
     pub replicas: Vec<usize>,
     /// The new replicas of a moving partition.
     pub incoming: Vec<usize>,
@@ -24,54 +61,134 @@ pub struct Part {
     pub health: PartitionHealth,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RingView {
-    pub nodes: Vec<NodeId>,
-    /// The badge of each node.
-    pub badges: Vec<Badge>,
-    /// Whether the replicas of each node count.
-    pub up: Vec<bool>,
-    pub parts: Vec<Part>,
-    pub replication_factor: usize,
+impl Part {
+    /// A copy that is still on its way to a new replica is not missing.
+    pub fn copies(&self) -> Copies {
+        match self.health {
+            PartitionHealth::Unavailable => Copies::NoQuorum,
+            _ if self.live < self.replicas.len() => Copies::Short,
+            _ => Copies::All,
+        }
+    }
 }
 
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Member {
+    pub id: NodeId,
+    /// An index into [`RingView::zones`].
+    pub zone: usize,
+    /// Whether its replicas count.
+    pub is_up: bool,
+    /// Its partitions now, and after the running change.
+    pub partitions: usize,
+    pub after: usize,
+    /// What would be lost if it stopped now.
+    pub lost: LostQuorums,
+}
+
+impl Member {
+    pub fn may_stop(&self) -> bool {
+        self.is_up && self.lost.partitions() == 0
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Zone {
+    pub name: String,
+    /// Indexes into [`RingView::members`].
+    pub members: Range<usize>,
+    /// What would be lost if all of them stopped now.
+    pub lost: LostQuorums,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RingView {
+    /// By zone, then by name.
+    pub members: Vec<Member>,
+    pub zones: Vec<Zone>,
+    pub parts: Vec<Part>,
+    /// Partitions that can be read, but not written.
+    pub read_only: usize,
+}
+
+thread_local!(static LAST: Memo<Option<Fingerprint>, RingView> = const { Memo::new() });
+
 impl RingView {
-    pub fn new(cluster: &Cluster) -> Self {
-        let Some(reach) = cluster.reach() else {
-            return Self::default();
-        };
+    pub fn of(cluster: &Cluster) -> Rc<Self> {
+        let reach = cluster.reach();
+        let compute = |_: &_| reach.as_ref().map(Self::new).unwrap_or_default();
+        LAST.with(|last| last.get(reach.as_ref().map(Reach::fingerprint), compute))
+    }
+
+    fn new(reach: &Reach) -> Self {
         let (topology, counted) = (reach.topology(), reach.counted());
-        let nodes: Vec<NodeId> = topology.members.iter().map(|m| m.id.clone()).collect();
-        let index = |ids: Vec<NodeId>| -> Vec<usize> {
-            let place = |id: &NodeId| nodes.iter().position(|n| n == id);
-            ids.iter().filter_map(place).collect()
+        let mut sorted: Vec<_> = topology.members.iter().enumerate().collect();
+        sorted.sort_by(|(_, a), (_, b)| a.zone.cmp(&b.zone).then_with(|| natural(&a.id, &b.id)));
+        let target = topology
+            .transition
+            .as_ref()
+            .map_or(&topology.table, |t| &t.target);
+        let mut ring = Self {
+            read_only: reach.read_only_partitions().into(),
+            ..Self::default()
         };
-        let up: Vec<bool> = nodes.iter().map(|n| counted.contains(n)).collect();
-        let part = |p| {
-            let replicas = index(topology.replicas(p));
-            let incoming = index(topology.target_replicas(p).unwrap_or_default());
-            let (health, counted) = reach.partition(p);
-            let mut missing = topology.all_replicas(p);
-            missing.retain(|id| !counted.contains(id));
-            let missing = index(missing);
-            let live = replicas.iter().filter(|i| !missing.contains(i)).count();
-            Part {
-                missing,
-                incoming: incoming
-                    .into_iter()
-                    .filter(|i| !replicas.contains(i))
-                    .collect(),
-                replicas,
-                live,
-                health,
+        for zone in sorted.chunk_by(|(_, a), (_, b)| a.zone == b.zone) {
+            let first = ring.members.len();
+            for (index, member) in zone {
+                let held = |table: &Table| {
+                    table
+                        .iter()
+                        .flatten()
+                        .filter(|i| usize::from(**i) == *index)
+                        .count()
+                };
+                ring.members.push(Member {
+                    id: member.id.clone(),
+                    zone: ring.zones.len(),
+                    is_up: counted.contains(&member.id),
+                    partitions: held(&topology.table),
+                    after: held(target),
+                    lost: reach.lost_without(std::slice::from_ref(&member.id)),
+                });
             }
+            let ids: Vec<NodeId> = zone.iter().map(|(_, member)| member.id.clone()).collect();
+            ring.zones.push(Zone {
+                name: format::printable(&zone[0].1.zone),
+                members: first..ring.members.len(),
+                lost: reach.lost_without(&ids),
+            });
+        }
+        ring.parts = (0..topology.partition_count())
+            .map(|p| ring.part(reach, p))
+            .collect();
+        ring
+    }
+
+    fn part(&self, reach: &Reach, partition: PartitionId) -> Part {
+        let indexes = |ids: Vec<NodeId>| -> Vec<usize> {
+            ids.iter().filter_map(|id| self.index_of(id)).collect()
         };
-        Self {
-            parts: (0..topology.partition_count()).map(part).collect(),
-            replication_factor: usize::from(topology.replication_factor),
-            badges: cluster.badges.all(&nodes),
-            nodes,
-            up,
+        let replicas = indexes(reach.topology().replicas(partition));
+        let mut incoming = indexes(
+            reach
+                .topology()
+                .target_replicas(partition)
+                .unwrap_or_default(),
+        );
+        incoming.retain(|i| !replicas.contains(i));
+        let (health, counted) = reach.partition(partition);
+        let is_missing = |i: &usize| !counted.contains(&self.members[*i].id);
+        Part {
+            missing: replicas
+                .iter()
+                .chain(&incoming)
+                .copied()
+                .filter(is_missing)
+                .collect(),
+            live: replicas.iter().filter(|i| !is_missing(i)).count(),
+            replicas,
+            incoming,
+            health,
         }
     }
 
@@ -79,8 +196,8 @@ impl RingView {
         self.parts.is_empty()
     }
 
-    /// The length of the longest replica list; a strip has one row per rank.
-    pub fn ranks(&self) -> usize {
+    /// The copies that a key has while all nodes serve.
+    pub fn copies(&self) -> usize {
         self.parts
             .iter()
             .map(|p| p.replicas.len())
@@ -88,121 +205,106 @@ impl RingView {
             .unwrap_or(0)
     }
 
+    pub fn quorum(&self) -> usize {
+        self.copies() / 2 + 1
+    }
+
     pub fn index_of(&self, id: &NodeId) -> Option<usize> {
-        self.nodes.iter().position(|n| n == id)
+        self.members.iter().position(|member| member.id == *id)
     }
 
-    /// The owners of one rank in `width` cells. If a node is selected, the others are dim.
-    pub fn owners(
-        &self,
-        rank: usize,
-        width: usize,
-        selected: Option<usize>,
-        theme: &Theme,
-    ) -> Vec<(char, Style)> {
-        self.cells(width, |parts| {
-            let owner = majority(parts.iter().map(|p| p.replicas.get(rank).copied())).flatten();
-            let Some(owner) = owner else {
-                return (' ', Style::new());
-            };
-            let badge = self.badges[owner];
-            let mut style = theme.node_style(badge);
-            if selected == Some(owner) {
-                style = style.add_modifier(Modifier::BOLD);
-            } else if selected.is_some() || !self.up[owner] {
-                style = style.add_modifier(Modifier::DIM);
-            }
-            (node_letter(badge), style)
-        })
-    }
-
-    /// The least number of live replicas in each cell.
-    pub fn live_counts(&self, width: usize, theme: &Theme) -> Vec<(char, Style)> {
-        self.cells(width, |parts| {
-            let worst = parts.iter().min_by_key(|p| (p.health, p.live));
-            worst.map_or((' ', Style::new()), |p| heat(p, theme))
-        })
-    }
-
-    /// The nodes that receive copies during a ring change.
-    pub fn incoming(&self, width: usize, theme: &Theme) -> Option<StripRow> {
-        if self.parts.iter().all(|p| p.incoming.is_empty()) {
-            return None;
-        }
-        let cells = self.cells(width, |parts| {
-            match majority(parts.iter().flat_map(|p| p.incoming.iter().copied())) {
-                Some(i) => (
-                    node_letter(self.badges[i]),
-                    theme.node_style(self.badges[i]),
-                ),
-                None => (
-                    theme.glyphs.dot.chars().next().unwrap_or('.'),
-                    theme.quiet(),
-                ),
-            }
-        });
-        Some(StripRow {
-            label: "copied to".to_owned(),
-            cells,
-        })
-    }
-
-    fn cells<T>(&self, width: usize, cell: impl Fn(&[Part]) -> T) -> Vec<T> {
-        if self.is_empty() {
-            return Vec::new();
-        }
-        let slice = |i| {
-            let (from, to) = covers(i, width, self.parts.len());
-            cell(&self.parts[from..to])
-        };
-        (0..width).map(slice).collect()
-    }
-
-    /// The cell of a strip of `width` that shows `partition`.
-    pub fn cell_of(&self, partition: u16, width: usize) -> usize {
-        let count = self.parts.len().max(1);
-        let at = usize::from(partition) * width / count;
-        at.min(width.saturating_sub(1))
-    }
-
-    /// The strip with the given ranks and the row of live counts. A cell that shows several partitions has the count of
-    /// the worst one.
-    pub fn strip(
-        &self,
-        ranks: &[(usize, &str)],
-        width: usize,
-        selected: Option<usize>,
-        theme: &Theme,
-    ) -> Strip {
-        let mut rows: Vec<StripRow> = ranks
+    /// The partitions of a class.
+    pub fn count(&self, copies: Copies) -> usize {
+        self.parts
             .iter()
-            .map(|(rank, label)| StripRow {
-                label: (*label).to_owned(),
-                cells: self.owners(*rank, width, selected, theme),
-            })
-            .collect();
-        rows.push(StripRow {
-            label: "min live".to_owned(),
-            cells: self.live_counts(width, theme),
-        });
-        Strip {
-            rows,
-            label_width: 10,
-            width,
-            caret: None,
-        }
+            .filter(|part| part.copies() == copies)
+            .count()
     }
-}
 
-/// One cell for a partition: its number of live replicas, highlighted if some are missing.
-pub fn heat(part: &Part, theme: &Theme) -> (char, Style) {
-    let digit = char::from_digit(part.live as u32, 10).unwrap_or('+');
-    match part.health {
-        PartitionHealth::AllReplicas => (digit, theme.quiet()),
-        PartitionHealth::Quorum => (digit, theme.style(Tone::Warn)),
-        PartitionHealth::Unavailable => {
-            let style = theme.style(Tone::Bad).add_modifier(Modifier::REVERSED);
-            (digit, style)
+    /// So many partitions as a share of the keys: `60%`.
+    pub fn share(&self, partitions: usize) -> String {
+        format::share(partitions, self.parts.len())
+    }
+
+    pub fn worst(&self) -> Copies {
+        self.parts
+            .iter()
+            .map(Part::copies)
+            .min()
+            .unwrap_or(Copies::All)
+    }
+
+    /// The classes that a key can be in, the best first. With one or two copies, a quorum needs all.
+    pub fn classes(&self) -> impl Iterator<Item = Copies> {
+        let can_be_short = self.quorum() < self.copies();
+        Copies::WORST_FIRST
+            .into_iter()
+            .rev()
+            .filter(move |class| can_be_short || *class != Copies::Short)
+    }
+
+    /// `3 copies`, `2 copies`, `no quorum`; with five replicas `3–4 copies`, unless the keys of the class have the same.
+    pub fn label(&self, class: Copies) -> String {
+        let live = || {
+            self.parts
+                .iter()
+                .filter(|part| part.copies() == class)
+                .map(|part| part.live)
+        };
+        let (least, most) = match class {
+            Copies::NoQuorum => return "no quorum".to_owned(),
+            Copies::Short => live()
+                .min()
+                .zip(live().max())
+                .unwrap_or((self.quorum(), self.copies().saturating_sub(1))),
+            Copies::All => (self.copies(), self.copies()),
+        };
+        if least < most {
+            return format!("{least}–{most} copies");
+        }
+        format::plural_of(least, "copy", "copies")
+    }
+
+    /// For each member, the partitions that it shares with this one.
+    pub fn shared_with(&self, member: usize) -> Vec<usize> {
+        let mut shared = vec![0; self.members.len()];
+        for part in self
+            .parts
+            .iter()
+            .filter(|part| part.replicas.contains(&member))
+        {
+            for other in part.replicas.iter().filter(|other| **other != member) {
+                shared[*other] += 1;
+            }
+        }
+        shared
+    }
+
+    /// Whether some zone has several nodes, and there are several zones.
+    pub fn has_zones(&self) -> bool {
+        (2..self.members.len()).contains(&self.zones.len())
+    }
+
+    /// What may fail without any further key losing its quorum: `any one node`, `only node-4 and node-6`.
+    pub fn may_fail(&self) -> String {
+        let safe: Vec<&NodeId> = self
+            .members
+            .iter()
+            .filter(|m| m.may_stop())
+            .map(|m| &m.id)
+            .collect();
+        let up = self.members.iter().filter(|member| member.is_up).count();
+        let is_whole = up == self.members.len();
+        let zones_may =
+            self.has_zones() && self.zones.iter().all(|zone| zone.lost.partitions() == 0);
+        match safe.len() {
+            0 if is_whole => "no node".to_owned(),
+            0 => "no other node".to_owned(),
+            all if all == up && !is_whole => "any one other node".to_owned(),
+            all if all == up && zones_may => "any one node, or one whole zone".to_owned(),
+            all if all == up => "any one node".to_owned(),
+            1..=2 => format!("only {}", format::names(&safe)),
+            some => format!("one of {some} nodes"),
         }
     }
 }

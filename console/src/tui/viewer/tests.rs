@@ -9,7 +9,7 @@ use ringmaster_ops::{
 };
 
 use super::*;
-use crate::tui::{action::ScreenId, fixture, frame::draw_on, message::Msg};
+use crate::tui::{action::ScreenId, fixture, frame::draw, message::Msg};
 
 /// A console with a connection to the same nodes, which received the same answers.
 fn live(cluster: &Cluster) -> App {
@@ -57,16 +57,16 @@ fn live(cluster: &Cluster) -> App {
     app
 }
 
-/// Header and body.
+/// The footer, and the rows above it.
 fn drawn(app: &App) -> (String, String) {
     let area = Rect::new(0, 0, 120, 40);
     let mut buf = Buffer::empty(area);
-    draw_on(&mut buf, area, app);
+    draw(&mut buf, area, app);
     let mut rows = buf.content.chunks(120).map(|row| {
         let cells = row.iter().map(ratatui::buffer::Cell::symbol);
         cells.collect::<String>() + "\n"
     });
-    (rows.next().expect("a header"), rows.collect())
+    (rows.next_back().expect("a footer"), rows.collect())
 }
 
 fn press(app: &mut App, keys: &str) -> Vec<Effect> {
@@ -102,11 +102,11 @@ fn an_opened_file_shows_what_the_console_showed() {
                 if screen == ScreenId::Data {
                     continue;
                 }
-                let ((_, then), (header, now)) = (drawn(&then), drawn(&opened));
+                let ((_, then), (footer, now)) = (drawn(&then), drawn(&opened));
                 assert_eq!(then, now, "state {n}, {screen:?} {keys:?}");
                 assert!(
-                    header.contains("FILE of 2026-11-22 12:04:31 UTC"),
-                    "{header}"
+                    footer.contains("FILE of 2026-11-22 12:04:31 UTC"),
+                    "{footer}"
                 );
             }
         }

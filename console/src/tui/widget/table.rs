@@ -1,6 +1,6 @@
 //! A table with a heading, aligned columns and a selected row.
 //!
-//! Columns that do not fit are omitted whole, the least important first.
+//! Columns that do not fit are omitted whole, the least important first. The table fills its width.
 
 use std::ops::Range;
 
@@ -11,12 +11,8 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::format;
-use unicode_width::UnicodeWidthStr;
 
-use crate::tui::{
-    theme::{Theme, Tone},
-    widget,
-};
+use crate::tui::{theme::Theme, widget};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Align {
@@ -25,7 +21,7 @@ pub enum Align {
 }
 
 /// One column. The widest cell decides its width, never less than `min` (so that changing numbers
-/// do not make it jump) and never more than `max`. The last one also gets the room that is left.
+/// do not make it jump) and never more than `max`.
 #[derive(Debug, Clone, Copy)]
 pub struct Column {
     pub title: &'static str,
@@ -34,6 +30,8 @@ pub struct Column {
     pub max: usize,
     /// Columns with the highest rank are omitted first.
     pub rank: u8,
+    /// It takes the room that is left. Without such a column, the gaps share it.
+    pub grows: bool,
 }
 
 impl Column {
@@ -44,6 +42,7 @@ impl Column {
             min,
             max: 64,
             rank,
+            grows: false,
         }
     }
 
@@ -54,6 +53,11 @@ impl Column {
         }
     }
 
+    pub const fn growing(mut self) -> Self {
+        self.grows = true;
+        self
+    }
+
     pub const fn at_most(mut self, max: usize) -> Self {
         self.max = max;
         self
@@ -61,17 +65,11 @@ impl Column {
 }
 
 #[derive(Debug, Clone, Default)]
-pub struct Cell {
-    pub text: String,
-    pub style: Style,
-}
+pub struct Cell(pub Line<'static>);
 
 impl Cell {
     pub fn new(text: impl Into<String>, style: Style) -> Self {
-        Self {
-            text: text.into(),
-            style,
-        }
+        Self(Span::styled(text.into(), style).into())
     }
 }
 
@@ -99,41 +97,89 @@ pub struct Table<'a> {
     pub total: Option<Vec<Cell>>,
 }
 
+/// Where the heads and the rows were drawn, by their index; for the mouse.
+#[derive(Debug, Default)]
+pub struct Places {
+    pub heads: Vec<(usize, Rect)>,
+    pub rows: Vec<(usize, Rect)>,
+}
+
 const GAP: usize = 2;
+/// Cells before the first column, for the mark of the selection, and after the last one.
+const MARGINS: (usize, usize) = (2, 1);
+
+/// A column that fits.
+struct Slot {
+    column: usize,
+    x: usize,
+    width: usize,
+}
 
 impl Table<'_> {
-    /// Which columns fit into `width`, and how wide each is.
-    fn fit(&self, width: usize) -> Vec<(usize, usize)> {
-        let mut kept: Vec<(usize, usize)> = self
-            .columns
-            .iter()
-            .enumerate()
-            .map(|(i, c)| {
-                let cells = self.rows.iter().chain(&self.total);
-                let content = cells
-                    .filter_map(|r| r.get(i))
-                    .map(|c| format::width(&c.text));
-                let sorted = self.sort.is_some_and(|s| s.column == i);
-                let title = format::width(c.title) + if sorted { 2 } else { 0 };
-                let widest = content.max().unwrap_or(0).max(title);
-                (i, widest.clamp(c.min, c.max.max(c.min)))
-            })
-            .collect();
-        let total = |kept: &[(usize, usize)]| kept.iter().map(|(_, w)| w + GAP).sum::<usize>();
-        while kept.len() > 1 && total(&kept) > width + GAP {
-            let rank = |k: &&(usize, usize)| (self.columns[k.0].rank, k.0);
-            let Some(&(worst, _)) = kept.iter().max_by_key(rank) else {
+    fn title(&self, column: usize, theme: &Theme) -> String {
+        let arrow = match self.sort.filter(|sort| sort.column == column) {
+            Some(sort) if sort.descending => theme.glyphs.sort_down,
+            Some(_) => theme.glyphs.sort_up,
+            None => "",
+        };
+        format!("{}{arrow}", self.columns[column].title)
+    }
+
+    fn slots(&self, width: usize, theme: &Theme) -> Vec<Slot> {
+        let room = width.saturating_sub(MARGINS.0 + MARGINS.1);
+        let wanted = |(i, column): (usize, &Column)| {
+            let cells = self
+                .rows
+                .iter()
+                .chain(&self.total)
+                .filter_map(|row| row.get(i));
+            let widest = cells.map(|cell| cell.0.width()).max().unwrap_or(0);
+            let widest = widest.max(format::width(&self.title(i, theme)));
+            (i, widest.min(column.max).max(column.min))
+        };
+        let mut kept: Vec<(usize, usize)> = self.columns.iter().enumerate().map(wanted).collect();
+        let taken = |kept: &[(usize, usize)]| {
+            kept.iter()
+                .map(|(_, width)| width + GAP)
+                .sum::<usize>()
+                .saturating_sub(GAP)
+        };
+        // the column that sorts is always shown
+        let rank = |i: usize| match self.sort {
+            Some(sort) if sort.column == i => 0,
+            _ => self.columns[i].rank,
+        };
+        while taken(&kept) > room {
+            let optional = kept.iter().map(|(i, _)| *i).filter(|i| rank(*i) > 0);
+            let Some(worst) = optional.max_by_key(|i| (rank(*i), *i)) else {
                 break;
             };
             kept.retain(|(i, _)| *i != worst);
         }
-        let free = (width + GAP).saturating_sub(total(&kept));
-        if let Some((last, wide)) = kept.last_mut()
-            && self.columns[*last].align == Align::Left
-        {
-            *wide += free;
+        let (free, excess) = (
+            room.saturating_sub(taken(&kept)),
+            taken(&kept).saturating_sub(room),
+        );
+        if let Some((_, widest)) = kept.iter_mut().max_by_key(|(_, width)| *width) {
+            *widest = widest.saturating_sub(excess);
         }
-        kept
+        let growing = kept.iter_mut().find(|(i, _)| self.columns[*i].grows);
+        let shared = growing.map_or(free, |(_, width)| {
+            *width += free;
+            0
+        });
+        let gaps = kept.len().saturating_sub(1).max(1);
+        let mut x = MARGINS.0;
+        let place = |(n, (column, width)): (usize, (usize, usize))| {
+            let slot = Slot {
+                column,
+                x: x + shared * n / gaps,
+                width,
+            };
+            x += width + GAP;
+            slot
+        };
+        kept.into_iter().enumerate().map(place).collect()
     }
 
     /// The visible rows for `height` lines, including heading and totals, and whether a line counts the
@@ -144,45 +190,70 @@ impl Table<'_> {
         let is_cut = self.rows.len() > room && room > 1;
         let room = room - usize::from(is_cut);
         let at = self.selected.unwrap_or(0).min(self.rows.len());
-        // keeps the selected row visible
-        let from = (at + 1).saturating_sub(room).min(self.rows.len());
+        // by pages, so that a click on a row does not move the rows
+        let page = at - at.checked_rem(room).unwrap_or(0);
+        let from = page.min(self.rows.len().saturating_sub(room));
         (from..(from + room).min(self.rows.len()), is_cut)
     }
 
-    pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
+    /// `area` reaches from border to border of a panel.
+    pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) -> Places {
+        let mut places = Places::default();
         let mut rows = widget::Rows::new(area);
-        // one cell on the left for the selection mark, one on the right as margin
-        let fit = self.fit(usize::from(area.width).saturating_sub(2));
-        rows.line(buf, &self.heading(&fit, theme));
-        let (shown, is_cut) = self.window(area.height);
-        for (i, row) in self
-            .rows
-            .iter()
-            .enumerate()
-            .take(shown.end)
-            .skip(shown.start)
-        {
-            let line = self.row(&fit, row, self.selected == Some(i), theme);
-            let area = rows.take(1);
-            widget::draw_line(buf, area, &line);
-            if self.selected == Some(i) {
-                buf.set_style(area.intersection(buf.area), theme.selected());
+        let slots = self.slots(usize::from(area.width), theme);
+        let head = rows.take(1);
+        for slot in &slots {
+            let sorts = self.sort.is_some_and(|sort| sort.column == slot.column);
+            let style = if sorts { theme.key() } else { theme.quiet() };
+            let title = Cell::new(self.title(slot.column, theme), style);
+            places
+                .heads
+                .push((slot.column, self.draw_cell(buf, head, slot, &title)));
+        }
+        let draw = |buf: &mut Buffer, row: Rect, cells: &[Cell]| {
+            for slot in &slots {
+                if let Some(cell) = cells.get(slot.column) {
+                    self.draw_cell(buf, row, slot, cell);
+                }
             }
+        };
+        let (shown, is_cut) = self.window(area.height);
+        for i in shown.clone() {
+            let row = rows.take(1);
+            draw(buf, row, &self.rows[i]);
+            if self.selected == Some(i) {
+                widget::select(buf, row, theme);
+            }
+            places.rows.push((i, row));
         }
         if is_cut {
-            let hidden = self.hidden(&shown, theme);
-            rows.line(buf, &Line::styled(hidden, theme.quiet()));
+            rows.line(buf, &Line::styled(self.hidden(&shown), theme.quiet()));
         }
         if let Some(total) = &self.total {
-            let line = self.row(&fit, total, false, theme);
-            let area = rows.take(1);
-            widget::draw_line(buf, area, &line);
-            buf.set_style(area.intersection(buf.area), theme.bold());
+            draw(buf, rows.take(1), total);
         }
+        places
     }
 
-    /// `▼ 8 more: 7 serving, 1 dead` for the rows that are not shown.
-    fn hidden(&self, shown: &Range<usize>, theme: &Theme) -> String {
+    /// Returns the place of the column in this row.
+    fn draw_cell(&self, buf: &mut Buffer, row: Rect, slot: &Slot, cell: &Cell) -> Rect {
+        let x = row.x.saturating_add(widget::cells(slot.x));
+        let place = Rect {
+            x,
+            width: widget::cells(slot.width),
+            ..row
+        }
+        .intersection(row);
+        let line = widget::fit(cell.0.clone(), slot.width);
+        match self.columns[slot.column].align {
+            Align::Left => widget::draw_line(buf, place, &line),
+            Align::Right => widget::draw_right(buf, place, &line, 0),
+        }
+        place
+    }
+
+    /// `8 more: 7 serving, 1 dead` for the rows that are not shown.
+    fn hidden(&self, shown: &Range<usize>) -> String {
         let mut counts: Vec<(&str, usize)> = Vec::new();
         let states = self.states.iter().enumerate();
         for (_, state) in states.filter(|(i, _)| !shown.contains(i)) {
@@ -201,70 +272,7 @@ impl Table<'_> {
                 format!(": {}", each.collect::<Vec<_>>().join(", "))
             }
         };
-        let count = self.rows.len() - shown.len();
-        format!(" {} {count} more{counts}", theme.glyphs.sort_down)
-    }
-
-    fn heading(&self, fit: &[(usize, usize)], theme: &Theme) -> Line<'static> {
-        let mut spans = vec![Span::raw(" ")];
-        for (i, width) in fit {
-            let column = &self.columns[*i];
-            let sort = self.sort.filter(|s| s.column == *i);
-            let title = match sort {
-                Some(s) if s.descending => format!("{} {}", column.title, theme.glyphs.sort_down),
-                Some(_) => format!("{} {}", column.title, theme.glyphs.sort_up),
-                None => column.title.to_owned(),
-            };
-            let style = if sort.is_some() {
-                theme.bold()
-            } else {
-                theme.quiet()
-            };
-            spans.extend(aligned(&title, style, *width, column.align, theme));
-            spans.push(Span::raw(" ".repeat(GAP)));
-        }
-        Line::from(spans)
-    }
-
-    fn row(
-        &self,
-        fit: &[(usize, usize)],
-        row: &[Cell],
-        selected: bool,
-        theme: &Theme,
-    ) -> Line<'static> {
-        let mark = if selected { theme.glyphs.select } else { " " };
-        let mut spans = vec![Span::raw(mark)];
-        for (i, width) in fit {
-            let (text, style) = match row.get(*i) {
-                // in reverse, a healthy state would be a green block; trouble shall be one
-                Some(cell) if selected && cell.style == theme.style(Tone::Good) => {
-                    (cell.text.as_str(), Style::new())
-                }
-                Some(cell) => (cell.text.as_str(), cell.style),
-                None => ("", Style::new()),
-            };
-            spans.extend(aligned(text, style, *width, self.columns[*i].align, theme));
-            spans.push(Span::raw(" ".repeat(GAP)));
-        }
-        Line::from(spans)
-    }
-}
-
-/// The text and, without its style, the spaces beside it: in a selected row they would become a block of colour.
-fn aligned(
-    text: &str,
-    style: Style,
-    width: usize,
-    align: Align,
-    theme: &Theme,
-) -> [Span<'static>; 2] {
-    let text = format::truncate(text, width, theme.glyphs.ellipsis);
-    let space = Span::raw(" ".repeat(width.saturating_sub(text.width())));
-    let text = Span::styled(text, style);
-    match align {
-        Align::Left => [text, space],
-        Align::Right => [space, text],
+        format!("  {} more{counts}", self.rows.len() - shown.len())
     }
 }
 
@@ -313,13 +321,13 @@ mod tests {
 
     #[test]
     fn columns_go_by_rank_and_rows_follow_the_selection() {
-        let wide = text(30, 4, 0);
-        assert!(wide.starts_with(" NODE ▲    KEYS  SEEN"), "{wide}");
-        assert!(wide.contains("▸n0           0  2 of 2"), "{wide}");
+        let wide = text(25, 4, 0);
+        assert!(wide.starts_with("  NODE↑     KEYS  SEEN"), "{wide}");
+        assert!(wide.contains("▸ n0           0  2 of 2"), "{wide}");
         let narrow = text(19, 4, 12);
         assert!(!narrow.contains("SEEN"), "{narrow}");
-        assert!(narrow.contains("▸n12      12000"), "{narrow}");
-        assert!(text(9, 3, 0).contains("▸n0"));
+        assert!(narrow.contains("▸ n12        12000 "), "{narrow}");
+        assert!(text(9, 3, 0).contains("▸ n0"));
     }
 
     #[test]
@@ -331,6 +339,6 @@ mod tests {
                 }
             }
         }
-        assert!(text_of(20, 30, 4, 0).contains("▼ 18 more, all fine"));
+        assert!(text_of(20, 30, 4, 0).contains("18 more, all fine"));
     }
 }

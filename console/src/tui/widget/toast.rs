@@ -44,5 +44,6 @@ impl Toast<'_> {
             Span::styled(text, theme.bold()),
         ]);
         widget::draw_line(buf, row, &line);
+        buf.set_style(row.intersection(buf.area), theme.shade());
     }
 }

@@ -89,7 +89,7 @@ fn toast(app: &App) -> &str {
 fn screen(app: &App) -> String {
     let area = ratatui::layout::Rect::new(0, 0, 140, 40);
     let mut buf = ratatui::buffer::Buffer::empty(area);
-    crate::tui::frame::draw_on(&mut buf, area, app);
+    crate::tui::frame::draw(&mut buf, area, app);
     let rows = buf.content.chunks(area.width.into());
     let rows = rows.map(|row| row.iter().map(ratatui::buffer::Cell::symbol).collect());
     rows.collect::<Vec<String>>().join("\n")
@@ -135,7 +135,7 @@ fn the_selection_stays_on_its_node_when_rows_move() {
     typed(&mut app, "j");
     assert_eq!(app.table.selected, Some(id("node-2")));
     let row = |app: &App| {
-        let rows = rows::members(app.shown(), &app.table);
+        let rows = rows::members(rows::all_members(app.shown()), &app.table);
         rows.iter().position(|r| r.id == id("node-2"))
     };
     assert_eq!(row(&app), Some(1));
@@ -232,12 +232,18 @@ fn the_ring_finds_a_key_while_it_is_typed() {
 fn filters_apply_while_typed_and_escape_clears_them() {
     let mut app = app();
     typed(&mut app, "/node-2");
-    assert_eq!(rows::members(app.shown(), &app.table).len(), 1);
+    assert_eq!(
+        rows::members(rows::all_members(app.shown()), &app.table).len(),
+        1
+    );
     press(&mut app, KeyCode::Enter);
     assert_eq!(app.table.filter, "node-2");
     typed(&mut app, "/");
     press(&mut app, KeyCode::Esc);
-    assert_eq!(rows::members(app.shown(), &app.table).len(), 3);
+    assert_eq!(
+        rows::members(rows::all_members(app.shown()), &app.table).len(),
+        3
+    );
 }
 
 #[test]

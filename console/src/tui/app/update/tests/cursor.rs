@@ -7,15 +7,16 @@ use super::*;
 /// The node in the row with the cursor.
 fn marked(app: &App) -> String {
     let screen = screen(app);
-    let row = screen.lines().find(|row| row.starts_with('▸'));
-    let mut words = row.expect("a cursor").split_whitespace();
-    words.nth(1).expect("a node").to_owned()
+    let row = screen.lines().find_map(|row| row.split_once("│▸"));
+    let mut words = row.expect("a cursor").1.split_whitespace();
+    words.next().expect("a node").to_owned()
 }
 
 fn assert_keys_act_on(app: &App, node: &str) {
     assert_eq!(marked(app), node);
+    // on Overview, the key copies the command of a finding
     assert_eq!(
-        typed(&mut app.clone(), "y"),
+        typed(&mut app.clone(), "2y"),
         [Effect::Yank(node.to_owned())]
     );
     for (keys, text) in [

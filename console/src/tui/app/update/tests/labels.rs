@@ -18,7 +18,7 @@ fn the_connected_node_is_stopped_since_its_stop() {
         (own.status_since, own.last_seen) = (fixture::before(200), fixture::before(6));
     });
     update(&mut app, stop);
-    assert_shows(&app, "stopped 6.0 s");
+    assert_shows(&app, "stopped 6s");
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn the_menu_offers_no_ring_change_that_the_nodes_would_refuse() {
 fn too_few_copies_have_the_same_mark_everywhere() {
     let mut app = app();
     app.cluster = fixture::cluster(1);
-    assert_shows(&app, "▲ 1 of 3 copies");
+    assert_shows(&app, "▲ FEW COPIES   All keys have 1 of 3 copies.");
     assert_shows(&app, "▲ Each key has 1 of 3 copies");
     typed(&mut app, "8");
     assert_shows(&app, "▲ Each key has 1 of 3 copies");

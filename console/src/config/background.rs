@@ -1,0 +1,75 @@
+//! Whether the terminal is dark or light.
+
+use std::{env, time::Duration};
+
+use terminal_colorsaurus::{QueryOptions, background_color};
+
+/// Only a terminal that answers no query at all makes the start wait this long. A later answer would arrive as keys.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// The value of `--theme`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum ThemeChoice {
+    #[default]
+    Auto,
+    Dark,
+    Light,
+}
+
+/// The colour behind the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Background(pub [u8; 3]);
+
+impl Default for Background {
+    fn default() -> Self {
+        Self::DARK
+    }
+}
+
+impl Background {
+    pub const DARK: Self = Self([0x16, 0x17, 0x1d]);
+    pub const LIGHT: Self = Self([0xff; 3]);
+
+    pub fn is_light(self) -> bool {
+        let [red, green, blue] = self.0.map(u32::from);
+        299 * red + 587 * green + 114 * blue > 128_000
+    }
+
+    /// The operator's choice, else the answer of the terminal (OSC 11), else `COLORFGBG`.
+    pub fn find(choice: ThemeChoice) -> Option<Self> {
+        match choice {
+            ThemeChoice::Dark => Some(Self::DARK),
+            ThemeChoice::Light => Some(Self::LIGHT),
+            ThemeChoice::Auto => Self::ask().or_else(|| Self::parse(&env::var("COLORFGBG").ok()?)),
+        }
+    }
+
+    fn ask() -> Option<Self> {
+        let mut options = QueryOptions::default();
+        options.timeout = ANSWER_TIMEOUT;
+        let (red, green, blue) = background_color(options).ok()?.scale_to_8bit();
+        Some(Self([red, green, blue]))
+    }
+
+    /// `COLORFGBG` ends with the number of the background among the sixteen colours.
+    fn parse(variable: &str) -> Option<Self> {
+        match variable.rsplit_once(';')?.1.parse::<u8>().ok()? {
+            0..=6 | 8 => Some(Self::DARK),
+            7 | 9..=15 => Some(Self::LIGHT),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_variable_names_the_background_last() {
+        let is_light = |variable| Background::parse(variable).map(Background::is_light);
+        assert_eq!(is_light("15;0"), Some(false));
+        assert_eq!(is_light("0;default;15"), Some(true));
+        assert_eq!(["", "7", "0;default", "0;200"].map(is_light), [None; 4]);
+    }
+}

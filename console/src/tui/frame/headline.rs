@@ -1,0 +1,101 @@
+//! The second row: whether the cluster is well, which node is not, the share of the keys, and what to press.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+
+use crate::tui::{
+    action::{Action, ScreenId},
+    target::Target,
+    theme::Tone,
+    view::{Size, View, standing::Level, work},
+    widget,
+};
+
+const GAP: &str = "   ";
+
+pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
+    let (theme, standing) = (&view.theme, &view.standing);
+    let (level, tone) = (standing.level, standing.level.tone());
+    let is_bar = matches!(tone, Tone::Warn | Tone::Bad) && level != Level::FewCopies;
+    let word = match level {
+        Level::Disconnected => view.ctx.link.state.label().to_owned(),
+        _ => level.word().to_uppercase(),
+    };
+    let word = format!(" {} {word}{GAP}", level.glyph(theme));
+    let is_restarting = work::restart(view).is_some() && tone != Tone::Warn;
+    let screen = if is_restarting {
+        ScreenId::Procedures
+    } else {
+        ScreenId::Doctor
+    };
+    let is_urgent =
+        is_bar || is_restarting || level == Level::FewCopies || view.problems().next().is_some();
+    let (long, short) = match level {
+        _ if is_urgent && view.ctx.screen == screen => (String::new(), String::new()),
+        _ if is_urgent => {
+            let what = if is_restarting {
+                "to follow it"
+            } else {
+                "for what to do"
+            };
+            (
+                format!("press {} {what} ", screen.key()),
+                format!("press {} ", screen.key()),
+            )
+        }
+        Level::Settling => ("nothing to do ".to_owned(), String::new()),
+        _ => keys(view),
+    };
+    let room = |right: &str| {
+        usize::from(area.width).saturating_sub(format::width(&word) + format::width(right) + 1)
+    };
+    let wanted = format::width(&standing.sentence(usize::MAX));
+    let right = match size {
+        Size::Normal | Size::Large if wanted < room(&long) => long,
+        _ if is_urgent || wanted < room(&short) => short,
+        _ => String::new(),
+    };
+    let [first, text, last] = if is_bar {
+        [theme.plain(); 3]
+    } else {
+        [theme.strong(tone), theme.plain(), theme.quiet()]
+    };
+    let sentence = Span::styled(standing.sentence(room(&right)), text);
+    widget::draw_line(
+        buf,
+        area,
+        &Line::from(vec![Span::styled(word, first), sentence]),
+    );
+    widget::draw_right(buf, area, &Line::styled(right, last), 0);
+    if is_bar {
+        buf.set_style(area, theme.block(tone));
+    }
+    if is_urgent {
+        view.ctx
+            .targets
+            .add(area, Target::Key(Action::Open(screen)));
+    }
+}
+
+/// `48,210 keys on 5 nodes`, and `48,210 keys`.
+fn keys(view: &View) -> (String, String) {
+    let count = view
+        .cluster
+        .key_count()
+        .filter(|_| view.standing.level.is_known());
+    let Some(keys) = count.and_then(|count| usize::try_from(count).ok()) else {
+        return Default::default();
+    };
+    let keys = format::plural(keys, "key");
+    (
+        format!(
+            "{keys} on {} ",
+            format::plural(view.ring.members.len(), "node")
+        ),
+        format!("{keys} "),
+    )
+}

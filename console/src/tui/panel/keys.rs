@@ -1,0 +1,127 @@
+//! The keys by the number of their live copies, as bars; below them what may fail, and the pending hints.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+use ringmaster_shared::id::NodeId;
+
+use super::Panel;
+use crate::tui::{
+    theme::Tone,
+    view::{View, ring_view::Copies, standing::Level},
+    widget::{
+        self, Rows,
+        bar::{Weight, bar},
+    },
+};
+
+/// Rows of the panel with the bars alone, and with the lines below them.
+pub const HEIGHT: u16 = 5;
+pub const FULL_HEIGHT: u16 = 8;
+
+const LABEL_WIDTH: usize = 9;
+/// Narrower rows have the share alone.
+const BAR_MIN: usize = 8;
+
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
+    let inside = panel.figure("share · partitions").draw(view, buf, area);
+    let (theme, mut rows) = (&view.theme, Rows::new(inside.text));
+    if view.standing.level == Level::Unknown || view.ring.is_empty() {
+        return rows.line(buf, &Line::styled("not known", theme.quiet()));
+    }
+    draw_bars(view, buf, rows.take(HEIGHT - 2));
+    let lines = [
+        ("May fail now  ", may_fail(view)),
+        ("Hints         ", hints(view)),
+    ];
+    rows.skip(1);
+    let hidden = lines.len().saturating_sub(usize::from(rows.left()));
+    for (label, mut line) in lines.into_iter().skip(hidden) {
+        line.spans.insert(0, Span::styled(label, theme.quiet()));
+        rows.line(buf, &widget::fit(line, usize::from(inside.text.width)));
+    }
+}
+
+/// A row for each class of keys.
+pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect) {
+    let (theme, ring) = (&view.theme, &view.ring);
+    let label_width = ring
+        .classes()
+        .map(|class| format::width(&ring.label(class)))
+        .fold(LABEL_WIDTH, usize::max);
+    for (class, row) in ring.classes().zip(area.rows()) {
+        let count = ring.count(class);
+        let (tone, text) = if count > 0 {
+            (class.tone(), theme.plain())
+        } else {
+            (Tone::Quiet, theme.quiet())
+        };
+        let mut left = Line::from(vec![
+            Span::styled(format!("{} ", class.glyph(theme)), theme.style(tone)),
+            Span::styled(format::left(&ring.label(class), label_width + 1), text),
+        ]);
+        let mut right = Line::from(Span::styled(
+            format::right(&ring.share(count), 4),
+            theme.strong(tone),
+        ));
+        let number = Span::styled(format::right(&count.to_string(), 5), theme.quiet());
+        let room = usize::from(row.width)
+            .saturating_sub(left.width() + right.width() + number.width() + 1);
+        if room >= BAR_MIN {
+            let weight = match class {
+                Copies::All => Weight::Thin,
+                Copies::Short => Weight::Thick,
+                Copies::NoQuorum => Weight::Solid,
+            };
+            left.spans.extend(bar(
+                count as f64 / ring.parts.len() as f64,
+                room,
+                weight,
+                theme.ink(tone),
+                theme,
+            ));
+            right.push_span(number);
+        }
+        widget::draw_ends(buf, row, left, &right);
+    }
+}
+
+fn may_fail(view: &View) -> Line<'static> {
+    let is_safe = view
+        .ring
+        .members
+        .iter()
+        .all(|member| member.may_stop() || !member.is_up);
+    let style = if is_safe {
+        view.theme.plain()
+    } else {
+        view.theme.strong(Tone::Warn)
+    };
+    Span::styled(view.ring.may_fail(), style).into()
+}
+
+fn hints(view: &View) -> Line<'static> {
+    let each = view
+        .members
+        .iter()
+        .map(|row| (&row.id, view.cluster.hints_for(&row.id)));
+    let (targets, counts): (Vec<&NodeId>, Vec<u64>) = each.filter(|(_, count)| *count > 0).unzip();
+    let whom = match targets.as_slice() {
+        [] => return Line::from("none wait"),
+        [_] | [_, _] => format::names(&targets),
+        _ => format::plural(targets.len(), "node"),
+    };
+    let all: u64 = counts.iter().sum();
+    let verb = if all == 1 {
+        "write waits"
+    } else {
+        "writes wait"
+    };
+    Line::from(vec![
+        Span::styled(format::count(all), view.theme.strong(Tone::Warn)),
+        Span::raw(format!(" {verb} for {whom}")),
+    ])
+}

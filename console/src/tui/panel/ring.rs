@@ -1,0 +1,255 @@
+//! The ring. Outside are the nodes, inside the keys; an angle is a share, never a hash.
+
+mod arcs;
+mod centre;
+
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
+use ringmaster_shared::id::{NodeId, PartitionId};
+
+use super::Panel;
+use crate::tui::{
+    target::Target,
+    theme::Tone,
+    view::{View, ring_view::Copies, standing::Level},
+    widget::{
+        self,
+        ring::{Band, Circle, Fill, Picture, cell_of},
+    },
+};
+use arcs::Arcs;
+
+/// A smaller ring cannot be read.
+const RADIUS_MIN: u16 = 11;
+/// From this height of the panel, a name has a second line.
+const TALL: u16 = 24;
+/// The least length of a band in units, so that one partition shows.
+const BAND_MIN: f64 = 2.5;
+
+/// The size of the text area that [`draw_small`] wants.
+pub const SMALL: (u16, u16) = (40, 13);
+
+/// What the operator looks at.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Selection<'a> {
+    /// It and the nodes that it shares partitions with stay solid.
+    pub node: Option<&'a NodeId>,
+    /// Its replicas are marked.
+    pub partition: Option<PartitionId>,
+}
+
+/// Columns beside the ring and rows around it, in a panel of this height.
+fn margins(height: u16) -> (u16, u16) {
+    if height < TALL { (16, 3) } else { (20, 5) }
+}
+
+fn radius(area: Rect) -> u16 {
+    let (columns, rows) = margins(area.height);
+    (area.width.saturating_sub(columns) / 2).min(area.height.saturating_sub(rows))
+}
+
+/// The width of a panel that the ring fills at this height.
+pub fn width_for(height: u16) -> u16 {
+    let (columns, rows) = margins(height);
+    height
+        .saturating_sub(rows)
+        .saturating_mul(2)
+        .saturating_add(columns)
+}
+
+/// Whether a panel of this size can show the ring. If not, a screen shows the keys as bars.
+pub fn fits(view: &View, area: Rect) -> bool {
+    !view.theme.is_ascii() && radius(area) >= RADIUS_MIN
+}
+
+fn circle(area: Rect, radius: u16, lift: u16) -> Circle {
+    let y = f64::from(area.y) * 2.0 + f64::from(area.height) - f64::from(lift);
+    Circle {
+        centre: (f64::from(area.x + area.width / 2) + 0.5, y),
+        radius: radius.into(),
+    }
+}
+
+/// Draws it in `panel`, and adds the legend.
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: Selection) {
+    let is_tall = area.height >= TALL;
+    let panel = panel.note(if is_tall {
+        "outside: nodes · inside: keys"
+    } else {
+        ""
+    });
+    let inside = panel.draw(view, buf, area);
+    if view.ring.is_empty() {
+        let line = Line::styled("No ring data received yet.", view.theme.quiet());
+        return widget::draw_centered(
+            buf,
+            widget::centered(inside.text, inside.text.width, 1),
+            &line,
+        );
+    }
+    let circle = circle(area, radius(area), if is_tall { 2 } else { 1 });
+    let arcs = Arcs::new(
+        view,
+        circle,
+        selection.node.and_then(|id| partners(view, id)),
+    );
+    let mut bands = arcs.bands();
+    bands.extend(key_bands(view, &arcs, circle));
+    render(view, buf, inside.full, &arcs, bands, Vec::new(), is_tall);
+    centre::draw(view, buf, inside.full, circle);
+    for member in selection
+        .partition
+        .map(|p| replicas(view, p))
+        .unwrap_or_default()
+    {
+        let at = cell_of(circle.point(arcs.middle(member), circle.radius - arcs.thickness / 2.0));
+        let place = Rect::new(at.x.saturating_sub(1), at.y, 3, 1).intersection(inside.full);
+        widget::clear(buf, place);
+        widget::draw_line(
+            buf,
+            place,
+            &Line::styled(" ◆ ", view.theme.bold().reversed()),
+        );
+    }
+}
+
+/// A ring without keys: a key's replicas joined by lines, or a node joined to each that it shares partitions with.
+pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, selection: Selection) {
+    if view.theme.is_ascii()
+        || view.ring.is_empty()
+        || area.height < RADIUS_MIN
+        || area.width < 2 * RADIUS_MIN + 1
+    {
+        return;
+    }
+    let circle = circle(area, RADIUS_MIN, 0);
+    let (kept, pairs): (Vec<usize>, Vec<(usize, usize)>) =
+        match (selection.partition, selection.node) {
+            (Some(partition), _) => {
+                let all = replicas(view, partition);
+                let pairs = all
+                    .iter()
+                    .copied()
+                    .zip(all.iter().copied().cycle().skip(1))
+                    .collect();
+                (all, pairs)
+            }
+            (None, node) => {
+                let all = node.and_then(|id| partners(view, id)).unwrap_or_default();
+                let pairs = all.iter().map(|other| (all[0], *other)).collect();
+                (all, pairs)
+            }
+        };
+    let arcs = Arcs::new(view, circle, Some(kept));
+    let end = |member| circle.point(arcs.middle(member), circle.radius - arcs.thickness - 1.0);
+    let line = |(from, to): (usize, usize)| {
+        let are_up = view.ring.members[from].is_up && view.ring.members[to].is_up;
+        (
+            end(from),
+            end(to),
+            if are_up {
+                view.theme.ink(Tone::Good)
+            } else {
+                view.theme.ink(Tone::Warn)
+            },
+        )
+    };
+    let lines = pairs
+        .into_iter()
+        .filter(|(from, to)| from != to)
+        .map(line)
+        .collect();
+    render(view, buf, area, &arcs, arcs.bands(), lines, false);
+}
+
+fn render(
+    view: &View,
+    buf: &mut Buffer,
+    area: Rect,
+    arcs: &Arcs,
+    bands: Vec<Band>,
+    lines: Vec<widget::ring::Link>,
+    is_tall: bool,
+) {
+    let picture = Picture {
+        area,
+        circle: arcs.circle,
+        bands,
+        lines,
+        names: arcs.names(is_tall),
+        may_reverse: view.theme.has_shades(),
+    };
+    for (member, place) in picture.render(buf) {
+        view.ctx
+            .targets
+            .add(place, Target::Node(view.ring.members[member].id.clone()));
+    }
+}
+
+fn replicas(view: &View, partition: PartitionId) -> Vec<usize> {
+    let part = view.ring.parts.get(usize::from(partition));
+    part.map(|part| part.replicas.clone()).unwrap_or_default()
+}
+
+/// The node itself, then those that it shares partitions with.
+fn partners(view: &View, id: &NodeId) -> Option<Vec<usize>> {
+    let member = view.ring.index_of(id)?;
+    let shared = view.ring.shared_with(member).into_iter().enumerate();
+    Some(
+        [member]
+            .into_iter()
+            .chain(
+                shared
+                    .filter(|(_, count)| *count > 0)
+                    .map(|(other, _)| other),
+            )
+            .collect(),
+    )
+}
+
+/// One band for each class of keys. The worst is centred on the first node that does not count.
+fn key_bands(view: &View, arcs: &Arcs, circle: Circle) -> Vec<Band> {
+    let (ring, radius) = (&view.ring, circle.radius);
+    if view.standing.level == Level::Unknown {
+        return Vec::new();
+    }
+    let outer = radius - arcs.thickness - (radius / 11.0).max(1.5);
+    let least = BAND_MIN / (outer * std::f64::consts::TAU);
+    let present = Copies::WORST_FIRST
+        .into_iter()
+        .filter(|class| ring.count(*class) > 0);
+    let lengths: Vec<_> = present
+        .map(|class| {
+            (
+                class,
+                (ring.count(class) as f64 / ring.parts.len() as f64).max(least),
+            )
+        })
+        .collect();
+    let whole: f64 = lengths.iter().map(|(_, length)| length).sum();
+    let absent = ring
+        .members
+        .iter()
+        .position(|member| !member.is_up && member.partitions > 0);
+    let mut to = absent.map_or(0.5, |member| arcs.middle(member)) - lengths[0].1 / whole / 2.0;
+    let band = |(class, length): &(Copies, f64)| {
+        let (thickness, fill) = match class {
+            Copies::NoQuorum => ((radius / 8.0).max(1.6), Fill::Solid),
+            Copies::Short => ((radius / 13.0).max(1.2), Fill::Solid),
+            Copies::All => (1.0, Fill::Dots),
+        };
+        // a whole circle has no ends, and sums of angles are not exact
+        let from = if lengths.len() == 1 { 0.0 } else { to };
+        to = from + length / whole;
+        Band {
+            from,
+            to,
+            outer,
+            thickness,
+            gaps: [0.0; 2],
+            fill,
+            style: view.theme.ink(class.tone()),
+            owner: None,
+        }
+    };
+    lengths.iter().map(band).collect()
+}

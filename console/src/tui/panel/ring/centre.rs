@@ -1,0 +1,146 @@
+//! The middle of the ring: the verdict, the share of the keys in the worst class, and its caption.
+
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
+
+use crate::tui::{
+    theme::Tone,
+    view::{View, ring_view::Copies, standing::Level},
+    widget::{
+        self, digits,
+        ring::{Circle, cell_of},
+    },
+};
+
+/// The radii from which the figure has large digits, the verdict and two lines of caption, and doubled digits.
+const LARGE: f64 = 13.0;
+const WORDY: f64 = 17.0;
+const DOUBLED: f64 = 26.0;
+
+struct Figure {
+    text: String,
+    tone: Tone,
+    /// In two lines.
+    caption: [String; 2],
+    /// In one short line.
+    brief: String,
+}
+
+fn figure(view: &View) -> Figure {
+    let (ring, level) = (&view.ring, view.standing.level);
+    let figure = |text: &str, tone, caption: [&str; 2], brief: &str| Figure {
+        text: text.to_owned(),
+        tone,
+        caption: caption.map(str::to_owned),
+        brief: brief.to_owned(),
+    };
+    let share = |count: usize, tone, what: &str, brief: &str| match count {
+        all if all == ring.parts.len() => figure("ALL", tone, ["keys", what], brief),
+        some => figure(&ring.share(some), tone, ["of the keys", what], brief),
+    };
+    match (level, ring.worst()) {
+        _ if !level.is_known() => figure(
+            "?",
+            Tone::Quiet,
+            ["the state of the", "keys is not known"],
+            "unknown",
+        ),
+        (_, Copies::NoQuorum) => share(
+            ring.count(Copies::NoQuorum),
+            Tone::Bad,
+            "have no quorum",
+            "keys down",
+        ),
+        (Level::NoWrites, _) => share(ring.read_only, Tone::Bad, "take no writes", "no writes"),
+        (_, Copies::Short) => {
+            let copies = ring.label(Copies::Short);
+            share(
+                ring.count(Copies::Short),
+                Tone::Warn,
+                &format!("have {copies}"),
+                &copies,
+            )
+        }
+        (_, Copies::All) => {
+            let copies = ring.label(Copies::All);
+            let caption = ["all keys have", &copies.replacen(' ', " live ", 1)];
+            match level {
+                Level::FewCopies => figure("!", Tone::Warn, caption, &copies),
+                Level::NeedsAttention => figure("!", Tone::Warn, caption, "attention"),
+                Level::Healthy | Level::Settling => figure("OK", Tone::Good, caption, level.word()),
+                _ => figure("!", level.tone(), caption, level.word()),
+            }
+        }
+    }
+}
+
+pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
+    let (theme, level, ring) = (&view.theme, view.standing.level, &view.ring);
+    let Figure {
+        text,
+        tone,
+        caption,
+        brief,
+    } = figure(view);
+    let is_doubled = circle.radius >= DOUBLED;
+    let digits = digits::large(&text, is_doubled)
+        .into_iter()
+        .map(|row| Line::styled(row, theme.ink(tone)));
+    let words = if tone == Tone::Good {
+        theme.quiet()
+    } else {
+        theme.plain()
+    };
+    let verdict = Line::styled(
+        format!("{} {}", level.glyph(theme), level.word()),
+        theme.strong(level.tone()),
+    );
+    let brief = Line::styled(brief, theme.bold());
+    let (above, lines): (u16, Vec<Line>) = if is_doubled {
+        let short = ring.count(Copies::Short);
+        let second = (level == Level::PartlyDown && short > 0).then(|| {
+            let text = format!(
+                "{} {} have {}",
+                theme.glyphs.warn,
+                ring.share(short),
+                ring.label(Copies::Short)
+            );
+            Line::styled(text, theme.style(Tone::Warn))
+        });
+        let below = [Line::default(), Line::styled(caption.join(" "), words)]
+            .into_iter()
+            .chain(second);
+        (
+            4,
+            [verdict, Line::default()]
+                .into_iter()
+                .chain(digits)
+                .chain(below)
+                .collect(),
+        )
+    } else if circle.radius >= WORDY {
+        let below = caption.map(|line| Line::styled(line, words));
+        (
+            3,
+            [verdict, Line::default()]
+                .into_iter()
+                .chain(digits)
+                .chain(below)
+                .collect(),
+        )
+    } else if circle.radius >= LARGE {
+        (2, digits.chain([brief]).collect())
+    } else {
+        (1, vec![Line::styled(text, theme.strong(tone)), brief])
+    };
+    let centre = cell_of(circle.centre);
+    for (y, line) in (centre.y.saturating_sub(above)..).zip(lines) {
+        let width = widget::cells(line.width());
+        let place = Rect::new(centre.x.saturating_sub(width / 2), y, width, 1).intersection(area);
+        // the corners of a figure may lie in the cells of a band, which stay
+        let mut text = Buffer::empty(place);
+        widget::draw_line(&mut text, place, &line);
+        for position in place.positions().filter(|at| text[*at].symbol() != " ") {
+            buf[position] = text[position].clone();
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! The members beside the ring, with their partitions: as bars, or in trouble as a table of states.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::{change::transition, format};
+
+use crate::tui::{
+    context::rows::MemberRow,
+    panel::{Panel, member_table::serving, node_grid},
+    target::Target,
+    theme::Tone,
+    view::{NAMED_NODES_MAX, View, ring_view::Member},
+    widget::{
+        self, bar, cells,
+        table::{Cell, Column, Table},
+    },
+};
+
+/// The name of the panel, for the wheel.
+pub const NAME: &str = "members";
+
+const STATE_WIDTH: usize = 12;
+const BAR_MIN: usize = 5;
+
+fn is_grid(view: &View) -> bool {
+    view.ring.members.len() > NAMED_NODES_MAX
+}
+
+/// The rows that a panel of this width needs at least to show all members.
+pub fn height(view: &View, width: u16) -> u16 {
+    if is_grid(view) {
+        return node_grid::height(view, width.saturating_sub(4), view.ctx.highlight.as_ref()) + 2;
+    }
+    cells(view.ring.members.len()) + 3
+}
+
+/// With a blank row between two bars.
+pub fn airy_height(view: &View, width: u16) -> u16 {
+    if is_grid(view) || !is_well(view) {
+        return height(view, width)
+            + if is_grid(view) {
+                cells(view.ring.zones.len())
+            } else {
+                0
+            };
+    }
+    cells(view.ring.members.len() * 2) + 3
+}
+
+fn is_well(view: &View) -> bool {
+    view.ring_members()
+        .all(|row| matches!(view.mark(row).tone, Tone::Good | Tone::Busy))
+}
+
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
+    let members = view
+        .ring_members()
+        .filter_map(|row| Some((row, &view.ring.members[view.ring.index_of(&row.id)?])));
+    let mut members: Vec<(&MemberRow, &Member)> = members.collect();
+    let is_changing = transition(view.cluster).is_some();
+    let has_bars = is_well(view) && !is_grid(view) && height(view, area.width) <= area.height + 1;
+    let figures = match (has_bars, is_changing) {
+        (true, true) => [
+            "partitions now → after".to_owned(),
+            "now → after".to_owned(),
+        ],
+        (true, false) => ["partitions of each".to_owned(), "partitions".to_owned()],
+        (false, _) => [serving(view), serving(view).replace(" serve", "")],
+    };
+    let fits =
+        |figure: &String| format::width(figure) + "Nodes".len() + 9 <= usize::from(area.width);
+    let figure = figures.into_iter().find(fits).unwrap_or_default();
+    let inside = panel.figure(figure).scrolls(NAME).draw(view, buf, area);
+    if is_grid(view) {
+        node_grid::draw(view, buf, inside.text, view.ctx.highlight.as_ref());
+    } else if has_bars {
+        members.sort_by_key(|(row, _)| row.moves.is_none());
+        draw_bars(view, buf, inside.full, &members, is_changing);
+    } else {
+        draw_table(view, buf, inside.full, &members);
+    }
+}
+
+/// What a node keeps is solid, what it drops is hollow, and what it still has to copy is dotted.
+fn draw_bars(
+    view: &View,
+    buf: &mut Buffer,
+    area: Rect,
+    members: &[(&MemberRow, &Member)],
+    is_changing: bool,
+) {
+    let theme = &view.theme;
+    let most = members
+        .iter()
+        .map(|(_, m)| m.partitions.max(m.after))
+        .max()
+        .unwrap_or(0)
+        .max(1);
+    let digits = most.to_string().len();
+    let name_width = members
+        .iter()
+        .map(|(row, _)| format::width(row.id.as_str()))
+        .max()
+        .unwrap_or(0);
+    let name_width = name_width.min(usize::from(area.width) / 3 + 2);
+    let is_airy = members.len() * 2 < usize::from(area.height);
+    let rows = area
+        .rows()
+        .skip(is_airy.into())
+        .step_by(1 + usize::from(is_airy));
+    for ((row, member), place) in members.iter().zip(rows) {
+        let now = member.partitions
+            + row
+                .copying()
+                .filter(|_| is_changing)
+                .map_or(0, |progress| progress.copied);
+        let right = Line::from(if is_changing {
+            vec![
+                Span::styled(format!("{now:>digits$} → "), theme.quiet()),
+                Span::styled(format!("{:>digits$} ", member.after), theme.bold()),
+            ]
+        } else {
+            let all = view.ring.parts.len() * view.ring.copies();
+            vec![
+                Span::styled(
+                    format!("{} ", format::right(&format::share(now, all), 4)),
+                    theme.quiet(),
+                ),
+                Span::styled(format!(" {now:>digits$} "), theme.bold()),
+            ]
+        });
+        let name = format::left(&widget::name_end(row.id.as_str(), name_width), name_width);
+        let [glyph, _] = view.state(row, 0);
+        let mut left = Line::from(vec![
+            Span::raw(" "),
+            view.name(&row.id).content(name),
+            Span::raw(" "),
+            glyph,
+        ]);
+        let room = usize::from(place.width).saturating_sub(left.width() + right.width() + 1);
+        if room >= BAR_MIN {
+            let length = |count: usize| bar::filled(count as f64 / most as f64, room);
+            let (kept, color) = (
+                length(now.min(member.after)),
+                theme.node(view.color(&row.id)),
+            );
+            left.spans.extend([
+                Span::styled("■".repeat(kept), color),
+                Span::styled("·".repeat(length(member.after) - kept), color),
+                Span::styled("□".repeat(length(now) - kept), theme.quiet()),
+            ]);
+        }
+        widget::draw_ends(buf, place, left, &right);
+        if view.ctx.highlight.as_ref() == Some(&row.id) {
+            widget::select(buf, place, theme);
+        }
+        view.ctx.targets.add(place, Target::Node(row.id.clone()));
+    }
+}
+
+fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow, &Member)]) {
+    let columns = [
+        Column::left("NODE", 6, 0),
+        Column::left("STATE", 10, 0),
+        Column::right(
+            "ZONE",
+            4,
+            if view.ring.zones.len() > 1 {
+                2
+            } else {
+                u8::MAX
+            },
+        )
+        .at_most(12),
+        Column::right("PARTITIONS", 10, 1),
+    ];
+    let name_max = usize::from(area.width).saturating_sub(STATE_WIDTH + 5);
+    let cells = |(row, member): &(&MemberRow, &Member)| {
+        vec![
+            Cell(
+                view.name(&row.id)
+                    .content(widget::name_end(row.id.as_str(), name_max))
+                    .into(),
+            ),
+            Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
+            Cell::from(format::printable(&row.zone)),
+            Cell::from(member.partitions.to_string()),
+        ]
+    };
+    let table = Table {
+        columns: &columns,
+        rows: members.iter().map(cells).collect(),
+        states: members.iter().map(|(row, _)| row.state_word()).collect(),
+        selected: members
+            .iter()
+            .position(|(row, _)| view.ctx.highlight.as_ref() == Some(&row.id)),
+        sort: None,
+        total: None,
+    };
+    for (index, place) in table.render(buf, area, &view.theme).rows {
+        view.ctx
+            .targets
+            .add(place, Target::Node(members[index].0.id.clone()));
+    }
+}

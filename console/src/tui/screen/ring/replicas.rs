@@ -1,0 +1,131 @@
+//! The replicas of a key or partition, and whether they are enough.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+use ringmaster_shared::{id::PartitionId, key::first_hash_of};
+
+use super::Located;
+use crate::tui::{
+    panel::Panel,
+    target::Target,
+    view::{View, ring_view::Copies},
+    widget::{self, Rows, cells},
+};
+
+/// From this width of the text, a replica has its number.
+const WIDE: u16 = 30;
+
+pub fn height(view: &View, partition: PartitionId) -> u16 {
+    let part = view.ring.parts.get(usize::from(partition));
+    part.map_or(0, |part| {
+        cells(part.replicas.len() + part.incoming.len()) + 5
+    })
+}
+
+pub fn draw(
+    view: &View,
+    buf: &mut Buffer,
+    area: Rect,
+    partition: PartitionId,
+    located: Option<&Located>,
+) {
+    let (theme, ring) = (&view.theme, &view.ring);
+    let Some(part) = ring.parts.get(usize::from(partition)) else {
+        return;
+    };
+    let number = format!("partition {partition}");
+    let (title, figure, hash) = match located {
+        Some(located) => (
+            format::printable(&located.key),
+            number,
+            format!("hash {:016x}", located.hash),
+        ),
+        None => (
+            number,
+            String::new(),
+            format!(
+                "from hash {:016x}",
+                first_hash_of(partition, cells(ring.parts.len()))
+            ),
+        ),
+    };
+    let title = vec![
+        Span::styled(" ◆ ", theme.bold().reversed()),
+        Span::raw(format!(" {title}")),
+    ];
+    let inside = Panel::new(title)
+        .figure(figure)
+        .note(hash)
+        .draw(view, buf, area);
+    let (width, is_wide) = (usize::from(inside.text.width), inside.text.width >= WIDE);
+    let mut rows = Rows::new(inside.text);
+    let members = || {
+        part.replicas
+            .iter()
+            .chain(&part.incoming)
+            .map(|index| &ring.members[*index].id)
+    };
+    let name_width = members()
+        .map(|id| format::width(id.as_str()))
+        .max()
+        .unwrap_or(0)
+        .min(width * 2 / 5);
+    for (rank, id) in members().enumerate() {
+        let label = if rank < part.replicas.len() {
+            format!("copy {}  ", rank + 1)
+        } else {
+            "new     ".to_owned()
+        };
+        let name = format::left(&widget::name_end(id.as_str(), name_width), name_width + 2);
+        let mut line: Line = is_wide
+            .then(|| Span::styled(label, theme.quiet()))
+            .into_iter()
+            .collect();
+        line.push_span(view.name(id).content(name));
+        let room = width.saturating_sub(line.width());
+        line.spans.extend(
+            view.member(id)
+                .into_iter()
+                .flat_map(|row| view.state(row, room)),
+        );
+        let place = rows.take(1);
+        widget::draw_line(buf, place, &widget::fit(line, width));
+        view.ctx.targets.add(place, Target::Node(id.clone()));
+    }
+    if !view.standing.level.is_known() {
+        return;
+    }
+    rows.skip(1);
+    let (copies, needed) = (part.copies(), part.replicas.len() / 2 + 1);
+    let count = if is_wide {
+        let live = format::plural_of(part.live, "copy answers", "copies answer");
+        format!("{live}, {} needed", format::plural_of(needed, "is", "are"))
+    } else {
+        format!("{} live, {needed} needed", part.live)
+    };
+    rows.line(
+        buf,
+        &Line::styled(
+            format!("{} {count}", copies.glyph(theme)),
+            theme.strong(copies.tone()),
+        ),
+    );
+    let subject = if located.is_some() {
+        "This key"
+    } else {
+        "Its keys"
+    };
+    let effect = match copies {
+        Copies::NoQuorum if is_wide => format!("{subject} cannot be read or written."),
+        Copies::NoQuorum => "It has no quorum.".to_owned(),
+        Copies::Short | Copies::All => "It has a quorum.".to_owned(),
+    };
+    rows.line(
+        buf,
+        &widget::fit(Line::styled(effect, theme.quiet()), width),
+    );
+}

@@ -1,0 +1,270 @@
+//! How the cluster is, in a word and a sentence: the headline of every screen, and the centre of the ring.
+
+use std::time::Duration;
+
+use ringmaster_ops::{doctor::verdict::Verdict, format, link::LinkState};
+use ringmaster_shared::{id::NodeId, member::Lifecycle};
+
+use super::{View, ring_view::Copies, work};
+use crate::tui::{
+    context::rows::MemberRow,
+    theme::{Theme, Tone},
+};
+
+/// More nodes in one state are counted, not named.
+const NAMES_MAX: usize = 2;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Level {
+    Healthy,
+    Settling,
+    /// The ring has fewer members than each key should have replicas, and no other problem.
+    FewCopies,
+    Degraded,
+    NeedsAttention,
+    NoWrites,
+    PartlyDown,
+    Unavailable,
+    /// There is no ring, or the connected node does not know the others.
+    #[default]
+    Unknown,
+    /// The connection stands, but brings no data.
+    Stale,
+    Disconnected,
+}
+
+impl Level {
+    pub fn tone(self) -> Tone {
+        match self {
+            Self::Healthy => Tone::Good,
+            Self::Settling => Tone::Busy,
+            Self::FewCopies | Self::Degraded | Self::NeedsAttention | Self::Stale => Tone::Warn,
+            Self::NoWrites | Self::PartlyDown | Self::Unavailable | Self::Disconnected => Tone::Bad,
+            Self::Unknown => Tone::Quiet,
+        }
+    }
+
+    pub fn glyph(self, theme: &Theme) -> &'static str {
+        theme.glyph(self.tone())
+    }
+
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Settling => "settling",
+            Self::FewCopies => "few copies",
+            Self::Degraded => "degraded",
+            Self::NeedsAttention => "needs attention",
+            Self::NoWrites => "no writes",
+            Self::PartlyDown => "partly down",
+            Self::Unavailable => "unavailable",
+            Self::Unknown => "health unknown",
+            Self::Stale => "stale",
+            Self::Disconnected => "disconnected",
+        }
+    }
+
+    /// Whether the picture shows the past.
+    pub fn is_outdated(self) -> bool {
+        matches!(self, Self::Stale | Self::Disconnected)
+    }
+
+    /// Whether the console knows how many copies the keys have.
+    pub fn is_known(self) -> bool {
+        !self.is_outdated() && self != Self::Unknown
+    }
+
+    fn of(view: &View) -> Self {
+        if view.ctx.link.state == LinkState::Disconnected {
+            return Self::Disconnected;
+        }
+        if view.fresh(view.cluster.members.as_ref()).stale {
+            return Self::Stale;
+        }
+        match Verdict::of(view.cluster, &view.findings, view.now_ms) {
+            None => Self::Unknown,
+            Some(Verdict::Healthy) if view.cluster.few_copies().is_some() => Self::FewCopies,
+            Some(Verdict::Healthy) => Self::Healthy,
+            Some(Verdict::Settling) => Self::Settling,
+            Some(Verdict::Degraded) => Self::Degraded,
+            Some(Verdict::NeedsAttention) => Self::NeedsAttention,
+            Some(Verdict::Unavailable) => match view.ring.count(Copies::NoQuorum) {
+                all if all == view.ring.parts.len() => Self::Unavailable,
+                0 => Self::NoWrites,
+                _ => Self::PartlyDown,
+            },
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Standing {
+    pub level: Level,
+    /// What is the matter, without a full stop, in ever shorter words; empty if all is well.
+    pub causes: Vec<String>,
+    /// What that means for the keys, as a sentence.
+    pub effect: String,
+}
+
+impl Standing {
+    pub(super) fn of(view: &View) -> Self {
+        let level = Level::of(view);
+        let causes = match level {
+            Level::Healthy | Level::FewCopies => Vec::new(),
+            Level::Disconnected => {
+                vec![work::restart(view).unwrap_or("No node answers".to_owned())]
+            }
+            Level::Stale => vec!["The node sends no data".to_owned()],
+            Level::Unknown => vec![match view.cluster.isolated_viewer(view.now_ms) {
+                Some(viewer) => format!("{} does not see the other nodes", viewer.node.id),
+                None => "No ring data received yet".to_owned(),
+            }],
+            _ => causes(view, level),
+        };
+        Self {
+            level,
+            causes,
+            effect: effect(view, level),
+        }
+    }
+
+    /// In at most `room` cells. The cause is shortened first, so that the share of the keys stays.
+    pub fn sentence(&self, room: usize) -> String {
+        let whole = |cause: &String| format!("{cause}. {}", self.effect).trim_end().to_owned();
+        let fitting = self
+            .causes
+            .iter()
+            .map(whole)
+            .find(|text| format::width(text) <= room);
+        let text = match (fitting, self.causes.last()) {
+            (Some(text), _) => text,
+            (None, None) => self.effect.clone(),
+            (None, Some(cause)) => match room.saturating_sub(format::width(&self.effect) + 1) {
+                left @ 12.. if self.level.tone() == Tone::Bad => {
+                    format!("{} {}", format::truncate(cause, left, "…"), self.effect)
+                }
+                _ if self.level.tone() == Tone::Bad => self.effect.clone(),
+                _ => format!("{cause}."),
+            },
+        };
+        format::truncate(&text, room, "…")
+    }
+}
+
+fn causes(view: &View, level: Level) -> Vec<String> {
+    let about_cluster = || {
+        view.findings
+            .iter()
+            .filter(|f| !f.code.is_about_this_console())
+    };
+    let finding = match level {
+        Level::Settling => about_cluster().find(|f| f.is_passing()),
+        _ => about_cluster().next(),
+    };
+    let restart =
+        work::restart(view).filter(|_| level == Level::Settling || level.tone() == Tone::Bad);
+    let nodes = unwell(view);
+    match (restart, level) {
+        (Some(restart), _) => vec![restart],
+        (None, Level::Settling) => work::copying(view)
+            .or(finding.map(|f| f.title.clone()))
+            .into_iter()
+            .collect(),
+        _ if nodes.is_empty() || level == Level::NeedsAttention => {
+            finding.map(|f| f.title.clone()).into_iter().collect()
+        }
+        _ => nodes,
+    }
+}
+
+/// `node-3 and node-5 are dead`, and for less room `2 nodes are dead`. Empty if all members of the ring are well.
+fn unwell(view: &View) -> Vec<String> {
+    let word = |row: &MemberRow| match (view.mark(row), row.lifecycle) {
+        (mark, Some(Lifecycle::Draining)) if mark.tone == Tone::Busy => Some("drained"),
+        (mark, _) if mark.word == "standby" => Some("in standby"),
+        (mark, _) => matches!(mark.tone, Tone::Warn | Tone::Bad).then_some(mark.word),
+    };
+    let mut groups: Vec<(&str, Vec<&NodeId>)> = Vec::new();
+    for (word, id) in view
+        .ring_members()
+        .filter_map(|row| Some((word(row)?, &row.id)))
+    {
+        match groups.iter_mut().find(|(known, _)| *known == word) {
+            Some((_, ids)) => ids.push(id),
+            None => groups.push((word, vec![id])),
+        }
+    }
+    let text = |names_max: usize| {
+        let each = groups.iter().map(|(word, ids)| match ids.len() {
+            1 => format!("{} is {word}", ids[0]),
+            few if few <= names_max => format!("{} are {word}", format::names(ids)),
+            many => format!("{many} nodes are {word}"),
+        });
+        each.collect::<Vec<_>>().join(", ")
+    };
+    let all: usize = groups.iter().map(|(_, ids)| ids.len()).sum();
+    match groups.len() {
+        0 => Vec::new(),
+        1 => vec![text(NAMES_MAX), text(1)],
+        _ => vec![
+            text(NAMES_MAX),
+            text(1),
+            format!("{all} nodes are in trouble"),
+        ],
+    }
+}
+
+fn effect(view: &View, level: Level) -> String {
+    let ring = &view.ring;
+    let keys = |partitions: usize| match partitions {
+        all if all == ring.parts.len() => "All keys".to_owned(),
+        some => format!("{} of keys", ring.share(some)),
+    };
+    let complete = format!("All keys have {}.", ring.label(Copies::All));
+    match (level, ring.worst()) {
+        (Level::Disconnected | Level::Stale, _) => match view.cluster.age_ms(view.now_ms) {
+            Some(ms) => format!(
+                "This picture is {} old.",
+                format::age(Duration::from_secs(ms / 1000))
+            ),
+            None => String::new(),
+        },
+        (Level::Unknown, _) => String::new(),
+        (Level::Unavailable, _) => "No key has a quorum.".to_owned(),
+        (Level::PartlyDown, _) => format!(
+            "{} cannot be read or written.",
+            keys(ring.count(Copies::NoQuorum))
+        ),
+        (Level::NoWrites, _) if ring.read_only == ring.parts.len() => {
+            "No key can be written; all can be read.".to_owned()
+        }
+        (Level::NoWrites, _) => format!(
+            "{} cannot be written; all can be read.",
+            keys(ring.read_only)
+        ),
+        (Level::NeedsAttention, _) => "Every key can still be read and written.".to_owned(),
+        (Level::Settling, Copies::Short) => "Every key can be read and written.".to_owned(),
+        (_, Copies::Short) => format!(
+            "{} have only {}.",
+            keys(ring.count(Copies::Short)),
+            ring.label(Copies::Short)
+        ),
+        (Level::Healthy | Level::FewCopies, _) => {
+            let copies = match view.cluster.few_copies() {
+                Some(few) => format!("All keys have {few}."),
+                None => complete,
+            };
+            let what = ring.may_fail();
+            let comma = if what.contains(',') { "," } else { "" };
+            format!(
+                "{copies} {}{}{comma} may fail.",
+                what[..1].to_uppercase(),
+                &what[1..]
+            )
+        }
+        _ => complete,
+    }
+}
+
+#[cfg(test)]
+mod tests;

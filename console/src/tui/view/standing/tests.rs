@@ -1,0 +1,63 @@
+use super::*;
+use crate::tui::{app::App, fixture};
+
+fn headline(app: &App, room: usize) -> String {
+    let standing = View::new(app).standing;
+    format!("{}: {}", standing.level.word(), standing.sentence(room))
+}
+
+#[test]
+fn the_headline_names_the_node_and_the_share_of_the_keys() {
+    let cases: [(fn() -> App, &str); 4] = [
+        (
+            fixture::healthy,
+            "healthy: All keys have 3 copies. Any one node may fail.",
+        ),
+        (
+            fixture::one_dead,
+            "degraded: node-3 is dead. All keys have only 2 copies.",
+        ),
+        (
+            fixture::five_one_dead,
+            "degraded: node-3 is dead. 59% of keys have only 2 copies.",
+        ),
+        (
+            fixture::two_dead,
+            "unavailable: node-2 and node-3 are dead. No key has a quorum.",
+        ),
+    ];
+    for (state, expected) in cases {
+        assert_eq!(headline(&state(), 100), expected);
+    }
+}
+
+#[test]
+fn a_short_headline_keeps_the_effect_on_the_keys() {
+    let app = fixture::two_dead();
+    assert_eq!(
+        headline(&app, 40),
+        "unavailable: 2 nodes are dead. No key has a quorum."
+    );
+    assert_eq!(headline(&app, 24), "unavailable: No key has a quorum.");
+    for (name, app) in fixture::all() {
+        let standing = View::new(&app).standing;
+        for room in 0..100 {
+            assert!(
+                format::width(&standing.sentence(room)) <= room,
+                "{name} in {room}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_frozen_picture_keeps_its_verdict() {
+    let mut app = fixture::one_dead();
+    let before = headline(&app, 100);
+    app.toggle_freeze();
+    let (now_ms, utc) = (app.now_ms + 60_000, app.utc + Duration::from_secs(60));
+    app.set_time(now_ms, utc);
+    assert_eq!(headline(&app, 100), before);
+    app.toggle_freeze();
+    assert!(headline(&app, 100).starts_with("stale: "));
+}

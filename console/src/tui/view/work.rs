@@ -1,0 +1,181 @@
+//! What the cluster is busy with, how far it is, and how long that still takes: restarts, ring changes and
+//! recoveries.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use ringmaster_ops::{
+    change::{list, seen, transition, words},
+    format,
+    progress::StepState,
+};
+use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle};
+
+use super::View;
+use crate::tui::context::rows::MemberRow;
+
+/// `Rolling restart, node 3 of 5`, of this console or of another.
+pub fn restart(view: &View) -> Option<String> {
+    let own = view
+        .ctx
+        .progress
+        .as_ref()
+        .filter(|progress| progress.is_running());
+    let Some(own) = own else {
+        let other = view.ctx.remote_restart()?.procedure;
+        let (kind, operator) = (other.kind.to_string(), format::printable(&other.operator));
+        let title = format!("{}{} by {operator}", kind[..1].to_uppercase(), &kind[1..]);
+        return Some(at_step(&title, &other.title, &other.nodes));
+    };
+    let current = own.steps.iter().find(|step| step.state != StepState::Done);
+    Some(at_step(
+        own.title,
+        current.map_or("done", |step| &step.title),
+        &own.nodes,
+    ))
+}
+
+fn at_step(title: &str, step: &str, nodes: &[NodeId]) -> String {
+    let restarted = step.strip_prefix("restart ");
+    match nodes.iter().position(|id| Some(id.as_str()) == restarted) {
+        Some(at) => format!("{title}, node {} of {}", at + 1, nodes.len()),
+        None => format!("{title}: {}", format::printable(step)),
+    }
+}
+
+/// The partitions that some nodes copy at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Copying {
+    pub copied: usize,
+    pub partitions: usize,
+    pub since: Timestamp,
+    /// Of the slowest node; `None` until each has copied a partition.
+    pub left: Option<Duration>,
+}
+
+impl Copying {
+    /// `None` if none of them copies.
+    pub fn of<'a>(rows: impl Iterator<Item = &'a MemberRow>, now: Timestamp) -> Option<Self> {
+        let all: Vec<CopyProgress> = rows.filter_map(MemberRow::copying).collect();
+        let left = all.iter().map(|progress| {
+            let each = format::between(progress.since, now)
+                .checked_div(u32::try_from(progress.copied).ok()?)?;
+            each.checked_mul(
+                u32::try_from(progress.partitions.saturating_sub(progress.copied)).ok()?,
+            )
+        });
+        let left: Option<Vec<Duration>> = left.collect();
+        Some(Self {
+            copied: all.iter().map(|p| p.copied).sum(),
+            partitions: all.iter().map(|p| p.partitions).sum(),
+            since: all.iter().map(|p| p.since).min()?,
+            left: left.and_then(|left| left.into_iter().max()),
+        })
+    }
+
+    fn text(self) -> String {
+        let left = self.left.map_or(String::new(), |left| {
+            format!(", {} left", format::age(left))
+        });
+        format!(
+            "{} copied{left}",
+            format::share(self.copied, self.partitions)
+        )
+    }
+}
+
+fn recovers(row: &MemberRow) -> bool {
+    row.lifecycle == Some(Lifecycle::Recovering)
+}
+
+/// What the running ring change copies.
+pub fn of_ring_change(view: &View) -> Option<Copying> {
+    Copying::of(view.members.iter().filter(|row| !recovers(row)), view.utc)
+}
+
+/// `node-6 joins: 62% copied, 19 s left`, for a ring change and for nodes that lost their data.
+pub fn copying(view: &View) -> Option<String> {
+    let what = transition(view.cluster).map(|transition| words(&seen(transition)));
+    let change = match (what, of_ring_change(view)) {
+        (what, Some(copying)) => Some(format!(
+            "{}: {}",
+            what.as_deref().unwrap_or("Ring change"),
+            copying.text()
+        )),
+        (what, None) => what,
+    };
+    let recovering = || {
+        view.members
+            .iter()
+            .filter(|row| recovers(row) && row.copying().is_some())
+    };
+    let recovery = Copying::of(recovering(), view.utc).map(|copying| {
+        let ids: Vec<NodeId> = recovering().map(|row| row.id.clone()).collect();
+        let verb = if ids.len() == 1 {
+            "recovers"
+        } else {
+            "recover"
+        };
+        format!("{} {verb}: {}", list(&ids), copying.text())
+    });
+    change
+        .into_iter()
+        .chain(recovery)
+        .reduce(|a, b| format!("{a}; {b}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tui::{app::App, fixture};
+
+    fn text(app: &App) -> String {
+        copying(&View::new(app)).unwrap_or_default()
+    }
+
+    fn copies(app: &mut App, node: &str, copied: usize, lifecycle: Lifecycle) {
+        let id = fixture::id(node);
+        let members = &mut app.cluster.members.as_mut().expect("known").value;
+        members
+            .cluster_members
+            .get_mut(&id)
+            .expect("a member")
+            .lifecycle = lifecycle;
+        let node = app.cluster.nodes.get_mut(&id);
+        let status = &mut node.expect("a node").status.as_mut().expect("known").value;
+        status.replication.copying = Some(CopyProgress {
+            partitions: 100,
+            copied,
+            since: fixture::before(30),
+        });
+    }
+
+    #[test]
+    fn work_has_its_progress_and_the_time_left() {
+        let mut app = fixture::healthy();
+        assert_eq!(text(&app), "");
+        copies(&mut app, "node-2", 0, Lifecycle::Recovering);
+        assert_eq!(text(&app), "node-2 recovers: 0% copied");
+        copies(&mut app, "node-2", 25, Lifecycle::Recovering);
+        let recovers = "node-2 recovers: 25% copied, 1m 30s left";
+        assert_eq!(text(&app), recovers);
+        copies(&mut app, "node-3", 50, Lifecycle::Serving);
+        assert_eq!(
+            text(&app),
+            format!("Ring change: 50% copied, 30 s left; {recovers}")
+        );
+    }
+
+    #[test]
+    fn a_rolling_restart_counts_its_nodes() {
+        let nodes = ["a", "b", "c"].map(fixture::id);
+        assert_eq!(
+            at_step("Rolling restart", "restart b", &nodes),
+            "Rolling restart, node 2 of 3"
+        );
+        assert_eq!(
+            at_step("Clean restart", "flush", &nodes),
+            "Clean restart: flush"
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! A share as a bar in one row. Well is thin, trouble is thick.
+
+use ratatui::{style::Style, text::Span};
+use ringmaster_ops::format;
+
+use crate::tui::theme::Theme;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Weight {
+    Thin,
+    Thick,
+    Solid,
+}
+
+/// The cells of `width` that a share from 0 to 1 fills: none or all only if that is exact.
+pub fn filled(share: f64, width: usize) -> usize {
+    let cells = format::whole(share * width as f64) as usize;
+    let least = usize::from(share > 0.0);
+    let most = width.saturating_sub(usize::from(share < 1.0));
+    cells.max(least).min(most)
+}
+
+pub fn bar(
+    share: f64,
+    width: usize,
+    weight: Weight,
+    style: Style,
+    theme: &Theme,
+) -> [Span<'static>; 2] {
+    let glyph = match weight {
+        Weight::Thin => "━",
+        Weight::Thick => "■",
+        Weight::Solid => "█",
+    };
+    let filled = filled(share, width);
+    [
+        Span::styled(glyph.repeat(filled), style),
+        Span::styled("─".repeat(width - filled), theme.faint()),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bar_is_empty_or_full_only_if_that_is_exact() {
+        let shares = [0.0, 0.001, 0.5, 0.999, 1.0, 7.0, f64::NAN];
+        assert_eq!(
+            shares.map(|share| filled(share, 10)),
+            [0, 1, 5, 9, 10, 10, 0]
+        );
+        assert_eq!(filled(0.5, 0), 0);
+    }
+}
