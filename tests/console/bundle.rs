@@ -57,7 +57,7 @@ async fn a_colleague_sees_the_incident() {
     let mut console = Terminal::spawn(&binaries().ringmaster, &["open", path], ROWS, COLUMNS);
     console.wait_for("the dead node", GENEROUS, |s| {
         let row = |l: &str| l.contains("node-3") && l.contains("dead");
-        s.contains("FILE of 20") && s.lines().any(row) && s.contains("2 of 3 serving")
+        s.contains("FILE of 20") && s.lines().any(row) && s.contains("2 of 3 serve")
     });
     console.press("8");
     console.wait_for("its finding", GENEROUS, |s| s.contains("node-3 is dead"));

@@ -4,7 +4,7 @@ use serde_json::json;
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
     command::{LONG, endpoints},
-    dashboard::{connected_to, is_well, open, quits, state},
+    dashboard::{connected_to, footer, is_outdated, is_well, open, quits, state},
     feed_proxy::FeedProxy,
     wait::GENEROUS,
 };
@@ -34,15 +34,18 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
         node.kill9();
     }
     let cut = console.wait_for("Disconnected", GENEROUS, |s| {
-        state(s) == Some("Disconnected") && s.contains("STALE")
+        state(s) == Some("Disconnected") && is_outdated(s)
     });
     for node in &cluster.nodes {
         assert!(cut.contains(&node.id), "the last state is missing: {cut}");
     }
-    assert!(cut.contains("was "), "old health shown as current: {cut}");
+    let is_judged = ["healthy", "degraded", "unavailable"]
+        .iter()
+        .any(|word| cut.contains(word));
+    assert!(!is_judged, "old health shown as current: {cut}");
     console.press("2");
     console.wait_for("another stale screen", GENEROUS, |s| {
-        s.contains("3 members") && s.contains("STALE")
+        s.contains("3 members") && is_outdated(s)
     });
     console.press("1");
     assert!(console.is_running());
@@ -51,7 +54,7 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
         cluster.nodes[i].start(&[]);
     }
     console.wait_for("all nodes", LONG, |s| is_well(s, 3));
-    assert!(!console.text().contains("STALE"));
+    assert!(!is_outdated(&console.text()));
     quits(&mut console);
 }
 
@@ -69,12 +72,12 @@ async fn all_states_through_a_proxy_that_blocks_the_feed() {
     let seen = console.wait_for("polling", GENEROUS, |s| {
         in_fallback(s) && s.contains("1 of 3 copies") && s.contains("node-1")
     });
-    let header = seen.lines().next().unwrap_or_default();
+    let footer = footer(&seen);
     assert!(
-        header.contains("age") && header.contains("ws try"),
-        "{header}"
+        footer.contains("age") && footer.contains("ws try"),
+        "{footer}"
     );
-    assert!(!seen.contains("STALE"), "fresh data shown as stale: {seen}");
+    assert!(!is_outdated(&seen), "fresh data shown as stale: {seen}");
 
     proxy.allow_feed(true);
     console.wait_for("the feed", GENEROUS, |s| is_well(s, 1));
@@ -91,7 +94,7 @@ async fn all_states_through_a_proxy_that_blocks_the_feed() {
 
     cluster.nodes[0].kill9();
     console.wait_for("Disconnected", GENEROUS, |s| {
-        state(s) == Some("Disconnected") && s.contains("STALE") && s.contains("node-1")
+        state(s) == Some("Disconnected") && is_outdated(s) && s.contains("node-1")
     });
     cluster.run(0, &[]).await;
     console.wait_for("polling after the restart", GENEROUS, in_fallback);

@@ -9,8 +9,8 @@ use test_support::{
     cluster::Cluster,
     command::{LONG, endpoints},
     dashboard::{
-        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, connected_to, is_well, open,
-        quits,
+        COLUMNS, ROWS, accept_proposal, both_are_well, both_show, connected_to, footer, is_well,
+        open, quits,
     },
     network::Traffic,
     pty::Terminal,
@@ -60,7 +60,7 @@ async fn a_dead_node_is_the_first_row_and_is_taken_out_of_the_ring() {
     for console in &mut consoles {
         console.wait_for("the dead node, selected", GENEROUS, |s| {
             s.lines()
-                .any(|l| l.starts_with('▸') && l.contains("node-4") && l.contains("dead"))
+                .any(|l| l.contains("│▸") && l.contains("node-4") && l.contains("dead"))
         });
     }
     let [_, later] = &mut consoles;
@@ -253,7 +253,9 @@ async fn the_console_switches_between_named_clusters() {
     let mut console = Terminal::spawn_with(program, &flags, &environment, ROWS, COLUMNS);
     let shows = |s: &str, name: &str, at: &str, rights: &str| {
         let header = s.lines().next().unwrap_or_default();
-        header.contains(name) && header.contains(rights) && connected_to(s).as_deref() == Some(at)
+        header.contains(name)
+            && footer(s).contains(rights)
+            && connected_to(s).as_deref() == Some(at)
     };
     console.wait_for("the first", GENEROUS, |s| {
         shows(s, " blue ", &address(0), "RW")

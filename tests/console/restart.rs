@@ -154,7 +154,7 @@ async fn refused_while_a_member_is_down() {
     // the dashboard refuses too
     cluster.sees_alive(0, 2).await;
     let mut console = open(&all[..1]);
-    console.wait_for("the dead node", GENEROUS, |s| s.contains("2 of 3 serving"));
+    console.wait_for("the dead node", GENEROUS, |s| s.contains("2 of 3 serve"));
     console.press(":restart clean\r");
     let seen = console.wait_for("why not", GENEROUS, |s| s.contains("node-3"));
     assert!(!seen.contains("Ready to start"), "{seen}");

@@ -15,13 +15,13 @@ use test_support::{
 const SCREENS: [(&str, &str); 9] = [
     ("2", "3 members"),
     ("3", "256 partitions, 3 replicas each, quorum is 2"),
-    ("4", "Ring epoch"),
+    ("4", "Tab node"),
     ("5", ":get user:42"),
     ("6", "following"),
     ("7", "Clean restart"),
     ("8", "Doctor: no problems found"),
     ("?", "Everywhere"),
-    ("1", "healthy"),
+    ("1", "Requests"),
 ];
 
 /// Limit for the output of an idle dashboard during [`IDLE`]. Redrawing the whole screen
@@ -42,6 +42,7 @@ async fn screens_keys_and_commands() {
     run_commands(&mut console);
     escape_never_quits(&mut console);
     resize(&mut console);
+    click(&mut console);
     idle_output_is_small(&mut console);
     console.press(":q\r");
     assert_eq!(console.wait_exit(GENEROUS), Some(0));
@@ -54,11 +55,9 @@ fn filter(console: &mut Terminal) {
     console.press("2");
     console.wait_for("the members", GENEROUS, |s| s.contains("3 members"));
     console.press("/node-2");
-    console.wait_for("one row", GENEROUS, |s| {
-        s.contains("filter /node-2   1 node shown")
-    });
+    console.wait_for("one row", GENEROUS, |s| s.contains("/node-2  1 shown"));
     console.press("\r");
-    console.press_until("\x1b", "all rows", GENEROUS, |s| !s.contains("filter /"));
+    console.press_until("\x1b", "all rows", GENEROUS, |s| !s.contains("1 shown"));
     console.press("6/no such event");
     console.wait_for("no event", GENEROUS, |s| s.contains("No event matches"));
     console.press_until("\x1b", "events again", GENEROUS, |s| {
@@ -76,13 +75,13 @@ fn run_commands(console: &mut Terminal) {
     console.wait_for("its details", GENEROUS, |s| s.contains("generation"));
     console.press(":locate user:42\r");
     console.wait_for("the location of the key", GENEROUS, |s| {
-        s.contains("Ring epoch") && s.contains("user:42")
+        s.contains("◆  user:42") && s.contains("copy 3")
     });
 }
 
 fn escape_never_quits(console: &mut Terminal) {
     console.press("1");
-    console.wait_for("the overview", GENEROUS, |s| s.contains("● healthy"));
+    console.wait_for("the overview", GENEROUS, |s| s.contains("● HEALTHY"));
     for _ in 0..20 {
         console.press("\x1b");
     }
@@ -91,13 +90,29 @@ fn escape_never_quits(console: &mut Terminal) {
 }
 
 fn resize(console: &mut Terminal) {
-    console.press_until("1", "the overview", GENEROUS, |s| s.contains("● healthy"));
+    console.press_until("1", "the overview", GENEROUS, |s| s.contains("● HEALTHY"));
     console.resize(10, 50);
     console.wait_for("the required size", GENEROUS, |s| {
         s.contains("need 60x16, have 50x10")
     });
     console.resize(ROWS, COLUMNS);
     console.wait_for("all nodes", GENEROUS, |s| is_well(s, 3));
+}
+
+/// As a terminal reports the mouse.
+fn click(console: &mut Terminal) {
+    let is_on = |raw: &[u8]| raw.windows(8).any(|bytes| bytes == b"\x1b[?1000h");
+    assert!(
+        is_on(&console.raw()),
+        "the console does not ask for the mouse"
+    );
+    for (tab, title) in [("4 Ring", "Where keys live"), ("1 Overview", "Requests")] {
+        let text = console.text();
+        let (before, _) = text.split_once(tab).expect("a tab");
+        let column = before.chars().count() + 1;
+        console.press(&format!("\x1b[<0;{column};1M\x1b[<0;{column};1m"));
+        console.wait_for(title, GENEROUS, |s| s.contains(title));
+    }
 }
 
 fn idle_output_is_small(console: &mut Terminal) {
@@ -108,7 +123,7 @@ fn idle_output_is_small(console: &mut Terminal) {
         std::thread::sleep(Duration::from_millis(100));
     }
     let written = console.bytes_written() - before;
-    assert!(written > 0, "the displayed ages must change");
+    assert!(written > 0, "the clock must change");
     assert!(written < IDLE_BYTES, "{written} bytes while idle");
 }
 

@@ -156,7 +156,7 @@ fn the_released_bundle_opens() {
     let files = unpack("files-0.2.0.tar.xz");
     let bundle = files.path().join("bundle").display().to_string();
     let mut console = Terminal::spawn(&binaries().ringmaster, &["open", &bundle], ROWS, COLUMNS);
-    console.wait_for("the cluster", GENEROUS, |s| s.contains("2 of 3 serving"));
+    console.wait_for("the cluster", GENEROUS, |s| s.contains("2 of 3 serve"));
     console.press("8");
     console.wait_for("its finding", GENEROUS, |s| s.contains("node-3 is dead"));
     console.press("6");

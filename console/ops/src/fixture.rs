@@ -106,7 +106,7 @@ fn load(i: usize) -> Load {
     Load {
         keys: 12_031 + 149 * (i as u64 % 3),
         bytes_on_disk: 41_200_000 + 310_000 * i as u64,
-        puts_per_s: 812 - 22 * i as u32,
+        puts_per_s: 812 - 22 * (i as u32 % 16),
         gets_per_s: 2_204 - 24 * i as u32,
         p99_us: 3_140 + 170 * i as u32,
         hints: 0,
@@ -334,7 +334,7 @@ fn load_history(node: u64, up: bool) -> LoadHistory {
         let wave = (step * (7 + node) % 23) as u32;
         let burst = if (60..72).contains(&step) { 3 } else { 1 };
         Some(LoadSample {
-            puts_per_s: (700 + wave * 8 - 20 * node as u32) * burst,
+            puts_per_s: (700 + wave * 8 - 20 * (node as u32 % 16)) * burst,
             gets_per_s: (2_000 + wave * 15) * burst,
             p99_us: (2_500 + wave * 30 + 200 * node as u32) * burst,
             sync_us: Some(1_100 + wave * 20 + 300 * node as u32),

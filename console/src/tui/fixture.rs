@@ -4,6 +4,7 @@ pub mod changes;
 mod matrix;
 pub mod overlays;
 mod procedures;
+pub mod shapes;
 
 pub use matrix::{matrix, matrix_large};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};

@@ -16,19 +16,32 @@ pub fn open(endpoints: &[String]) -> Terminal {
     Terminal::spawn(&binaries().ringmaster, &flags(endpoints), ROWS, COLUMNS)
 }
 
-/// The connection state in the header.
+/// The last row. It is the prompt while that is open.
+pub fn footer(screen: &str) -> &str {
+    screen.trim_end().lines().last().unwrap_or_default()
+}
+
+/// Whether the headline says that the screen shows the past.
+pub fn is_outdated(screen: &str) -> bool {
+    screen
+        .lines()
+        .nth(1)
+        .is_some_and(|headline| headline.contains("This picture is "))
+}
+
+/// The connection state in the footer.
 pub fn state(screen: &str) -> Option<&'static str> {
-    let header = screen.lines().next().unwrap_or_default();
-    let mut shown = STATES.into_iter().filter(|state| header.contains(state));
+    let footer = footer(screen);
+    let mut shown = STATES.into_iter().filter(|state| footer.contains(state));
     let state = shown.next();
-    assert_eq!(shown.next(), None, "two states at once: {header}");
+    assert_eq!(shown.next(), None, "two states at once: {footer}");
     state
 }
 
-/// The endpoint in the header, if connected.
+/// The endpoint in the footer, if connected.
 pub fn connected_to(screen: &str) -> Option<String> {
-    let header = screen.lines().next().unwrap_or_default();
-    let mut words = header.split_whitespace();
+    let footer = footer(screen);
+    let mut words = footer.split_whitespace();
     let endpoint = words.find(|word| word.starts_with("localhost:"));
     (state(screen) == Some("Connected")).then_some(endpoint?.to_owned())
 }
@@ -36,12 +49,12 @@ pub fn connected_to(screen: &str) -> Option<String> {
 /// Connected, with all of `count` nodes serving.
 pub fn is_well(screen: &str, count: usize) -> bool {
     let health = match count {
-        1 | 2 => format!("▲ {count} of 3 copies"),
-        _ => "● healthy".to_owned(),
+        1 | 2 => format!("▲ FEW COPIES   All keys have {count} of 3 copies."),
+        _ => "● HEALTHY".to_owned(),
     };
     state(screen) == Some("Connected")
         && screen.contains(&health)
-        && screen.contains(&format!("{count} of {count} serving"))
+        && screen.contains(&format!("{count} of {count} serve"))
 }
 
 /// Quits the dashboard, which must restore the terminal.

@@ -28,7 +28,7 @@ const KEYS: Footer = &[
 ];
 const KEYS_WIDTH: usize = "? help  : command  Q quit".len();
 /// The details of the connection leave this much for the finding.
-const PROBLEM_MIN: usize = 24;
+const PROBLEM_MIN: usize = 20;
 const NAME_MAX: usize = 12;
 
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
@@ -113,8 +113,10 @@ fn details(view: &View) -> Vec<String> {
         ],
         LinkState::Fallback => vec![
             endpoint,
-            Some(format!("poll every {}", age(link.poll_ms))),
+            link.age_ms(view.ctx.now_ms)
+                .map(|ms| format!("age {}", format::age_short(Duration::from_millis(ms)))),
             Some(format!("ws {retry}")),
+            Some(format!("poll every {}", age(link.poll_ms))),
         ],
         LinkState::Disconnected => vec![Some(retry), endpoint.map(|e| format!("last {e}"))],
     };

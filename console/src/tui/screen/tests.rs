@@ -244,6 +244,72 @@ fn no_size_near_a_limit_panics() {
     }
 }
 
+/// The first place where the side or a corner of a panel is missing.
+fn broken_border(buf: &Buffer) -> Option<(u16, u16)> {
+    let symbol = |x: u16, y: u16| buf.cell((x, y)).map_or("", ratatui::buffer::Cell::symbol);
+    let sides = [("╭", "╰"), ("╮", "╯")].into_iter();
+    let tops = sides.flat_map(|(top, bottom)| {
+        buf.area
+            .positions()
+            .filter(move |at| symbol(at.x, at.y) == top)
+            .map(move |at| (at, bottom))
+    });
+    let mut ends = tops.map(|(at, bottom)| {
+        let end = (at.y + 1..=buf.area.bottom()).find(|y| !["│", "┃"].contains(&symbol(at.x, *y)));
+        ((at.x, end.unwrap_or(at.y)), bottom)
+    });
+    ends.find(|((x, y), bottom)| symbol(*x, *y) != *bottom)
+        .map(|(at, _)| at)
+}
+
+#[test]
+fn nothing_is_drawn_over_a_border_for_any_shape_of_cluster() {
+    let sizes = [
+        (60, 16),
+        (80, 24),
+        (109, 31),
+        (110, 32),
+        (120, 36),
+        (160, 48),
+        (200, 60),
+        (250, 33),
+        (85, 70),
+    ];
+    for (name, app) in fixture::shapes::all() {
+        for screen in ScreenId::ALL {
+            let app = on(&app, screen);
+            let view = View::new(&app);
+            for (width, height) in sizes {
+                let area = Rect::new(0, 0, width, height);
+                let mut buf = Buffer::empty(area);
+                draw_view(&mut buf, area, &view, &app.screens);
+                assert_eq!(
+                    broken_border(&buf),
+                    None,
+                    "{name} {screen:?}:\n{}",
+                    text(&app, width, height)
+                );
+            }
+        }
+    }
+    let mut buf = Buffer::with_lines(["╭─╮", "│ │", "╰─╯"]);
+    assert_eq!(broken_border(&buf), None);
+    buf[(2, 1)].set_char('x');
+    assert_eq!(
+        broken_border(&buf),
+        Some((2, 1)),
+        "the check sees an overlap"
+    );
+}
+
+#[test]
+fn overview_and_ring_of_other_shapes() {
+    for (name, app) in fixture::shapes::all() {
+        snap(&format!("{name}_overview"), &app);
+        snap(&format!("{name}_ring"), &on(&app, ScreenId::Ring));
+    }
+}
+
 #[test]
 fn a_small_terminal_shows_the_required_size() {
     let app = fixture::healthy();
@@ -388,7 +454,7 @@ fn write_pictures() {
     let Some(dir) = std::env::var_os("SCREENS_DIR") else {
         return;
     };
-    for (name, app) in fixture::all() {
+    for (name, app) in fixture::all().into_iter().chain(fixture::shapes::all()) {
         for screen in ScreenId::ALL {
             for (tier, word) in [(ColorTier::Ansi16, "16"), (ColorTier::True, "true")] {
                 for (width, height) in [(80, 24), (120, 36), (200, 60)] {

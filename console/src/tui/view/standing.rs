@@ -223,9 +223,10 @@ fn effect(view: &View, level: Level) -> String {
     let complete = format!("All keys have {}.", ring.label(Copies::All));
     match (level, ring.worst()) {
         (Level::Disconnected | Level::Stale, _) => match view.cluster.age_ms(view.now_ms) {
+            Some(ms @ ..10_000) => format!("This picture is {} s old.", ms / 1000),
             Some(ms) => format!(
                 "This picture is {} old.",
-                format::age(Duration::from_secs(ms / 1000))
+                format::age(Duration::from_millis(ms))
             ),
             None => String::new(),
         },

@@ -4,6 +4,7 @@ mod cursor;
 mod labels;
 mod log;
 mod moment;
+mod mouse;
 mod notifications;
 mod procedures;
 mod values;

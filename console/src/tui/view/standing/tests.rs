@@ -1,5 +1,8 @@
 use super::*;
-use crate::tui::{app::App, fixture};
+use crate::tui::{
+    app::App,
+    fixture::{self, shapes},
+};
 
 fn headline(app: &App, room: usize) -> String {
     let standing = View::new(app).standing;
@@ -8,27 +11,44 @@ fn headline(app: &App, room: usize) -> String {
 
 #[test]
 fn the_headline_names_the_node_and_the_share_of_the_keys() {
-    let cases: [(fn() -> App, &str); 4] = [
-        (
-            fixture::healthy,
-            "healthy: All keys have 3 copies. Any one node may fail.",
-        ),
-        (
-            fixture::one_dead,
-            "degraded: node-3 is dead. All keys have only 2 copies.",
-        ),
-        (
-            fixture::five_one_dead,
-            "degraded: node-3 is dead. 59% of keys have only 2 copies.",
-        ),
-        (
-            fixture::two_dead,
-            "unavailable: node-2 and node-3 are dead. No key has a quorum.",
-        ),
-    ];
-    for (state, expected) in cases {
-        assert_eq!(headline(&state(), 100), expected);
-    }
+    let says = |app: &App, expected: &str| assert_eq!(headline(app, 100), expected);
+    says(
+        &fixture::healthy(),
+        "healthy: All keys have 3 copies. Any one node may fail.",
+    );
+    says(
+        &fixture::one_dead(),
+        "degraded: node-3 is dead. All keys have only 2 copies.",
+    );
+    says(
+        &fixture::five_one_dead(),
+        "degraded: node-3 is dead. 59% of keys have only 2 copies.",
+    );
+    says(
+        &fixture::two_dead(),
+        "unavailable: node-2 and node-3 are dead. No key has a quorum.",
+    );
+    let mut nine = shapes::cluster(9, 3, 3, "node");
+    says(
+        &nine,
+        "healthy: All keys have 3 copies. Any one node, or one whole zone, may fail.",
+    );
+    shapes::kill(&mut nine, &[0, 1]);
+    says(
+        &nine,
+        "partly down: node-1 and node-2 are dead. 11% of keys cannot be read or written.",
+    );
+    let mut five = shapes::cluster(5, 1, 5, "node");
+    shapes::kill(&mut five, &[0]);
+    says(
+        &five,
+        "degraded: node-1 is dead. All keys have only 4 copies.",
+    );
+    assert_eq!(View::new(&five).ring.may_fail(), "any one other node");
+    says(
+        &shapes::cluster(2, 1, 1, "node"),
+        "healthy: All keys have 1 copy. No node may fail.",
+    );
 }
 
 #[test]
