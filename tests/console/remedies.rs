@@ -139,7 +139,7 @@ async fn with_two_of_three_nodes_dead_only_their_start_is_proposed() {
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "the only finding", |s| {
         let start = |node: &str| s.contains(&format!("ringd --node-id={node} "));
-        s.contains("No quorum for 256 of 256")
+        s.contains("No quorum: no key")
             && s.contains("1 finding")
             && start("node-2")
             && start("node-3")

@@ -1,5 +1,6 @@
 //! What every screen draws from, beside its own state: the context, and values derived from it once per frame.
 
+mod names;
 pub mod ring_view;
 pub mod standing;
 pub mod work;
@@ -26,7 +27,7 @@ use crate::tui::{
         rows::{self, MemberRow, RingRole},
     },
     theme::{Mark, NodeColor, Theme, Tone},
-    widget::Freshness,
+    widget::{self, Freshness},
 };
 use ring_view::RingView;
 use standing::Standing;
@@ -146,6 +147,19 @@ impl<'a> View<'a> {
             _ => self.theme.node(self.color(id)).bold(),
         };
         Span::styled(id.to_string(), style)
+    }
+
+    /// In at most `width` cells. A long name loses what it shares with all others first, and then its start.
+    pub fn name_in(&self, id: &NodeId, width: usize) -> Span<'static> {
+        if id.as_str().len() <= width {
+            return self.name(id);
+        }
+        self.name(id)
+            .content(widget::name_end(&self.short_name(id), width))
+    }
+
+    pub fn short_name(&self, id: &NodeId) -> String {
+        self.ring.shared_parts.shorten(id.as_str())
     }
 
     /// Symbol, word and colour of a node's state.

@@ -53,20 +53,25 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
     fix.extend(case.start_advice("", missing.iter().copied()));
     let members = || missing.iter().filter_map(|id| case.cluster.member(id));
     fix.extend(case.way_out(missing.iter().copied()));
-    let (which, others) = match counts.quorum {
-        0 => ("any partition", ""),
-        _ => ("these partitions", " The other partitions work."),
+    let (lost, total) = (counts.unavailable, counts.total);
+    let (title, others) = match counts.quorum {
+        0 => ("No quorum: no key can be read or written".to_owned(), ""),
+        _ => (
+            format!(
+                "No quorum for {} of keys",
+                format::share(lost.into(), total.into())
+            ),
+            " The other keys work.",
+        ),
     };
     let writes = if case.blocked_recoveries().is_empty() {
         " No acknowledged write is lost."
     } else {
         ""
     };
-    let [lost, total] = [counts.unavailable, counts.total].map(|n| format::count(n.into()));
-    let title = format!("No quorum for {lost} of {total} partitions");
     let finding = Finding::error(Code::QuorumLost, title)
         .explain(format!(
-            "Reads and writes of keys in {which} are refused (503 QUORUM_NOT_MET) until enough \
+            "Requests to {lost} of {total} partitions are refused (503 QUORUM_NOT_MET) until enough \
              replicas answer again.{others}{writes}"
         ))
         .evidence(missing.iter().map(|id| describe_missing(case, id)))

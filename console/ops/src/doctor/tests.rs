@@ -109,7 +109,8 @@ fn lost_quorum_comes_first() {
     let found = findings(&fixture::two_dead());
     let codes: Vec<_> = found.iter().map(|f| f.code).collect();
     assert_eq!(codes, [Code::QuorumLost], "one cause is one finding");
-    assert_eq!(found[0].title, "No quorum for 256 of 256 partitions");
+    assert_eq!(found[0].title, "No quorum: no key can be read or written");
+    assert!(found[0].explanation.contains("256 of 256 partitions"));
     let seen = &found[0].evidence;
     assert!(
         seen[0].starts_with("node-2 is dead, for 14 s: no answer"),

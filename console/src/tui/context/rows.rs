@@ -173,9 +173,10 @@ impl MemberRow {
         match (self.status, self.lifecycle) {
             _ if self.trouble.is_some() => 4,
             (Some(MemberStatus::Alive), Some(Lifecycle::Serving)) => u8::from(self.read_only),
+            (Some(MemberStatus::Alive), Some(Lifecycle::Standby))
+            | (Some(MemberStatus::Stopped), _) => 3,
             (Some(MemberStatus::Alive), _) => 1,
             (Some(MemberStatus::Left) | None, _) => 2,
-            (Some(MemberStatus::Stopped), _) => 3,
             (Some(MemberStatus::Suspected), _) => 4,
             (Some(MemberStatus::Dead), _) => 5,
         }
@@ -239,6 +240,7 @@ pub fn ring_members(cluster: &Cluster) -> Vec<MemberRow> {
 fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
     let members = cluster.members.as_ref().map(|k| &k.value);
     let info = members.and_then(|m| m.cluster_members.get(&id));
+    let state = cluster.state_of(&id);
     let ring = cluster.ring.as_ref().map(|k| &k.value);
     let place = ring.and_then(|r| r.nodes.iter().find(|n| n.id == id));
     let node = cluster.nodes.get(&id);
@@ -266,9 +268,11 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
     MemberRow {
         address: address.cloned().unwrap_or_default(),
         zone: zone.cloned().unwrap_or_default(),
-        status: info.map(|i| i.status),
+        status: state.map(|(status, _)| status),
         since: info.and_then(state_since),
-        lifecycle: info.map(|i| i.lifecycle).or(own.map(|s| s.node.lifecycle)),
+        lifecycle: state
+            .map(|(_, lifecycle)| lifecycle)
+            .or(own.map(|s| s.node.lifecycle)),
         owns_percent: place.map(|p| p.owns_percent),
         load: info.filter(|_| reachable).map(|i| i.load),
         last_load: info.map(|i| i.load),

@@ -27,6 +27,7 @@ const MOMENT: &[KeyHint] = &[
 
 /// About the most that a graph shows.
 const SPAN_MAX_S: u64 = 600;
+const SPAN_MIN_S: u64 = 20;
 /// The figure of a graph is the mean of so many seconds.
 const FIGURE_S: u64 = 3;
 /// The least top of a scale of requests per second.
@@ -90,11 +91,9 @@ impl Window {
             .div_ceil(columns)
             .min((SPAN_MAX_S + columns / 2) / columns)
             .max(1);
-        let span_s = if 2 * known <= columns {
-            columns / 2
-        } else {
-            step * columns
-        };
+        // while there are few seconds, each has several columns
+        let stretch = (columns / known.max(SPAN_MIN_S)).max(1);
+        let span_s = step * columns / stretch;
         let ending_at = |last_s: u64| ((last_s / step + 1) * step).saturating_sub(span_s);
         let from_s = match cursor_s {
             Some(cursor_s) if cursor_s < ending_at(now_s) => ending_at(cursor_s + span_s / 2),
@@ -240,7 +239,7 @@ mod tests {
         let span = |known: u64| Window::new(10_000 - known, 9_999, None, 100).span_s;
         assert_eq!(
             [1, 50, 51, 100, 101, 600, 3_600].map(span),
-            [50, 50, 100, 100, 200, 600, 600]
+            [20, 50, 100, 100, 200, 600, 600]
         );
     }
 

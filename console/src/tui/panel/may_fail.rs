@@ -45,10 +45,21 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     if groups.is_empty() {
         groups.push((None, &ring.members));
     }
-    let is_airy = usize::from(rows.left()) >= groups.len() + 3;
+    let width = usize::from(inside.text.width);
+    let lines = |has_names| -> Vec<(Line, &str)> {
+        groups
+            .iter()
+            .flat_map(|(zone, members)| group(view, *zone, members, has_names, width))
+            .collect()
+    };
+    let room = usize::from(rows.left());
+    let lines = Some(lines(true))
+        .filter(|named| named.len() < room)
+        .unwrap_or_else(|| lines(false));
+    let is_airy = room >= lines.len() + 3;
     rows.skip(is_airy.into());
-    for (zone, members) in groups {
-        draw_group(view, buf, rows.take(1), zone, members);
+    for (line, what) in lines {
+        widget::draw_ends(buf, rows.take(1), line, &Line::styled(what, theme.quiet()));
     }
     rows.skip(is_airy.into());
     rows.line(
@@ -60,42 +71,64 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     );
 }
 
-/// With the names if they fit, or else a glyph for each node.
-fn draw_group(view: &View, buf: &mut Buffer, row: Rect, zone: Option<&Zone>, members: &[Member]) {
+/// The rows of a zone, with names or a glyph for each node; and at the end of the first, how many of them may fail.
+fn group(
+    view: &View,
+    zone: Option<&Zone>,
+    members: &[Member],
+    has_names: bool,
+    width: usize,
+) -> Vec<(Line<'static>, &'static str)> {
     let theme = &view.theme;
-    let label = zone.map(|zone| {
-        let text = format::left(&format!("zone {} ", zone.name), LABEL_WIDTH);
-        Span::styled(text, theme.node(view.color(&members[0].id)).bold())
-    });
-    let safe = members.iter().filter(|member| member.may_stop()).count();
     let what = match zone {
-        _ if safe == 0 => "none of them",
+        None => "",
+        Some(_) if !members.iter().any(Member::may_stop) => "none of them",
         Some(zone) if zone.lost.partitions() == 0 => "one of them, or all",
-        _ => "one of them",
+        Some(_) => "one of them",
     };
-    let line = |has_names: bool| -> Line {
-        let each = members.iter().flat_map(|member| {
-            let (glyph, tone) = match (member.is_up, member.may_stop()) {
-                (false, _) => (theme.glyphs.bad, Tone::Bad),
-                (true, false) => (theme.glyphs.warn, Tone::Warn),
-                (true, true) => (theme.glyphs.done, Tone::Good),
-            };
-            let name = if has_names {
-                format!(" {}   ", member.id)
-            } else {
-                " ".to_owned()
-            };
-            [Span::styled(glyph, theme.style(tone)), Span::raw(name)]
-        });
-        label.clone().into_iter().chain(each).collect()
+    let label = zone.map_or(String::new(), |zone| {
+        format::left(&format!("zone {} ", zone.name), LABEL_WIDTH)
+    });
+    let names = view
+        .ring
+        .members
+        .iter()
+        .map(|member| format::width(&view.short_name(&member.id)) + 3);
+    let name_width = names.max().filter(|_| has_names).unwrap_or(0);
+    let per_row =
+        (width.saturating_sub(format::width(&label) + what.len() + 1) / (name_width + 2)).max(1);
+    let node = |member: &Member| {
+        let (glyph, tone) = match (member.is_up, member.may_stop()) {
+            (false, _) => (theme.glyphs.bad, Tone::Bad),
+            (true, false) => (theme.glyphs.warn, Tone::Warn),
+            (true, true) => (theme.glyphs.done, Tone::Good),
+        };
+        let name = if has_names {
+            format::left(&view.short_name(&member.id), name_width)
+        } else {
+            String::new()
+        };
+        [
+            Span::styled(format!("{glyph} "), theme.style(tone)),
+            Span::raw(name),
+        ]
     };
-    let named = Some(line(true)).filter(|line| line.width() + what.len() < usize::from(row.width));
-    widget::draw_ends(
-        buf,
-        row,
-        named.unwrap_or_else(|| line(false)),
-        &Line::styled(what, theme.quiet()),
-    );
+    let row = |(index, row): (usize, &[Member])| {
+        let (label, what) = if index == 0 {
+            (label.clone(), what)
+        } else {
+            (" ".repeat(format::width(&label)), "")
+        };
+        let label = Span::styled(label, theme.node(view.color(&members[0].id)).bold());
+        (
+            [label]
+                .into_iter()
+                .chain(row.iter().flat_map(node))
+                .collect(),
+            what,
+        )
+    };
+    members.chunks(per_row).enumerate().map(row).collect()
 }
 
 /// What the next failure that is not safe would cost.

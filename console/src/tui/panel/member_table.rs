@@ -35,7 +35,8 @@ pub const KEYS: &[KeyHint] = &[
 
 /// It does not follow the texts, so an incident moves no column.
 const STATE_WIDTH: usize = 12;
-const NAME_MAX: usize = 24;
+/// A name may take a third of the width, and at least this.
+const NAME_MIN: usize = 10;
 const SPARK_WIDTH: usize = 9;
 /// Seconds for each step of a sparkline.
 const SPARK_STEP_S: u64 = 5;
@@ -196,9 +197,7 @@ impl MemberTable {
         let columns: Vec<Column> = shown()
             .map(|which| column(view, which, area.width))
             .collect();
-        let name_max = usize::from(inside.full.width)
-            .saturating_sub(STATE_WIDTH + 5)
-            .min(NAME_MAX);
+        let name_max = usize::from(inside.full.width / 3).max(NAME_MIN);
         let sparks = sparks(view, &self.rows);
         let row = |(row, spark): (&MemberRow, Cell)| {
             shown()
@@ -291,11 +290,7 @@ fn cell(view: &View, row: &MemberRow, column: MemberColumn, name_max: usize) -> 
     };
     let figures = row.current();
     match column {
-        MemberColumn::Node => Cell(
-            view.name(&row.id)
-                .content(widget::name_end(row.id.as_str(), name_max))
-                .into(),
-        ),
+        MemberColumn::Node => Cell(view.name_in(&row.id, name_max).into()),
         MemberColumn::State => Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
         MemberColumn::Zone => Cell::from(format::printable(&row.zone)),
         MemberColumn::Address => quiet(&row.address),

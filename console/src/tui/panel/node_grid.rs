@@ -83,7 +83,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, selected: Option<&NodeId>
     for member in named.iter().take(room) {
         let row = rows.take(1);
         let name = format::left(
-            &widget::name_end(member.id.as_str(), name_width),
+            &view.name_in(&member.id, name_width).content,
             name_width + 2,
         );
         let mut line = Line::from(view.name(&member.id).content(name));

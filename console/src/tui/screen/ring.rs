@@ -15,7 +15,7 @@ use super::interface::{
 use crate::tui::{
     context::{PromptKind, rows::ring_members},
     panel::{
-        Panel, finding, keys,
+        Panel, events, finding, keys,
         ring::{self, Selection},
     },
     widget::{Rows, above, beside},
@@ -28,8 +28,10 @@ const HINTS: Footer = &[
 ];
 
 /// Rows of the finding and of the legend.
-const FINDING_HEIGHT: u16 = 11;
-const LEGEND_HEIGHT: u16 = 9;
+const FINDING_HEIGHT: u16 = 12;
+const LEGEND_HEIGHT: u16 = 8;
+/// The events get what is left, from so many rows.
+const EVENTS_MIN: u16 = 6;
 /// Rows that the other panels leave for the nodes.
 const NODES_MIN: u16 = 7;
 
@@ -168,16 +170,13 @@ impl Ring {
         let marked = self
             .marked()
             .map_or(0, |partition| replicas::height(view, partition));
-        let last = match (view.problems().next(), transition(view.cluster)) {
-            (Some(_), _) => FINDING_HEIGHT,
-            (None, Some(_)) => change::HEIGHT,
-            (None, None)
-                if marked == 0
-                    && nodes::height(view, area.width) + LEGEND_HEIGHT <= area.height =>
-            {
-                LEGEND_HEIGHT
-            }
-            (None, None) => 0,
+        // the legend is not worth a row of the nodes
+        let is_legend = view.problems().next().is_none() && transition(view.cluster).is_none();
+        let is_spare = marked + nodes::height(view, area.width) + LEGEND_HEIGHT <= area.height;
+        let last = if is_legend && !is_spare {
+            0
+        } else {
+            last_height(view)
         };
         let kept = nodes::height(view, area.width).min(NODES_MIN);
         let leaves_enough = |taken: &u16| taken + kept <= area.height;
@@ -193,7 +192,7 @@ impl Ring {
         }
     }
 
-    /// The marked partition, and below it what to do, the running change or the legend.
+    /// The marked partition, and below it what to do, the running change or the legend; then the events.
     fn draw_details(&self, view: &View, buf: &mut Buffer, area: Rect) {
         let mut rows = Rows::new(area);
         if let Some(partition) = self.marked() {
@@ -205,11 +204,15 @@ impl Ring {
                 self.located.as_ref(),
             );
         }
+        let wanted = last_height(view);
+        let has_events = rows.left() >= wanted + EVENTS_MIN;
+        let place = rows.take(if has_events { wanted } else { rows.left() });
         match (view.problems().next(), transition(view.cluster)) {
-            (Some(problem), _) => finding::draw(view, buf, rows.rest(), problem),
-            (None, Some(transition)) => change::draw(view, buf, rows.rest(), transition),
-            (None, None) => draw_legend(view, buf, rows.rest()),
+            (Some(problem), _) => finding::draw(view, buf, place, problem),
+            (None, Some(transition)) => change::draw(view, buf, place, transition),
+            (None, None) => draw_legend(view, buf, place),
         }
+        events::draw(view, buf, rows.rest());
     }
 
     pub fn locate(&mut self, ctx: &Context, text: &str) -> Result<(), String> {
@@ -251,6 +254,14 @@ fn highlight(ctx: &mut Context, to: impl Fn(Option<usize>, usize) -> usize) {
         .position(|r| Some(&r.id) == ctx.highlight.as_ref());
     let next = rows.get(to(here, rows.len()));
     ctx.highlight = next.map(|row| row.id.clone());
+}
+
+fn last_height(view: &View) -> u16 {
+    match (view.problems().next(), transition(view.cluster)) {
+        (Some(_), _) => FINDING_HEIGHT,
+        (None, Some(_)) => change::HEIGHT,
+        (None, None) => LEGEND_HEIGHT,
+    }
 }
 
 fn draw_legend(view: &View, buf: &mut Buffer, area: Rect) {

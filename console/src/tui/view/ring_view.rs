@@ -15,6 +15,7 @@ use ringmaster_shared::{
     topology::Table,
 };
 
+use super::names::SharedParts;
 use crate::tui::{
     memo::Memo,
     theme::{Theme, Tone},
@@ -109,6 +110,7 @@ pub struct RingView {
     pub parts: Vec<Part>,
     /// Partitions that can be read, but not written.
     pub read_only: usize,
+    pub(super) shared_parts: SharedParts,
 }
 
 thread_local!(static LAST: Memo<Option<Fingerprint>, RingView> = const { Memo::new() });
@@ -128,7 +130,12 @@ impl RingView {
             .transition
             .as_ref()
             .map_or(&topology.table, |t| &t.target);
+        let names: Vec<&str> = sorted
+            .iter()
+            .map(|(_, member)| member.id.as_str())
+            .collect();
         let mut ring = Self {
+            shared_parts: SharedParts::of(&names),
             read_only: reach.read_only_partitions().into(),
             ..Self::default()
         };
@@ -297,6 +304,12 @@ impl RingView {
         let is_whole = up == self.members.len();
         let zones_may =
             self.has_zones() && self.zones.iter().all(|zone| zone.lost.partitions() == 0);
+        let is_the_safe_part = |zone: &&Zone| {
+            let up = self.members[zone.members.clone()]
+                .iter()
+                .filter(|member| member.is_up);
+            up.map(|member| &member.id).eq(safe.iter().copied())
+        };
         match safe.len() {
             0 if is_whole => "no node".to_owned(),
             0 => "no other node".to_owned(),
@@ -304,7 +317,15 @@ impl RingView {
             all if all == up && zones_may => "any one node, or one whole zone".to_owned(),
             all if all == up => "any one node".to_owned(),
             1..=2 => format!("only {}", format::names(&safe)),
-            some => format!("one of {some} nodes"),
+            some => match self
+                .zones
+                .iter()
+                .find(is_the_safe_part)
+                .filter(|_| self.has_zones())
+            {
+                Some(zone) => format!("only nodes of zone {}", zone.name),
+                None => format!("one of {some} nodes"),
+            },
         }
     }
 }

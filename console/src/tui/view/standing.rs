@@ -11,9 +11,6 @@ use crate::tui::{
     theme::{Theme, Tone},
 };
 
-/// More nodes in one state are counted, not named.
-const NAMES_MAX: usize = 2;
-
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Level {
     Healthy,
@@ -101,9 +98,9 @@ impl Level {
 pub struct Standing {
     pub level: Level,
     /// What is the matter, without a full stop, in ever shorter words; empty if all is well.
-    pub causes: Vec<String>,
-    /// What that means for the keys, as a sentence.
-    pub effect: String,
+    causes: Vec<String>,
+    /// What that means for the keys, as a sentence, and in fewer words.
+    effects: [String; 2],
 }
 
 impl Standing {
@@ -121,33 +118,36 @@ impl Standing {
             }],
             _ => causes(view, level),
         };
+        let effect = effect(view, level);
+        let brief = brief_effect(view, level).unwrap_or(effect.clone());
         Self {
             level,
             causes,
-            effect: effect(view, level),
+            effects: [effect, brief],
         }
     }
 
-    /// In at most `room` cells. The cause is shortened first, so that the share of the keys stays.
+    /// In at most `room` cells. Names go before the share of the keys does.
     pub fn sentence(&self, room: usize) -> String {
-        let whole = |cause: &String| format!("{cause}. {}", self.effect).trim_end().to_owned();
-        let fitting = self
+        let [effect, brief] = &self.effects;
+        let both = self
             .causes
             .iter()
-            .map(whole)
-            .find(|text| format::width(text) <= room);
-        let text = match (fitting, self.causes.last()) {
-            (Some(text), _) => text,
-            (None, None) => self.effect.clone(),
-            (None, Some(cause)) => match room.saturating_sub(format::width(&self.effect) + 1) {
-                left @ 12.. if self.level.tone() == Tone::Bad => {
-                    format!("{} {}", format::truncate(cause, left, "…"), self.effect)
-                }
-                _ if self.level.tone() == Tone::Bad => self.effect.clone(),
-                _ => format!("{cause}."),
-            },
+            .flat_map(|cause| [effect, brief].map(|effect| format!("{cause}. {effect}")));
+        let alone = match self.causes.last() {
+            None => vec![effect.clone(), brief.clone()],
+            Some(_) if self.level.tone() == Tone::Bad && !brief.is_empty() => vec![brief.clone()],
+            Some(cause) => vec![format!("{cause}.")],
         };
-        format::truncate(&text, room, "…")
+        let all: Vec<String> = both
+            .chain(alone)
+            .map(|text| text.trim_end().to_owned())
+            .collect();
+        let fitting = all
+            .iter()
+            .find(|text| format::width(text) <= room)
+            .or(all.last());
+        format::truncate(fitting.map_or("", String::as_str), room, "…")
     }
 }
 
@@ -194,24 +194,51 @@ fn unwell(view: &View) -> Vec<String> {
             None => groups.push((word, vec![id])),
         }
     }
-    let text = |names_max: usize| {
-        let each = groups.iter().map(|(word, ids)| match ids.len() {
-            1 => format!("{} is {word}", ids[0]),
-            few if few <= names_max => format!("{} are {word}", format::names(ids)),
-            many => format!("{many} nodes are {word}"),
+    let text = |name: &dyn Fn(&NodeId) -> String, names_max: usize| {
+        let each = groups.iter().map(|(word, ids)| match ids.as_slice() {
+            [one] if names_max > 0 => format!("{} is {word}", name(one)),
+            [one, other] if names_max > 1 => {
+                format!("{} and {} are {word}", name(one), name(other))
+            }
+            _ => format!(
+                "{} {word}",
+                format::plural_of(ids.len(), "node is", "nodes are")
+            ),
         });
         each.collect::<Vec<_>>().join(", ")
     };
-    let all: usize = groups.iter().map(|(_, ids)| ids.len()).sum();
-    match groups.len() {
-        0 => Vec::new(),
-        1 => vec![text(NAMES_MAX), text(1)],
-        _ => vec![
-            text(NAMES_MAX),
-            text(1),
-            format!("{all} nodes are in trouble"),
-        ],
+    let short = |id: &NodeId| view.short_name(id);
+    let mut texts = vec![
+        text(&NodeId::to_string, 2),
+        text(&short, 2),
+        text(&short, 1),
+        text(&short, 0),
+    ];
+    if groups.len() > 1 {
+        let all: usize = groups.iter().map(|(_, ids)| ids.len()).sum();
+        texts.push(format!("{all} nodes are in trouble"));
     }
+    texts.retain(|text| !text.is_empty());
+    texts
+}
+
+fn brief_effect(view: &View, level: Level) -> Option<String> {
+    let ring = &view.ring;
+    Some(match (level, ring.worst()) {
+        (Level::PartlyDown, _) => format!(
+            "{} of keys are down.",
+            ring.share(ring.count(Copies::NoQuorum))
+        ),
+        (Level::NoWrites, _) => format!("{} of keys take no writes.", ring.share(ring.read_only)),
+        (Level::Degraded, Copies::Short) => format!(
+            "{} have {}.",
+            ring.share(ring.count(Copies::Short)),
+            ring.label(Copies::Short)
+        ),
+        (Level::Settling | Level::NeedsAttention, _) => "All keys work.".to_owned(),
+        (Level::Healthy, _) => format!("All keys have {}.", ring.label(Copies::All)),
+        _ => return None,
+    })
 }
 
 fn effect(view: &View, level: Level) -> String {

@@ -197,7 +197,7 @@ impl<'a> Arcs<'a> {
             let mark = view.mark(row);
             let plain = Name {
                 owner: Some(member),
-                ..name(member..member + 1, row.id.to_string(), theme.faint())
+                ..name(member..member + 1, view.short_name(&row.id), theme.faint())
             };
             let is_chosen = self.kept.as_ref().is_some_and(|kept| {
                 kept.first() == Some(&member)

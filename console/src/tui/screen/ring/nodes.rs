@@ -23,6 +23,7 @@ use crate::tui::{
 pub const NAME: &str = "members";
 
 const STATE_WIDTH: usize = 12;
+const NAME_MAX: usize = 14;
 const BAR_MIN: usize = 5;
 
 fn is_grid(view: &View) -> bool {
@@ -102,7 +103,7 @@ fn draw_bars(
     let digits = most.to_string().len();
     let name_width = members
         .iter()
-        .map(|(row, _)| format::width(row.id.as_str()))
+        .map(|(row, _)| format::width(&view.short_name(&row.id)))
         .max()
         .unwrap_or(0);
     let name_width = name_width.min(usize::from(area.width) / 3 + 2);
@@ -132,7 +133,7 @@ fn draw_bars(
                 Span::styled(format!(" {now:>digits$} "), theme.bold()),
             ]
         });
-        let name = format::left(&widget::name_end(row.id.as_str(), name_width), name_width);
+        let name = format::left(&view.name_in(&row.id, name_width).content, name_width);
         let [glyph, _] = view.state(row, 0);
         let mut left = Line::from(vec![
             Span::raw(" "),
@@ -177,14 +178,12 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
         .at_most(12),
         Column::right("PARTITIONS", 10, 1),
     ];
-    let name_max = usize::from(area.width).saturating_sub(STATE_WIDTH + 5);
+    let name_max = usize::from(area.width)
+        .saturating_sub(STATE_WIDTH + 5)
+        .min(NAME_MAX);
     let cells = |(row, member): &(&MemberRow, &Member)| {
         vec![
-            Cell(
-                view.name(&row.id)
-                    .content(widget::name_end(row.id.as_str(), name_max))
-                    .into(),
-            ),
+            Cell(view.name_in(&row.id, name_max).into()),
             Cell(view.state(row, STATE_WIDTH).into_iter().collect()),
             Cell::from(format::printable(&row.zone)),
             Cell::from(member.partitions.to_string()),

@@ -70,7 +70,7 @@ pub fn draw(
             .map(|index| &ring.members[*index].id)
     };
     let name_width = members()
-        .map(|id| format::width(id.as_str()))
+        .map(|id| format::width(&view.short_name(id)))
         .max()
         .unwrap_or(0)
         .min(width * 2 / 5);
@@ -80,7 +80,7 @@ pub fn draw(
         } else {
             "new     ".to_owned()
         };
-        let name = format::left(&widget::name_end(id.as_str(), name_width), name_width + 2);
+        let name = format::left(&view.name_in(id, name_width).content, name_width + 2);
         let mut line: Line = is_wide
             .then(|| Span::styled(label, theme.quiet()))
             .into_iter()

@@ -59,6 +59,12 @@ fn a_short_headline_keeps_the_effect_on_the_keys() {
         "unavailable: 2 nodes are dead. No key has a quorum."
     );
     assert_eq!(headline(&app, 24), "unavailable: No key has a quorum.");
+    let mut long = shapes::cluster(6, 3, 3, "ringd-production-storage");
+    shapes::kill(&mut long, &[0, 1]);
+    assert_eq!(
+        headline(&long, 60),
+        "partly down: …storage-1 and …storage-2 are dead. 25% of keys are down."
+    );
     for (name, app) in fixture::all() {
         let standing = View::new(&app).standing;
         for room in 0..100 {
