@@ -48,6 +48,8 @@ pub struct Settings {
     /// `--read-only`, which holds for every cluster.
     always_read_only: bool,
     color: ColorChoice,
+    /// The colours that the terminal has.
+    tier: ColorTier,
     theme: ThemeChoice,
 }
 
@@ -64,40 +66,44 @@ impl Settings {
                 ..NamedCluster::default()
             });
         }
-        let settings = Self {
+        let tier = common.color.resolve(lookup);
+        let mut settings = Self {
             endpoints: common.endpoints.clone(),
             access: common.access.clone(),
             read_only: common.refuses_changes(),
             display: Display {
-                tier: common.color.resolve(lookup),
+                tier,
                 ascii: common.ascii || !uses_utf8(lookup),
                 background: Background::default(),
             },
             mouse: !common.no_mouse,
             color: common.color,
+            tier,
             theme: common.theme,
             warnings,
             clusters,
             name: None,
             always_read_only: common.read_only,
         };
+        settings.set_background(Background::of(common.theme, lookup("COLORFGBG").as_deref()));
         let chosen = common.cluster.as_deref();
         chosen
             .and_then(|name| settings.of(name))
             .unwrap_or(settings)
     }
 
-    /// Chooses the palette for the terminal's background. If that stays unknown, only the terminal's own
-    /// sixteen colours are sure to be readable.
-    pub fn adapt_to_terminal(&mut self) {
-        if self.display.tier <= ColorTier::Ansi16 {
-            return;
-        }
-        match Background::find(self.theme) {
-            Some(background) => self.display.background = background,
-            None if self.color == ColorChoice::Auto => self.display.tier = ColorTier::Ansi16,
-            None => {}
-        }
+    /// Whether the dashboard asks the terminal for its background.
+    pub fn asks_for_background(&self) -> bool {
+        self.theme == ThemeChoice::Auto && self.tier > ColorTier::Ansi16
+    }
+
+    /// Chooses the palette. On an unknown background, only the terminal's own sixteen colours are sure to be readable.
+    pub fn set_background(&mut self, background: Option<Background>) {
+        self.display.background = background.unwrap_or_default();
+        self.display.tier = match (background, self.color) {
+            (None, ColorChoice::Auto) => self.tier.min(ColorTier::Ansi16),
+            _ => self.tier,
+        };
     }
 
     /// The settings for another named cluster.

@@ -190,3 +190,27 @@ fn colours_are_recognised() {
     let raw = "\x1b[1mbold\x1b[38;5;2mgreen\x1b[39;49m\x1b[?25h\x1b[31m\x1b[0m\x1b[7m";
     assert_eq!(colours(raw.as_bytes()), ["38;5;2", "31"]);
 }
+
+#[tokio::test]
+async fn the_palette_follows_the_background_that_the_terminal_reports_late() {
+    let cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    let arguments = flags(&all);
+    let program = &binaries().ringmaster;
+    let environment = [("COLORTERM", "truecolor")];
+    let mut console = Terminal::spawn_with(program, &arguments, &environment, ROWS, COLUMNS);
+    let has_written =
+        |console: &Terminal, text: &str| String::from_utf8_lossy(&console.raw()).contains(text);
+    console.press("?");
+    console.wait_for("the help, without an answer", GENEROUS, |s| {
+        s.contains("Everywhere")
+    });
+    assert!(has_written(&console, "\x1b]11;?") && !has_written(&console, "38;2;"));
+    console.press("\x1b]11;rgb:ffff/ffff/ffff\x1b\\1");
+    console.wait_for("the overview", GENEROUS, |s| is_well(s, 1));
+    assert!(
+        has_written(&console, "38;2;47;86;196"),
+        "the focus colour of a light terminal"
+    );
+    quits(&mut console);
+}

@@ -1,12 +1,5 @@
 //! Whether the terminal is dark or light.
 
-use std::{env, time::Duration};
-
-use terminal_colorsaurus::{QueryOptions, background_color};
-
-/// Only a terminal that answers no query at all makes the start wait this long. A later answer would arrive as keys.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(800);
-
 /// The value of `--theme`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum ThemeChoice {
@@ -35,20 +28,13 @@ impl Background {
         299 * red + 587 * green + 114 * blue > 128_000
     }
 
-    /// The operator's choice, else the answer of the terminal (OSC 11), else `COLORFGBG`.
-    pub fn find(choice: ThemeChoice) -> Option<Self> {
+    /// The operator's choice, or else what the variable `COLORFGBG` says.
+    pub fn of(choice: ThemeChoice, variable: Option<&str>) -> Option<Self> {
         match choice {
             ThemeChoice::Dark => Some(Self::DARK),
             ThemeChoice::Light => Some(Self::LIGHT),
-            ThemeChoice::Auto => Self::ask().or_else(|| Self::parse(&env::var("COLORFGBG").ok()?)),
+            ThemeChoice::Auto => Self::parse(variable?),
         }
-    }
-
-    fn ask() -> Option<Self> {
-        let mut options = QueryOptions::default();
-        options.timeout = ANSWER_TIMEOUT;
-        let (red, green, blue) = background_color(options).ok()?.scale_to_8bit();
-        Some(Self([red, green, blue]))
     }
 
     /// `COLORFGBG` ends with the number of the background among the sixteen colours.

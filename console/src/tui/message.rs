@@ -32,6 +32,8 @@ pub enum Msg {
     Paste(String),
     /// New columns and rows of the terminal.
     Size(u16, u16),
+    /// The terminal has reported its background.
+    Display(crate::config::Display),
     /// Sent once a second.
     Second,
     Link(Box<LinkView>),

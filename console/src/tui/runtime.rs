@@ -4,7 +4,7 @@
 //! most four times a second for what the nodes report.
 
 use std::{
-    io::{self, IsTerminal},
+    io,
     process::ExitCode,
     time::{Duration, Instant},
 };
@@ -65,7 +65,7 @@ const COMPARE_EVERY: Duration = Duration::from_secs(1);
 const PROGRESS_QUEUE: usize = 16;
 
 /// Runs the dashboard until the operator quits.
-pub async fn run(mut settings: Settings) -> ExitCode {
+pub async fn run(settings: Settings) -> ExitCode {
     let client = match connect::client(&settings.endpoints, &settings.access) {
         Ok(client) => client,
         Err(error) => {
@@ -73,10 +73,8 @@ pub async fn run(mut settings: Settings) -> ExitCode {
             return exit::USAGE.into();
         }
     };
-    if io::stdout().is_terminal() {
-        settings.adapt_to_terminal();
-    }
-    let mut screen = match Screen::enter(settings.mouse) {
+
+    let mut screen = match Screen::enter(&settings) {
         Ok(screen) => screen,
         Err(error) => {
             report!(
@@ -235,7 +233,10 @@ impl Loop {
         screen: &mut Screen,
     ) -> anyhow::Result<Step> {
         match event {
-            Some(Ok(event)) => input(event).map_or(Ok(None), |msg| self.take(msg, screen)),
+            Some(Ok(event)) => {
+                let msg = screen.input(event, &mut self.settings);
+                msg.map_or(Ok(None), |msg| self.take(msg, screen))
+            }
             // The terminal is gone.
             Some(Err(_)) | None => Ok(Some(exit::FAILED)),
         }
@@ -372,17 +373,6 @@ impl Loop {
                 }
             }
         }
-    }
-}
-
-/// What an event of the terminal means to the console, if anything.
-pub fn input(event: Event) -> Option<Msg> {
-    match event {
-        Event::Key(key) => Some(Msg::Key(key)),
-        Event::Paste(text) => Some(Msg::Paste(text)),
-        Event::Resize(columns, rows) => Some(Msg::Size(columns, rows)),
-        Event::Mouse(mouse) => Some(Msg::Mouse(mouse)),
-        Event::FocusGained | Event::FocusLost => None,
     }
 }
 

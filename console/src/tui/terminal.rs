@@ -4,6 +4,8 @@
 //! panic (before its message is printed) and a suspend. Draws use synchronized output, so that slow
 //! connections show no partial frames. A frame that equals the one before sends nothing.
 
+mod background;
+
 use std::{
     io::{self, Stdout, Write, stdout},
     mem::ManuallyDrop,
@@ -14,7 +16,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use crossterm::{
     cursor::Show,
-    event::{DisableBracketedPaste, EnableBracketedPaste},
+    event::{DisableBracketedPaste, EnableBracketedPaste, Event},
     execute, queue,
     style::{Print, ResetColor},
     terminal::{
@@ -23,6 +25,9 @@ use crossterm::{
     },
 };
 use ratatui::{Terminal, backend::CrosstermBackend, buffer::Buffer, layout::Rect};
+
+use crate::{config::Settings, tui::message::Msg};
+use background::{Answer, Input};
 
 /// Reports of buttons and the wheel. The library's own command also asks for every movement of the pointer.
 const MOUSE_ON: &str = "\x1b[?1000h\x1b[?1006h";
@@ -36,28 +41,49 @@ pub struct Screen {
     /// Never dropped: its destructor shows the cursor again, and panics if the terminal is closed.
     terminal: ManuallyDrop<Terminal<CrosstermBackend<Stdout>>>,
     mouse: bool,
+    background: Answer,
     /// What the terminal shows, and its cursor.
     shown: (Buffer, Option<(u16, u16)>),
 }
 
 impl Screen {
     /// Sets up the terminal. If a step fails, the earlier ones are undone.
-    pub fn enter(mouse: bool) -> io::Result<Self> {
+    pub fn enter(settings: &Settings) -> io::Result<Self> {
         // The theme handles NO_COLOR. The library's own handling writes resets that also clear bold
         // and reverse.
         crossterm::style::force_color_output(true);
         hook_panics();
-        let entered = take(mouse).and_then(|()| Terminal::new(CrosstermBackend::new(stdout())));
-        match entered {
-            Ok(terminal) => Ok(Self {
-                terminal: ManuallyDrop::new(terminal),
-                mouse,
-                shown: Default::default(),
-            }),
-            Err(error) => {
-                leave();
-                Err(error)
-            }
+        let (mouse, asks) = (settings.mouse, settings.asks_for_background());
+        let entered = take(mouse)
+            .and_then(|()| execute!(stdout(), Print(if asks { background::QUERY } else { "" })))
+            .and_then(|()| Terminal::new(CrosstermBackend::new(stdout())));
+        Ok(Self {
+            terminal: ManuallyDrop::new(entered.inspect_err(|_| leave())?),
+            mouse,
+            background: if asks {
+                Answer::Expected
+            } else {
+                Answer::NotExpected
+            },
+            shown: Default::default(),
+        })
+    }
+
+    /// The message for an event of the terminal. The answer about its background also changes `settings`.
+    pub fn input(&mut self, event: Event, settings: &mut Settings) -> Option<Msg> {
+        match event {
+            Event::Key(key) => match self.background.read(&key) {
+                Input::Key => Some(Msg::Key(key)),
+                Input::Part => None,
+                Input::Complete(background) => {
+                    settings.set_background(Some(background));
+                    Some(Msg::Display(settings.display))
+                }
+            },
+            Event::Paste(text) => Some(Msg::Paste(text)),
+            Event::Resize(columns, rows) => Some(Msg::Size(columns, rows)),
+            Event::Mouse(mouse) => Some(Msg::Mouse(mouse)),
+            Event::FocusGained | Event::FocusLost => None,
         }
     }
 

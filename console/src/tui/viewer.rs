@@ -1,12 +1,6 @@
 //! `ringmaster open`: the dashboard with a bundle. It has no client, so nothing here can reach a cluster.
 
-use std::{
-    fs::File,
-    io::{IsTerminal, stdout},
-    path::Path,
-    process::ExitCode,
-    time::Duration,
-};
+use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
 use crossterm::event::EventStream;
@@ -28,7 +22,7 @@ use crate::{
         context::{Context, Tone},
         frame,
         message::Effect,
-        runtime::{input, yank},
+        runtime::yank,
         terminal::Screen,
     },
 };
@@ -40,11 +34,9 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
     let bundle = block_in_place(read).with_context(|| format!("cannot open {}", path.display()));
     let shown = match bundle {
         Ok(bundle) => {
-            let mut settings = Settings::new(common, Vec::new());
-            if stdout().is_terminal() {
-                settings.adapt_to_terminal();
-            }
-            show(dashboard(&bundle, settings.display), settings.mouse).await
+            let settings = Settings::new(common, Vec::new());
+
+            show(dashboard(&bundle, settings.display), settings).await
         }
         Err(error) => Err(error),
     };
@@ -65,8 +57,8 @@ fn dashboard(bundle: &Bundle, display: Display) -> App {
     app
 }
 
-async fn show(mut app: App, mouse: bool) -> anyhow::Result<Exit> {
-    let mut screen = Screen::enter(mouse).context("the dashboard needs a terminal")?;
+async fn show(mut app: App, mut settings: Settings) -> anyhow::Result<Exit> {
+    let mut screen = Screen::enter(&settings).context("the dashboard needs a terminal")?;
     app.ctx.size = screen.size()?;
     let mut keys = EventStream::new();
     let mut signals = DashboardSignals::new()?;
@@ -86,7 +78,9 @@ async fn show(mut app: App, mouse: bool) -> anyhow::Result<Exit> {
             // the terminal is gone
             return Ok(exit::FAILED);
         };
-        let effects = input(event).map(|msg| update(&mut app, msg));
+        let effects = screen
+            .input(event, &mut settings)
+            .map(|msg| update(&mut app, msg));
         for effect in effects.into_iter().flatten() {
             match effect {
                 Effect::Quit => return Ok(exit::OK),

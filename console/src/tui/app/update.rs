@@ -57,6 +57,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Mouse(event) => mouse::handle(app, event),
         Msg::Paste(text) => input::paste(app, &text),
         Msg::Size(columns, rows) => ctx.size = (columns, rows),
+        Msg::Display(display) => ctx.display = display,
         Msg::Second => second(ctx),
         Msg::Link(view) => link(ctx, *view),
         Msg::Report(report) => {
