@@ -120,7 +120,7 @@ impl Cluster {
     }
 
     /// What the connected node has just heard from a member that it considers alive.
-    fn relayed(&self, id: &NodeId, now_ms: u64) -> Option<&NodeFigures> {
+    pub(super) fn relayed(&self, id: &NodeId, now_ms: u64) -> Option<&NodeFigures> {
         self.member(id).filter(|m| m.status.is_reachable())?;
         let known = self.relayed_figures.as_ref()?;
         let figures = known.value.members.get(id)?;

@@ -15,6 +15,8 @@ use super::{Arrival, Cluster, NodeRecord};
 const SAME_CLOCK_S: u64 = 3;
 /// The latest sample of a live node stands for so many seconds, until the next one comes.
 const HOLD_S: u64 = 2;
+/// Each report of a member has ten seconds. With rarer reports, some seconds would be missed.
+const RELAY_INTERVAL_MAX_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Metric {
@@ -108,10 +110,10 @@ impl Cluster {
             if node.is_some_and(|node| (node == id) == target.is_some()) {
                 continue;
             }
-            let is_live = self.member(id).is_some_and(|m| m.status.is_reachable());
+            let hold_s = self.hold_s(id);
             for (second, all) in (from_s..=to_s).zip(&mut seconds) {
                 let value = record
-                    .sample_at(second, is_live)
+                    .sample_at(second, hold_s)
                     .and_then(|sample| match target {
                         Some(target) => Some(record.load_details.hints.at(target, second) as f64),
                         None => metric.of(&sample),
@@ -124,6 +126,23 @@ impl Cluster {
         seconds
     }
 
+    /// For how long the latest sample of a node stands in for those that are still to come.
+    fn hold_s(&self, id: &NodeId) -> u64 {
+        let is_live = self.member(id).is_some_and(|m| m.status.is_reachable());
+        match self.relay_interval_ms(id, self.picture_ms()) {
+            Some(interval_ms) => HOLD_S + 2 * interval_ms.div_ceil(1000),
+            None if is_live => HOLD_S,
+            None => 0,
+        }
+    }
+
+    /// The time between two reports, if they bring all the node's own samples.
+    fn relay_interval_ms(&self, id: &NodeId, now_ms: u64) -> Option<u64> {
+        self.relayed(id, now_ms)?;
+        let interval_ms = self.relayed_figures.as_ref()?.interval_ms;
+        (interval_ms <= RELAY_INTERVAL_MAX_MS).then_some(interval_ms)
+    }
+
     /// Samples what gossip and the statuses say of this second. The nodes' own samples replace it later.
     pub(super) fn sample_load(&mut self, Arrival { now_ms, utc }: Arrival) {
         let now_s = u64::try_from(utc.as_second()).unwrap_or_default();
@@ -134,6 +153,7 @@ impl Cluster {
             let figures = self.current_figures(id, now_ms);
             // gossip repeats the last load of a member for the seconds until it is marked dead
             let is_gone = figures.is_none() && self.is_silent_to_viewer(id, now_ms);
+            let is_relayed = self.relay_interval_ms(id, now_ms).is_some();
             let node = self.nodes.get_mut(id);
             let Some(node) = node.filter(|_| member.status.is_reachable() && !is_gone) else {
                 continue;
@@ -145,7 +165,10 @@ impl Cluster {
                 node.load_details.hints.record(now_s, &figures.hints_owed);
             }
             node.load_history.record(now_s, sample);
-            node.load_details.seconds.record(now_s, sample);
+            // beside exact seconds, gossip's mean of ten would be a spike at the end of the graph
+            if !is_relayed {
+                node.load_details.seconds.record(now_s, sample);
+            }
         }
     }
 
@@ -171,15 +194,15 @@ impl Cluster {
 }
 
 impl NodeRecord {
-    fn sample_at(&self, second: u64, is_live: bool) -> Option<LoadSample> {
+    fn sample_at(&self, second: u64, hold_s: u64) -> Option<LoadSample> {
         let (seconds, hour) = (&self.load_details.seconds, &self.load_history);
         if let Some(sample) = seconds.at(second) {
             return Some(sample);
         }
         match seconds.latest() {
-            Some(latest) if second > latest => seconds
-                .at(latest)
-                .filter(|_| is_live && second - latest <= HOLD_S),
+            Some(latest) if second > latest => {
+                seconds.at(latest).filter(|_| second - latest <= hold_s)
+            }
             // a late timer skips a second; a longer gap may be one of this console alone
             Some(_) if second > seconds.since_s() => {
                 let skipped = seconds.at(second + 1).and(seconds.at(second - 1));
@@ -217,10 +240,16 @@ fn ahead_s(timestamp: i64, at: Arrival) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::load_history::{LoadDetails, LoadHistory, RecentLoad};
+    use ringmaster_shared::{
+        api::{figures::NodeFigures, history::Seconds},
+        load_history::{LoadDetails, LoadHistory, RecentLoad},
+    };
 
     use super::*;
-    use crate::fixture::{self, id};
+    use crate::{
+        cluster::Report,
+        fixture::{self, id},
+    };
 
     fn sample(n: u32) -> LoadSample {
         LoadSample {
@@ -267,6 +296,36 @@ mod tests {
         let series = |node| texts(&cluster.series(Some(&id(node)), Metric::Puts, 100, 108, 9));
         assert_eq!(series("node-1").concat(), "113--666-");
         assert_eq!(series("node-3").concat(), "9--------");
+    }
+
+    #[test]
+    fn the_newest_seconds_repeat_the_last_relayed_one_and_not_the_mean_of_gossip() {
+        let (mut cluster, node) = (cluster([&[]; 3]), id("node-1"));
+        let (now_ms, utc, interval_ms) = (fixture::NOW_MS, fixture::utc(), 1000);
+        let status = cluster.nodes[&node].status.as_ref().expect("answered");
+        let seconds = Some(Seconds {
+            since: fixture::before(3),
+            samples: vec![Some(sample(5)), Some(sample(2))],
+        });
+        let figures = NodeFigures {
+            seconds,
+            ..NodeFigures::of(&status.value)
+        };
+        let figures = Box::new(FiguresResponse {
+            current_node: node.clone(),
+            keys: None,
+            members: [(node.clone(), figures)].into(),
+        });
+        let report = Report::Figures {
+            figures,
+            interval_ms,
+        };
+        cluster.apply(report, Arrival { now_ms, utc });
+        cluster.sample(Arrival { now_ms, utc });
+        let last = utc.as_second().cast_unsigned();
+        let series = |node| texts(&cluster.series(Some(&node), Metric::Puts, last - 3, last, 4));
+        assert_eq!(series(node), ["5", "2", "2", "2"]);
+        assert_eq!(series(id("node-2"))[3], "790", "an older node");
     }
 
     #[test]

@@ -267,6 +267,8 @@ struct Console {
     /// Answers of nodes, and their number when each history arrived.
     reports: usize,
     reports_before_history: Vec<usize>,
+    /// The key count of each report of figures.
+    keys: Vec<Option<u64>>,
     _link: LinkHandle,
 }
 
@@ -285,6 +287,7 @@ impl Console {
             events: vec![],
             reports: 0,
             reports_before_history: vec![],
+            keys: vec![],
             _link: link,
         }
     }
@@ -316,6 +319,7 @@ impl Console {
                     Update::Report(Report::History(_)) => {
                         self.reports_before_history.push(self.reports);
                     }
+                    Update::Report(Report::Figures { figures, .. }) => self.keys.push(figures.keys),
                     Update::Report(_) => {}
                 }
             }
@@ -473,4 +477,12 @@ async fn the_history_of_a_node_follows_its_first_answer() {
     let before = console.reports_before_history.as_slice();
     let is_once = matches!(before, [reports] if *reports > 0);
     assert!(is_once, "once, after an answer: {before:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keeps_asking_the_connected_node_for_the_figures() {
+    let node = FakeNode::start(ALL).await;
+    let mut console = Console::start(std::slice::from_ref(&node.address));
+    console.until("two reports", |t| t.keys.len() == 2).await;
+    assert_eq!(console.keys, [Some(7); 2]);
 }
