@@ -88,7 +88,7 @@ async fn all_states_through_a_proxy_that_blocks_the_feed() {
     cluster.write(0, "by-poll", &json!(1), GENEROUS).await;
     console.press(":get by-poll\r");
     console.wait_for("a value", GENEROUS, |s| {
-        s.contains("by-poll") && s.contains("read from")
+        s.contains("by-poll") && s.contains("JSON · 1 B")
     });
     console.press("1");
 

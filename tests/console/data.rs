@@ -43,11 +43,15 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
             .await;
     }
     console.press("/user\r");
-    console.wait_for("the keys", GENEROUS, |s| s.contains("3 keys of user"));
-    console.press("j\r");
-    console.wait_for("a value", GENEROUS, |s| s.contains("read from"));
+    console.wait_for("the keys", GENEROUS, |s| {
+        s.contains("/user ") && s.contains(" 3 keys ")
+    });
+    console.press("j");
+    console.wait_for("the value under the cursor", GENEROUS, |s| {
+        s.contains("─ user:1 ─") && s.contains("identical")
+    });
     console.press("e");
-    console.wait_for("the value to edit", GENEROUS, |s| s.contains("user:1 = 1"));
+    console.wait_for("the value to edit", GENEROUS, |s| s.contains("Edit user:1"));
     console.press("1\r");
     console.wait_for("the confirmation", GENEROUS, |s| {
         s.contains("written, on disk at")
@@ -72,6 +76,32 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     .await;
     console.press("\r");
     console.wait_for("no value", GENEROUS, |s| s.contains("no such key"));
+    quits(&mut console);
+}
+
+#[tokio::test]
+async fn folders_are_browsed_with_counts_and_sizes() {
+    let cluster = Cluster::start(1).await;
+    for key in ["cart:1", "config%2Fprod%2Fapi", "config%2Fprod%2Fweb"] {
+        cluster.write(0, key, &json!({"of": key}), GENEROUS).await;
+    }
+    let all = endpoints(&cluster);
+    let mut console = Terminal::spawn(&binaries().ringmaster, &flags(&all), 36, 120);
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
+    let has_row = |screen: &str, row: &str| {
+        let words: Vec<&str> = screen.split_whitespace().collect();
+        words.join(" ").contains(row)
+    };
+    console.press("5");
+    console.wait_for("the first folder", GENEROUS, |s| {
+        has_row(s, "config/ 2 ") && s.contains(r#""of": "cart:1""#)
+    });
+    console.press("\tj\r");
+    console.wait_for("a subfolder", GENEROUS, |s| has_row(s, "prod/ 2 "));
+    console.press("j");
+    console.wait_for("its keys", GENEROUS, |s| {
+        has_row(s, "web 28 B") && s.contains("─ config/prod/api ─")
+    });
     quits(&mut console);
 }
 

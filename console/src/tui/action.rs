@@ -107,6 +107,7 @@ pub enum Action {
     /// Toggles the full-screen matrix of membership views.
     Matrix,
     NextNode,
+    NextPanel,
     /// Asks first.
     OnNode(NodeAction),
     GetKey,

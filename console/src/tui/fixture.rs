@@ -5,6 +5,7 @@ mod matrix;
 pub mod overlays;
 mod procedures;
 pub mod shapes;
+pub mod store;
 
 pub use matrix::{matrix, matrix_large};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};

@@ -8,7 +8,6 @@ mod tabs;
 mod waiting;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_ops::format;
 
 use crate::tui::{
     action::ScreenId,
@@ -70,8 +69,9 @@ pub fn draw_view(
         }
     }
     let mut cursor = None;
-    match &ctx.prompt {
-        Some(prompt) => cursor = draw_prompt(view, screens, prompt, buf, foot),
+    // the data screen draws the value that is edited
+    match ctx.prompt.as_ref().filter(|p| p.kind != PromptKind::Value) {
+        Some(prompt) => cursor = draw_prompt(view, prompt, buf, foot),
         None => footer::draw(view, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
@@ -94,28 +94,22 @@ pub fn draw_view(
 
 fn draw_prompt(
     view: &View,
-    screens: &Screens,
     prompt: &context::Prompt,
     buf: &mut Buffer,
     area: Rect,
 ) -> Option<(u16, u16)> {
-    let edited;
     let lead = match prompt.kind {
         PromptKind::Command => ":",
         PromptKind::Filter => "/",
         PromptKind::Locate => "key ",
-        PromptKind::Value => {
-            let key = screens.data.edit.as_ref().map_or("", |edit| &edit.key);
-            edited = format!("{} = ", format::truncate(&format::printable(key), 24, "…"));
-            &edited
-        }
+        PromptKind::Value => "",
     };
     let hint = match (&prompt.error, prompt.kind) {
         (Some(error), _) => error.as_str(),
         (None, PromptKind::Command) => "Tab complete   Enter run   Esc cancel",
-        (None, PromptKind::Value) => "Enter write   Esc cancel",
+        (None, PromptKind::Value) => "",
         (None, PromptKind::Filter) if view.ctx.screen == ScreenId::Data => {
-            "the start of the keys   Esc clear"
+            "any part of a key   Enter keep   Esc clear"
         }
         (None, PromptKind::Filter) => "text  !not  ~fuzzy  column:text   Esc clear",
         (None, PromptKind::Locate) => "Enter show on the ring   Esc cancel",

@@ -3,7 +3,7 @@
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
-    admin::{Condition, Mutation, PATIENT_TIMEOUT},
+    admin::{Condition, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT},
 };
 use ringmaster_ops::{
     cluster::Report,
@@ -42,7 +42,9 @@ pub enum Msg {
     /// The replicas after a later look, with the id of the operation.
     Replicas(u64, Box<ReplicasResponse>),
     /// The answer to a [`KeysRequest`], with its id.
-    Keys(u64, Result<ListResponse, String>),
+    Keys(u64, Result<ListResponse, KeysFailure>),
+    /// The answer to [`Effect::Follow`].
+    Followed(Box<DataAnswer>),
     /// The answer to a [`ChangeRequest`].
     ChangeAnswered(Box<ChangeAnswer>),
     Progress(Box<Progress>),
@@ -67,8 +69,15 @@ pub enum Effect {
         endpoint: String,
         request: DataRequest,
     },
+    /// Read the key under the cursor, unless another such effect follows at once.
+    Follow {
+        endpoint: String,
+        request: DataRequest,
+    },
+    /// Read a page of keys, in place of the one on its way.
     Keys {
         endpoint: String,
+        id: u64,
         request: KeysRequest,
     },
     /// Read the log lines of a node, after the line with this number.
@@ -99,12 +108,72 @@ pub struct DataRequest {
     pub op: DataOp,
 }
 
-/// Asks for a page of the keys with a prefix; `id` identifies late answers.
+/// Keys are grouped into folders at each of these.
+pub const DELIMITERS: [&str; 2] = [":", "/"];
+/// Rows in a page of [`Listed::Names`]. The nodes read their values, for the sizes.
+pub const NAMES_PAGE: usize = 200;
+
+/// Asks for a page of what lies below a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeysRequest {
-    pub id: u64,
+    pub kind: Listed,
     pub prefix: String,
     pub cursor: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listed {
+    /// Subfolders, and keys with their sizes.
+    Names,
+    /// Subfolders with their counts.
+    Counts,
+    /// All keys, from a node that lists no folders.
+    Flat,
+    /// All keys, to search their names.
+    Search,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeysFailure {
+    /// The version of this node lists no folders.
+    NoFolders {
+        endpoint: String,
+    },
+    Other {
+        why: String,
+        is_denied: bool,
+    },
+}
+
+impl KeysRequest {
+    pub async fn send(
+        &self,
+        client: &Client,
+        endpoint: String,
+    ) -> Result<ListResponse, KeysFailure> {
+        let delimiters = DELIMITERS.map(str::to_owned);
+        let (is_names, counts) = (self.kind == Listed::Names, self.kind == Listed::Counts);
+        let query = ListQuery {
+            prefix: &self.prefix,
+            delimiters: if is_names || counts { &delimiters } else { &[] },
+            counts,
+            sizes: is_names,
+            limit: if is_names {
+                NAMES_PAGE as u64
+            } else {
+                PAGE_MAX
+            },
+            cursor: self.cursor.as_deref(),
+        };
+        match client.node(&endpoint).list(query).await {
+            Ok(page) => Ok(page),
+            Err(error) if error.is_unsupported() => Err(KeysFailure::NoFolders { endpoint }),
+            Err(error) => Err(KeysFailure::Other {
+                why: error.why().to_owned(),
+                is_denied: error.status() == Some(403),
+            }),
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq)]

@@ -3,6 +3,8 @@
 //! It never awaits the network, so keys never wait for a node. It draws only after changes: at once after a key, but at
 //! most four times a second for what the nodes report.
 
+mod data;
+
 use std::{
     io,
     process::ExitCode,
@@ -27,7 +29,7 @@ use ringmaster_ops::{
 use tokio::{
     sync::{mpsc, watch},
     task::{JoinHandle, JoinSet, block_in_place},
-    time::{MissedTickBehavior, interval, sleep, sleep_until, timeout},
+    time::{MissedTickBehavior, interval, sleep_until, timeout},
 };
 
 use crate::{
@@ -39,11 +41,7 @@ use crate::{
         app::{App, update},
         context::{Context, Tone},
         editor, frame,
-        message::{
-            ChangeAnswer, ChangeOutcome, ChangeRequest, DataAnswer, DataRequest, Effect,
-            KeysRequest, Msg,
-        },
-        screen::data::key_list::PAGE,
+        message::{ChangeAnswer, ChangeOutcome, ChangeRequest, Effect, Msg},
         terminal::Screen,
     },
 };
@@ -58,9 +56,6 @@ const FRAME: Duration = Duration::from_millis(50);
 const REPORTS_FRAME: Duration = Duration::from_millis(250);
 /// Time limit for a cancelled restart to start the nodes again.
 const LAST_WAIT: Duration = Duration::from_secs(LEASE_SECONDS);
-/// Comparisons of replicas that differ after an operation.
-const COMPARISONS_MAX: usize = 10;
-const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// Queued progress updates of a procedure.
 const PROGRESS_QUEUE: usize = 16;
 
@@ -119,6 +114,9 @@ struct Loop {
     signals: DashboardSignals,
     /// Running requests; aborted when the console ends.
     tasks: JoinSet<()>,
+    /// Among them the page of keys, and the read that follows the cursor.
+    listing: data::Latest,
+    following: data::Latest,
     /// The procedure that was started last.
     procedure: Option<Run>,
     /// Set if something has changed since the last draw.
@@ -162,6 +160,8 @@ impl Loop {
             keys: Some(EventStream::new()),
             signals: DashboardSignals::new()?,
             tasks: JoinSet::new(),
+            listing: data::Latest::default(),
+            following: data::Latest::default(),
             procedure: None,
             draw_at: Some(epoch),
             drawn: epoch,
@@ -292,10 +292,25 @@ impl Loop {
                 }
             }
             Effect::Data { endpoint, request } => {
-                self.tasks.spawn(operate(client, endpoint, request, sender));
+                self.tasks.spawn(data::operate(
+                    client,
+                    endpoint,
+                    request,
+                    sender,
+                    Msg::Answer,
+                ));
             }
-            Effect::Keys { endpoint, request } => {
-                self.tasks.spawn(list(client, endpoint, request, sender));
+            Effect::Follow { endpoint, request } => {
+                let read = data::follow(client, endpoint, request, sender);
+                self.following.spawn(&mut self.tasks, read);
+            }
+            Effect::Keys {
+                endpoint,
+                id,
+                request,
+            } => {
+                let page = data::list(client, endpoint, id, request, sender);
+                self.listing.spawn(&mut self.tasks, page);
             }
             Effect::Log {
                 endpoint,
@@ -398,53 +413,6 @@ async fn forward(mut steps: mpsc::Receiver<Progress>, sender: mpsc::Sender<Msg>)
         let msg = Msg::Progress(Box::new(progress));
         if sender.send(msg).await.is_err() {
             return;
-        }
-    }
-}
-
-async fn list(client: Client, endpoint: String, request: KeysRequest, sender: mpsc::Sender<Msg>) {
-    let KeysRequest { id, prefix, cursor } = request;
-    let limit = PAGE as u64;
-    let page = client
-        .node(&endpoint)
-        .keys(&prefix, limit, cursor.as_deref());
-    let page = page.await.map_err(|e| e.why().to_owned());
-    let _ = sender.send(Msg::Keys(id, page)).await;
-}
-
-/// Runs a data operation, then compares the key's replicas. After a write the last replica may need
-/// a moment longer than the quorum, so they are compared until they agree.
-async fn operate(
-    client: Client,
-    endpoint: String,
-    request: DataRequest,
-    sender: mpsc::Sender<Msg>,
-) {
-    let asked = Instant::now();
-    let result = request.op.send(&client, &endpoint).await;
-    let took_ms = asked.elapsed().as_millis() as u64;
-    let DataRequest { id, op } = request;
-    let key = op.key().to_owned();
-    let compare = async || client.node(&endpoint).replicas(&key).await.ok();
-    let replicas = compare().await;
-    let mut differ = replicas.as_ref().is_some_and(|r| !r.agree());
-    let answer = DataAnswer {
-        id,
-        op,
-        endpoint: endpoint.clone(),
-        took_ms,
-        result: result.map_err(Into::into),
-        replicas,
-    };
-    let _ = sender.send(Msg::Answer(Box::new(answer))).await;
-    for _ in 0..COMPARISONS_MAX {
-        if !differ {
-            return;
-        }
-        sleep(COMPARE_EVERY).await;
-        if let Some(replicas) = compare().await {
-            differ = !replicas.agree();
-            let _ = sender.send(Msg::Replicas(id, Box::new(replicas))).await;
         }
     }
 }

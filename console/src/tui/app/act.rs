@@ -28,6 +28,8 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
     let page = ctx.page();
     let mut command = None;
     match action {
+        // the ring shows the selected key
+        Action::Open(ScreenId::Ring) if on == ScreenId::Data => command = screen.act(ctx, action),
         Action::Open(screen) => command = Some(Command::Open(screen)),
         Action::RetryNow => command = Some(Command::RetryNow),
         Action::Quit => quit(ctx),

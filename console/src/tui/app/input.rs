@@ -10,13 +10,21 @@ use crate::tui::{
     chord::Chord,
     command,
     context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
-    screen::data::edit,
+    screen::data::{caret, edit},
 };
 
 /// Typed commands kept in the history.
 const HISTORY_MAX: usize = 100;
 
 pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
+    let value = app
+        .ctx
+        .prompt
+        .as_mut()
+        .filter(|p| p.kind == PromptKind::Value);
+    if value.is_some_and(|prompt| caret::press(&mut prompt.input, key)) {
+        return changed(app);
+    }
     match key.code {
         _ if is_cancel(key) => cancel(app),
         KeyCode::Enter => enter(app),
@@ -216,11 +224,14 @@ pub(super) fn paste(app: &mut App, text: &str) {
     }
     // as JSON, a value keeps the characters that a line cannot show
     let text = if prompt.kind == PromptKind::Value {
-        edit::one_line(text)
+        edit::typable(text)
     } else {
         text.replace(char::is_control, " ")
     };
-    if let Some(c) = text.chars().find(|c| is_unsafe_for_terminal(*c)) {
+    if let Some(c) = text
+        .chars()
+        .find(|c| *c != '\n' && is_unsafe_for_terminal(*c))
+    {
         let code = u32::from(c);
         let text = format!("not pasted: the text has the invisible character U+{code:04X}");
         return app.ctx.notify(Tone::Warning, text);

@@ -15,7 +15,7 @@ use crate::tui::{
     message::{Effect, Msg},
     screen::{
         KEYMAP,
-        data::{edit, key_list, operation},
+        data::{edit, operation},
         procedures::ring_change,
     },
 };
@@ -67,7 +67,8 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Answer(answer) => operation::answered(data, ctx, *answer),
         Msg::Edited(result) => edit::edited(data, ctx, result),
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
-        Msg::Keys(id, page) => key_list::page(data, ctx, id, page),
+        Msg::Keys(id, page) => data.browser.answered(ctx, id, page),
+        Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),
         Msg::Progress(progress) => progressed(ctx, *progress),
         Msg::Ordered(answers) => orders::answered(ctx, &answers),

@@ -18,7 +18,7 @@ pub enum PromptKind {
     Filter,
     /// `/` on the ring: a key to find.
     Locate,
-    /// A new value for the selected key.
+    /// A new value for the selected key. The data screen draws it, in several lines.
     Value,
 }
 

@@ -1,45 +1,69 @@
-//! The key browser: reads, edits and deletes keys.
+//! The key browser: folders, their keys, and the value under the cursor. It reads, edits and deletes keys.
 
-mod answer;
+pub mod browser;
+pub mod caret;
+mod cursor;
 mod draw;
 pub mod edit;
-pub mod key_list;
+mod json;
+mod listing;
 pub mod operation;
+mod search;
+#[cfg(test)]
+mod tests;
 
-use std::collections::VecDeque;
+use std::{cell::Cell, collections::VecDeque};
 
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
+use ringmaster_ops::{format, link::LinkState};
 
 use super::interface::{
-    Action, Char, Code, Command, Context, Footer, KeyCode, Keys, SELECT, Screen, ScreenId, View, on,
+    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
 };
 use crate::tui::{
     context::{PromptKind, Tone},
     message::{DataAnswer, DataOp, DataRequest},
     scroll::Scroll,
 };
-use key_list::KeyList;
+use browser::Browser;
+use cursor::Focus;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], bindings: &[
-    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "read the selected key")),
-    on(&[Char('/')], Action::Search, ("/", "only keys with a prefix")),
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "open the folder, or read the key again")),
+    on(&[Code(KeyCode::Left), Code(KeyCode::Backspace)], Action::Sideways(-1), ("←", "close the folder, or go up")),
+    on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "open the folder")),
+    on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "between folders and keys")),
+    on(&[Char('/')], Action::Search, ("/", "find keys that contain a text")),
     on(&[Char('e')], Action::EditKey, ("e", "edit the value")),
     on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
     on(&[Char('x')], Action::DeleteKey, ("x", "delete the key; asks first")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
     on(&[Char('o')], Action::GetKey, ("o", "read another key")),
     on(&[Char('p')], Action::PutKey, ("p", "write another key")),
+    on(&[Char('H')], Action::ToggleLog, ("H", "history of reads and writes")),
 ]};
+
+/// The names of the panels and of their rows, for the mouse.
+const TREE: &str = "folders";
+const LIST: &str = "keys";
+const VALUE: &str = "value";
 
 #[derive(Debug, Clone, Default)]
 pub struct Data {
-    pub list: KeyList,
+    pub browser: Browser,
     /// The selected key, which need not be in the list. Empty without one.
     pub key: String,
+    /// The selected row of the list, if that is a folder.
+    subfolder: Option<String>,
+    focus: Focus,
+    /// The operator has chosen a place, so the screen does not choose one.
+    has_moved: bool,
     pub in_flight: Option<InFlight>,
+    /// The read that follows the cursor.
+    following: Option<InFlight>,
     pub answer: Option<Answered>,
     /// The displayed one of several siblings.
     pub sibling: usize,
@@ -50,41 +74,120 @@ pub struct Data {
     pub draft: Option<Edit>,
     /// Earlier operations, newest last.
     pub log: VecDeque<DataLine>,
+    pub shows_log: bool,
     pub scroll: Scroll,
+    /// The first rows of the tree, the list and the edited text at the last draw.
+    tops: [Cell<usize>; 3],
+    /// The lines by which a page scrolls the value at the last draw; 0 if all of it fits.
+    value_page: Cell<usize>,
+}
+
+impl Data {
+    fn is_in_tree(&self, ctx: &Context) -> bool {
+        self.focus == Focus::Folders && draw::has_tree(ctx)
+    }
+
+    fn navigate(&mut self, ctx: &Context, action: Action) {
+        self.has_moved = true;
+        match (action, self.is_in_tree(ctx)) {
+            (Action::Step(by) | Action::Edge(by), true) => self.move_in_tree(by),
+            (Action::Sideways(..0), true) => self.fold(),
+            (Action::Sideways(_) | Action::Enter, true) => self.unfold(),
+            (Action::NextPanel, true) => self.focus = Focus::Keys,
+            // whole pages scroll a value that is longer than its panel
+            (Action::Step(by), false) if by.abs() >= ctx.page() && self.is_value_cut() => {
+                self.scroll
+                    .by(by.signum() * self.value_page.get().cast_signed());
+            }
+            (Action::Step(by) | Action::Edge(by), false) => self.move_in_list(by),
+            (Action::Sideways(..0) | Action::NextPanel, false) if draw::has_tree(ctx) => {
+                self.focus = Focus::Folders;
+            }
+            (Action::Sideways(..0), false) => self.go_up(),
+            (Action::Sideways(_) | Action::Enter, false) => self.go_down(),
+            _ => {}
+        }
+    }
+
+    fn is_value_cut(&self) -> bool {
+        !self.key.is_empty() && self.value_page.get() > 0
+    }
+
+    /// The start of a command for a key in the listed folder.
+    fn command(&self, verb: &str) -> String {
+        let folder = &self.browser.folder;
+        let is_typable =
+            !folder.contains(char::is_whitespace) && format::printable(folder) == *folder;
+        let is_shown = is_typable && self.browser.search.is_none();
+        format!("{verb} {}", if is_shown { folder } else { "" })
+    }
 }
 
 impl Screen for Data {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         let (key, mut result) = (self.key.clone(), Ok(()));
         match action {
-            // single lines and half pages select a key, whole pages scroll its value
-            Action::Step(by) if by.abs() >= ctx.page() => self.scroll.by(by),
-            Action::Step(by) | Action::Edge(by) => self.move_selection(by),
-            Action::Search => ctx.ask(PromptKind::Filter, &self.list.prefix),
+            Action::Enter if self.is_in_tree(ctx) || self.subfolder.is_some() => {
+                self.navigate(ctx, action);
+            }
+            Action::Step(_) | Action::Edge(_) | Action::Sideways(_) | Action::NextPanel => {
+                self.navigate(ctx, action);
+            }
+            Action::Search => {
+                let search = self.browser.search.as_ref();
+                ctx.ask(PromptKind::Filter, search.map_or("", |s| &s.text));
+            }
             Action::Enter if key.is_empty() => ctx.ask(PromptKind::Command, "get "),
             Action::DeleteKey if key.is_empty() => ctx.ask(PromptKind::Command, "del "),
             Action::GetKey => ctx.ask(PromptKind::Command, "get "),
-            Action::PutKey => ctx.ask(PromptKind::Command, "put "),
+            Action::PutKey => ctx.ask(PromptKind::Command, &self.command("put")),
             Action::Enter => return Some(Command::Data(DataOp::Get { key })),
             Action::DeleteKey => return Some(Command::Data(DataOp::Delete { key, expects: None })),
-            Action::EditKey => result = edit::edit(self, ctx, EditIn::Prompt),
+            Action::EditKey => result = edit::edit(self, ctx, EditIn::Panel),
             Action::EditFile => result = edit::edit(self, ctx, EditIn::Editor),
             Action::NextSibling => operation::next_sibling(self, ctx),
+            Action::ToggleLog => self.shows_log = !self.shows_log,
+            Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
+                return Some(Command::Locate(key));
+            }
+            Action::Open(screen) => return Some(Command::Open(screen)),
             _ => {}
         }
         ctx.warn_on(result);
         None
     }
 
-    fn hints(&self, _: &Context) -> Footer {
-        &[
-            SELECT,
-            (Action::Enter, "Enter", "read"),
-            (Action::Search, "/", "prefix"),
-            (Action::EditKey, "e", "edit"),
-            (Action::DeleteKey, "x", "delete"),
-            (Action::PutKey, "p", "new"),
-        ]
+    fn point(&mut self, _: &mut Context, target: &Target) -> Option<Command> {
+        self.has_moved = true;
+        match *target {
+            Target::Item(LIST, row) => {
+                self.focus = Focus::Keys;
+                self.select_row(row);
+            }
+            Target::Item(TREE, row) => {
+                let folder = self.browser.tree().get(row)?.prefix.to_owned();
+                self.focus = Focus::Folders;
+                if folder == self.browser.folder && self.is_unfolded(&folder) {
+                    self.browser.close(&folder);
+                } else if !folder.is_empty() {
+                    self.browser.open.insert(folder.clone());
+                }
+                self.enter(&folder);
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn scroll(&mut self, _: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        self.has_moved = true;
+        match panel {
+            TREE => self.move_in_tree(by),
+            LIST => self.move_in_list(by),
+            VALUE => self.scroll.by(by * 3),
+            _ => {}
+        }
+        None
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
@@ -92,29 +195,41 @@ impl Screen for Data {
     }
 
     fn back(&mut self, _: &mut Context) -> bool {
-        let has_prefix = !self.list.prefix.is_empty();
-        self.set_prefix("");
-        has_prefix
+        std::mem::take(&mut self.shows_log) || self.end_search()
     }
 
-    /// The value, or else the key.
+    /// The value, or else the key or the folder.
     fn selection(&self, _: &Context) -> Option<String> {
         let value = self.read().and_then(|read| self.value(read));
-        let text = value.map_or_else(|| self.key.clone(), |v| v.as_str().to_owned());
+        let name = self.subfolder.as_ref().unwrap_or(&self.key);
+        let text = value.map_or_else(|| name.clone(), |v| v.as_str().to_owned());
         (!text.is_empty()).then_some(text)
     }
 
     fn set_filter(&mut self, _: &mut Context, text: &str) {
-        self.set_prefix(text);
+        self.find(text);
     }
 
     fn poll(&mut self, ctx: &mut Context, _: bool) {
-        let request = key_list::next_page(self, ctx);
-        ctx.effects.extend(request);
+        if ctx.screen != ScreenId::Data {
+            return;
+        }
+        self.place_cursor(draw::has_tree(ctx));
+        if ctx.link.state != LinkState::Disconnected
+            && let Ok(endpoint) = ctx.link.target()
+        {
+            operation::follow(self, ctx, &endpoint);
+            let row = self.row().unwrap_or_else(|row| row);
+            self.browser
+                .poll(ctx, endpoint, row, self.subfolder.as_deref());
+        }
     }
 
     fn reload(&mut self) {
-        self.list.reload();
+        self.browser.reload();
+        // the outcome of a write stays, because nothing else reports it
+        self.answer
+            .take_if(|answered| !answered.answer.op.is_write());
     }
 }
 
@@ -128,8 +243,8 @@ pub struct FailedWrite {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EditIn {
-    /// The line at the bottom.
-    Prompt,
+    /// The panel of the value.
+    Panel,
     /// The operator's own editor.
     Editor,
 }
@@ -155,12 +270,18 @@ pub struct InFlight {
     pub since_ms: u64,
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub struct Answered {
     pub answer: DataAnswer,
     pub at: Timestamp,
-    /// Console clock.
-    pub received_ms: u64,
+    lines: draw::Lines,
+}
+
+impl Answered {
+    pub fn new(answer: DataAnswer, at: Timestamp) -> Self {
+        let lines = draw::Lines::default();
+        Self { answer, at, lines }
+    }
 }
 
 /// An entry in the history of data operations.

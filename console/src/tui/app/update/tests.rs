@@ -54,10 +54,10 @@ fn plan(app: &App) -> ringmaster_ops::progress::Preview {
     }
 }
 
-/// The effects of a key press, without requests for the list of keys.
+/// The effects of a key press, without the reads that the data screen makes by itself.
 fn press(app: &mut App, code: KeyCode) -> Vec<Effect> {
     let mut effects = update(app, Msg::Key(KeyEvent::new(code, KeyModifiers::NONE)));
-    effects.retain(|effect| !matches!(effect, Effect::Keys { .. }));
+    effects.retain(|effect| !matches!(effect, Effect::Keys { .. } | Effect::Follow { .. }));
     effects
 }
 

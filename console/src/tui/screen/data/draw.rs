@@ -1,199 +1,131 @@
-//! The keys on the left; on the right the value, the siblings and the replicas of the selected one.
+//! From left to right: the tree of folders, the list, and the value above its replicas.
+//!
+//! The compact layout has only the list and the value.
 
-use ratatui::{
-    buffer::Buffer,
-    layout::{Constraint, Layout, Rect},
-    text::{Line, Span},
-};
-use std::time::Duration;
+mod answer;
+mod code;
+mod history;
+mod list;
+mod replicas;
+mod tree;
+mod value;
 
+use std::{cell::Cell, ops::Range};
+
+use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::format;
 
-use super::{Data, DataLine, answer, key_list::KEYS_MAX};
+use super::{Answered, Data, browser::Count};
 use crate::tui::{
-    context,
-    theme::Tone,
-    view::View,
-    widget::{self, Freshness, Rows},
+    context::{Context, PromptKind},
+    panel::ring::SMALL,
+    view::{FRAME_ROWS, Size, View},
+    widget::{self, above, beside},
 };
+pub use answer::Lines;
 
-/// Operations below the value.
-const HISTORY_MAX: u16 = 4;
+/// The width that the ring and the names of the replicas need.
+const REPLICAS_WIDTH: u16 = 56;
+/// With this much beside the replicas, the history is always shown.
+const HISTORY_WIDTH: u16 = 52;
+/// So long the last value stays while the next one is read. An empty panel between two values would flicker.
+const LINGER_MS: u64 = 400;
+
+pub fn has_tree(ctx: &Context) -> bool {
+    let (width, height) = ctx.size;
+    Size::of(Rect::new(0, 0, width, height.saturating_sub(FRAME_ROWS))) > Size::Compact
+}
 
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
-    let log = data.log.len() as u16;
-    let history = match log.min(HISTORY_MAX) {
-        // with its heading, and an empty line above
-        n if n > 0 && area.height >= 18 => n + 2,
-        _ => 0,
-    };
-    let (rest, wide) = (Constraint::Fill(1), (area.width * 2 / 5).min(56));
-    let [above, below] = Layout::vertical([rest, Constraint::Length(history)]).areas(area);
-    let columns = Layout::horizontal([Constraint::Length(wide), rest]).spacing(1);
-    let [keys, details] = columns.areas(above);
-    draw_keys(view, data, buf, keys);
-    draw_details(view, data, buf, details);
-    draw_log(view, data, buf, below);
-}
-
-fn draw_keys(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let list = &data.list;
-    let mut rows = Rows::new(area);
-    let age = |read: u64| Duration::from_millis(view.ctx.now_ms.saturating_sub(read));
-    let fresh = Freshness {
-        age: list.read_ms.map(age),
-        stale: false,
-    };
-    let more = if list.is_complete || list.keys.is_empty() {
-        ""
-    } else {
-        "+"
-    };
-    let prefix = match list.prefix.as_str() {
-        "" => String::new(),
-        prefix => format!(" of {}", format::printable(prefix)),
-    };
-    let title = match list.keys.len() {
-        0 => format!("Keys{prefix}"),
-        1 if more.is_empty() => format!("1 key{prefix}"),
-        n => format!("{}{more} keys{prefix}", format::count(n as u64)),
-    };
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    let note = if let Some(failure) = &list.failure {
-        Some((Tone::Warn, format!("{} {}", theme.glyphs.warn, failure.why)))
-    } else if list.keys.len() >= KEYS_MAX {
-        let text = format!("{} / shows more with a prefix", theme.glyphs.sort_down);
-        Some((Tone::Quiet, text))
-    } else if list.keys.is_empty() && list.is_complete {
-        Some((Tone::Quiet, "none".to_owned()))
-    } else {
-        None
-    };
-    let room = usize::from(rows.left()).saturating_sub(usize::from(note.is_some()));
-    let selected = list.row(&data.key);
-    let around = selected.unwrap_or_else(|row| row);
-    let lowest = list.keys.len().saturating_sub(room);
-    let from = around.saturating_sub(room / 2).min(lowest);
-    let width = usize::from(area.width).saturating_sub(3);
-    for (row, key) in list.keys.iter().enumerate().skip(from).take(room) {
-        let (cursor, style) = if selected == Ok(row) {
-            (theme.glyphs.select, theme.bold())
-        } else {
-            (" ", theme.plain())
-        };
-        let key = format::truncate(&format::printable(key), width, theme.glyphs.ellipsis);
-        let line = vec![Span::raw(format!("{cursor} ")), Span::styled(key, style)];
-        rows.line(buf, &Line::from(line));
-    }
-    if let Some((tone, text)) = note {
-        let text = format::truncate(&format::printable(&text), width, theme.glyphs.ellipsis);
-        rows.line(buf, &Line::styled(format!("  {text}"), theme.style(tone)));
-    }
-}
-
-fn draw_details(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let shown = data.displayed();
-    if data.key.is_empty() || (data.answer.is_none() && data.in_flight.is_none()) {
-        draw_intro(view, buf, &mut rows);
-        return;
-    }
-    let age = |received: u64| Duration::from_millis(view.ctx.now_ms.saturating_sub(received));
-    let room = usize::from(area.width).saturating_sub(12);
-    let key = format::truncate(&format::printable(&data.key), room, theme.glyphs.ellipsis);
-    match shown {
-        Some(answered) => {
-            let fresh = Freshness {
-                age: Some(age(answered.received_ms)),
-                stale: false,
-            };
-            widget::heading(buf, rows.take(1), key, fresh, theme);
+    let prompt = view.ctx.prompt.as_ref();
+    let editing = prompt.filter(|prompt| prompt.kind == PromptKind::Value);
+    let size = Size::of(area);
+    let (tree_width, list_width) = match size {
+        Size::Compact if editing.is_some() => (0, 0),
+        Size::Compact => (0, area.width * 2 / 5),
+        Size::Normal => {
+            let both = (area.width - REPLICAS_WIDTH).min(area.width * 8 / 15);
+            (both * 13 / 32, both - both * 13 / 32)
         }
-        None => rows.line(buf, &Line::styled(format!(" {key}"), theme.bold())),
-    }
-    if let Some(flight) = &data.in_flight {
-        let text = format!(
-            " {} {} {} … {}",
-            theme.glyphs.busy,
-            flight.request.op.verb(),
-            format::printable(flight.request.op.key()),
-            format::age(age(flight.since_ms))
-        );
-        rows.line(buf, &Line::styled(text, theme.style(Tone::Busy)));
-    }
-    match shown {
-        Some(answered) => answer::draw(view, data, &answered.answer, buf, rows.rest()),
-        None if data.in_flight.is_none() => {
-            rows.line(buf, &Line::styled(" Enter reads it", theme.quiet()));
-        }
-        None => {}
-    }
-}
-
-fn draw_intro(view: &View, buf: &mut Buffer, rows: &mut Rows) {
-    let theme = &view.theme;
-    let line = |command: &str, what: &str| {
-        Line::from(vec![
-            Span::styled(format!(" {}", format::left(command, 23)), theme.bold()),
-            Span::styled(what.to_owned(), theme.quiet()),
-        ])
+        Size::Large => (32, 48),
     };
-    rows.skip(1);
-    rows.lines(
+    let [tree, rest] = beside(area, tree_width);
+    let [list, right] = beside(rest, list_width);
+    let has_tree = size > Size::Compact;
+    let is_in_tree = has_tree && data.focus == super::Focus::Folders;
+    if has_tree {
+        tree::draw(view, data, buf, tree, is_in_tree && editing.is_none());
+    }
+    list::draw(
+        view,
+        data,
         buf,
-        [
-            line("Enter", "read the key"),
-            line("/", "keys with a prefix"),
-            line(":get user:42", "any key"),
-            line(":put user:42 {\"n\": 1}", "JSON or text"),
-            line(":del user:42", "asks first"),
-        ],
+        list,
+        !is_in_tree && editing.is_none(),
+        has_tree,
     );
-    if view.ctx.read_only {
-        rows.skip(1);
-        let text = if view.ctx.link.is_file {
-            " this is a file: it has no keys"
-        } else {
-            " read-only: put and del are refused"
-        };
-        rows.line(buf, &Line::styled(text, theme.quiet()));
+
+    let below = match (has_tree, data.shows_log) {
+        (true, _) => SMALL.1 + 2,
+        (false, true) => right.height / 3,
+        (false, false) => 0,
+    };
+    let [value, below] = above(right, right.height - below);
+    let shown = shown(view, data);
+    match editing {
+        Some(prompt) => value::draw_editor(view, data, prompt, buf, value),
+        None => value::draw(view, data, shown, buf, value, has_tree),
+    }
+    if below.width >= REPLICAS_WIDTH + 8 + HISTORY_WIDTH && has_tree {
+        let [replicas, history] = beside(below, REPLICAS_WIDTH + 8);
+        replicas::draw(view, data, shown, buf, replicas);
+        history::draw(view, data, buf, history, false);
+    } else if data.shows_log {
+        history::draw(view, data, buf, below, true);
+    } else if has_tree {
+        replicas::draw(view, data, shown, buf, below);
     }
 }
 
-fn draw_log(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    if area.height < 3 {
-        return;
+fn shown<'a>(view: &View, data: &'a Data) -> Option<&'a Answered> {
+    let following = data.following.as_ref();
+    let lingers = following.is_some_and(|read| view.ctx.now_ms < read.since_ms + LINGER_MS);
+    data.displayed()
+        .or(data.answer.as_ref().filter(|_| lingers))
+}
+
+/// The rows that fit. They move only when the cursor would leave them.
+fn window(top: &Cell<usize>, cursor: usize, total: usize, height: u16) -> Range<usize> {
+    let height = usize::from(height);
+    let from = top
+        .get()
+        .max((cursor + 1).saturating_sub(height))
+        .min(cursor);
+    let from = from.min(total.saturating_sub(height));
+    top.set(from);
+    from..total.min(from + height)
+}
+
+/// The right border beside these rows.
+fn track(rows: Rect) -> Rect {
+    Rect::new(rows.right(), rows.y, rows.width.min(1), rows.height)
+}
+
+fn count_text((count, at_least): Count) -> String {
+    format!(
+        "{}{}",
+        format::count(count),
+        if at_least { "+" } else { "" }
+    )
+}
+
+/// Cuts a name in its middle, because keys differ at either end.
+fn short(name: &str, width: usize) -> String {
+    let name = format::printable(name);
+    if format::width(&name) <= width {
+        return name;
     }
-    let mut rows = Rows::new(area);
-    rows.skip(1);
-    rows.line(buf, &Line::styled(" History", theme.bold()));
-    let room = usize::from(rows.left());
-    let width = usize::from(area.width);
-    let line = |l: &DataLine| {
-        let (time, took) = (
-            format::event_time(l.at, view.ctx.utc),
-            format!("  {} ms", l.took_ms),
-        );
-        // width of the other columns, and one free cell on the right
-        let rest = time.len() + took.len() + 36;
-        let summary = width.saturating_sub(rest);
-        let summary = format::truncate(&l.summary, summary, theme.glyphs.ellipsis);
-        let (glyph, tone) = match l.tone {
-            context::Tone::Info => (theme.glyphs.good, Tone::Good),
-            context::Tone::Warning => (theme.glyphs.warn, Tone::Warn),
-            context::Tone::Error => (theme.glyphs.bad, Tone::Bad),
-        };
-        Line::from(vec![
-            Span::styled(format!(" {time}  "), theme.quiet()),
-            Span::styled(format!("{glyph} "), theme.style(tone)),
-            Span::raw(format::left(l.verb, 4)),
-            Span::raw(format::left(&format::printable(&l.key), 24)),
-            Span::raw(format!("  {summary}")),
-            Span::styled(took, theme.quiet()),
-        ])
-    };
-    rows.lines(buf, data.log.iter().rev().take(room).map(line));
+    let start = format::truncate(&name, width / 2, "");
+    let end = widget::name_end(&name, width - format::width(&start));
+    start + &end
 }

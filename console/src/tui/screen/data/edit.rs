@@ -1,12 +1,13 @@
-//! Edits a value, in the prompt or in the operator's own editor.
+//! Edits a value, in its panel or in the operator's own editor.
 //!
 //! The write may replace only the version that the operator has seen.
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_ops::format;
 use ringmaster_shared::json_text::{JsonText, compact, pretty};
 
 use super::{
-    Data, Edit, EditIn, FailedWrite,
+    Data, Edit, EditIn, FailedWrite, json,
     operation::{check_idle, send},
 };
 use crate::tui::{
@@ -70,7 +71,7 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
         _ => (stored, seen),
     };
     let text = |json: &JsonText| match place {
-        EditIn::Prompt => one_line(json.as_str()),
+        EditIn::Panel => for_panel(json.as_str()),
         EditIn::Editor => pretty(json.as_str()) + "\n",
     };
     let edit = Edit {
@@ -79,11 +80,11 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
         stored: stored.map(text),
         expects,
     };
-    if place == EditIn::Prompt {
+    if place == EditIn::Panel {
         if edit.text.len() > LINE_MAX {
             let size = format::bytes(edit.text.len() as u64);
             return Err(format!(
-                "the value has {size}, too long for a line; E opens it in an editor"
+                "the value has {size}, too much for the panel; E opens it in an editor"
             ));
         }
         ctx.ask(PromptKind::Value, &edit.text);
@@ -105,6 +106,14 @@ fn is_raw(value: &JsonText) -> bool {
     let start = value.as_str().trim_start().strip_prefix('{');
     start.is_some_and(|rest| rest.trim_start().starts_with("\"base64\""))
         && value.to_value().as_object().is_some_and(|o| o.len() == 1)
+}
+
+/// The bytes that a value stands for. `raw` is the node's flag, which older nodes lack.
+pub fn raw_bytes(value: &JsonText, raw: Option<bool>) -> Option<Vec<u8>> {
+    if raw == Some(false) || !is_raw(value) {
+        return None;
+    }
+    STANDARD.decode(value.to_value()["base64"].as_str()?).ok()
 }
 
 /// Takes the text that the editor left. The cluster data may have become stale while it was open; the
@@ -137,9 +146,17 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
     }
 }
 
-/// JSON as a line of a terminal can have it. Line breaks outside of strings are white space.
-pub fn one_line(json: &str) -> String {
-    format::printable(&json.replace(['\n', '\r', '\t'], " "))
+/// Indented, unless the white space would take it over the limit.
+fn for_panel(value: &str) -> String {
+    let indented = (value.len() <= LINE_MAX).then(|| typable(&json::indent(value)));
+    let indented = indented.filter(|text| text.len() <= LINE_MAX);
+    indented.unwrap_or_else(|| typable(&compact(value)))
+}
+
+/// JSON as a terminal can show it. Line breaks and tabs outside of strings are white space.
+pub fn typable(json: &str) -> String {
+    let json = json.replace("\r\n", "\n").replace('\r', "\n");
+    format::escape(&json.replace('\t', "  "), "\n")
 }
 
 pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {

@@ -1,8 +1,9 @@
-//! Operations on keys, and the selected key. One operation runs at a time.
+//! Operations on keys, one at a time, and the read that follows the cursor.
 //!
 //! A write of a key that the operator has read is conditional: the node refuses it if the key has
 //! changed since. The console then reads the key again and shows both values.
 
+use jiff::Timestamp;
 use ringmaster_client::{Outcome, admin::Condition};
 use ringmaster_ops::format;
 use ringmaster_shared::{
@@ -50,9 +51,27 @@ impl Data {
 
     /// The failed write of the selected key.
     pub fn failed(&self) -> Option<&FailedWrite> {
-        self.failed
-            .iter()
-            .find(|failed| failed.op.key() == self.key)
+        self.failed_write(&self.key)
+    }
+
+    pub fn failed_write(&self, key: &str) -> Option<&FailedWrite> {
+        self.failed.iter().find(|failed| failed.op.key() == key)
+    }
+
+    /// Takes an answer into the list, and displays it if its key is still selected.
+    fn take(&mut self, answer: DataAnswer, at: Timestamp) {
+        if answer.condition().is_some() {
+            let (key, is_written) = (answer.op.key(), answer.op.is_write());
+            self.browser.learn(key, size(&answer), is_written);
+        }
+        self.settle(&answer);
+        if answer.op.key() == self.key {
+            (self.sibling, self.scroll.top) = (0, 0);
+            self.answer = Some(Answered::new(answer, at));
+        } else {
+            self.answer
+                .take_if(|older| older.answer.op.key() == answer.op.key());
+        }
     }
 
     /// Drops what the operator wanted to write.
@@ -98,29 +117,6 @@ impl Data {
             Err(_) => {}
         }
     }
-
-    /// Lists only keys with this prefix, and selects one of them.
-    pub fn set_prefix(&mut self, prefix: &str) {
-        self.list.set_prefix(prefix);
-        if !self.key.starts_with(prefix) {
-            // without any, the first one is selected when the list arrives
-            let first = self.list.keys.first().cloned();
-            self.select(&first.unwrap_or_default());
-        }
-    }
-
-    /// Selects the key `by` rows further down.
-    pub fn move_selection(&mut self, by: isize) {
-        if let Some(key) = self.list.moved(&self.key, by).cloned() {
-            self.select(&key);
-        }
-    }
-
-    fn select(&mut self, key: &str) {
-        key.clone_into(&mut self.key);
-        self.sibling = 0;
-        self.scroll.top = 0;
-    }
 }
 
 pub fn next_sibling(data: &mut Data, ctx: &mut Context) {
@@ -142,9 +138,9 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
     ctx.link.target()?;
     check_idle(data)?;
     if ctx.open(ScreenId::Data) {
-        data.list.reload();
+        data.browser.reload();
     }
-    data.select(op.key());
+    data.reveal(op.key());
     let displayed = data.displayed();
     let condition = displayed.and_then(|answered| answered.answer.condition());
     if op.is_write() {
@@ -196,7 +192,7 @@ fn key_replicas(ctx: &Context, key: &str) -> String {
 pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
     let id = ctx.next_request();
-    data.select(op.key());
+    data.reveal(op.key());
     let request = DataRequest { id, op };
     data.in_flight = Some(InFlight {
         request: request.clone(),
@@ -207,12 +203,66 @@ pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String
     Ok(())
 }
 
+/// Reads the selected key unless it is displayed. The runtime waits a moment, so a cursor that moves on costs nothing.
+pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
+    let is_selected = |flight: &InFlight| flight.request.op.key() == data.key;
+    if data.key.is_empty()
+        || data.displayed().is_some()
+        || data.in_flight.as_ref().is_some_and(is_selected)
+    {
+        data.following = None;
+    } else if !data.following.as_ref().is_some_and(is_selected) {
+        let (id, key) = (ctx.next_request(), data.key.clone());
+        let (request, endpoint) = (
+            DataRequest {
+                id,
+                op: DataOp::Get { key },
+            },
+            endpoint.to_owned(),
+        );
+        data.following = Some(InFlight {
+            request: request.clone(),
+            edits: None,
+            since_ms: ctx.now_ms,
+        });
+        ctx.effects.push(Effect::Follow { endpoint, request });
+    }
+}
+
+/// An answer for a key that the cursor has left is dropped.
+pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
+    if data
+        .following
+        .take_if(|f| f.request.id == answer.id)
+        .is_some()
+    {
+        data.take(answer, ctx.utc);
+    }
+}
+
+/// The bytes of the value in an answer.
+pub fn size(answer: &DataAnswer) -> Option<u64> {
+    let bytes = match answer.result.as_ref().ok()? {
+        DataOutcome::Read(read) => {
+            let raw = edit::raw_bytes(&read.value, read.raw);
+            raw.map_or(read.value.as_str().len(), |bytes| bytes.len())
+        }
+        DataOutcome::Written(written) => written.value.as_ref()?.as_str().len(),
+    };
+    Some(bytes as u64)
+}
+
 pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     let awaited = data.in_flight.take_if(|f| f.request.id == answer.id);
     let Some(InFlight { edits, .. }) = awaited else {
         return;
     };
     let (tone, summary) = summary(&answer);
+    let is_selected = answer.op.key() == data.key;
+    if !is_selected && tone != Tone::Info {
+        let (verb, key) = (answer.op.verb(), answer.op.key());
+        ctx.notify(tone, format::printable(&format!("{verb} {key}: {summary}")));
+    }
     if data.log.len() == LOG_MAX {
         data.log.pop_front();
     }
@@ -224,22 +274,11 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
         summary,
         took_ms: answer.took_ms,
     });
-    if let Some(condition) = answer.condition() {
-        let exists = condition != Condition::Absent;
-        data.list.learn(answer.op.key(), exists);
-    }
-    let is_selected = answer.op.key() == data.key;
     let is_conflict = answer.is_conflict();
-    data.settle(&answer);
-    data.answer = Some(Answered {
-        answer,
-        at: ctx.utc,
-        received_ms: ctx.now_ms,
-    });
+    data.take(answer, ctx.utc);
     if !is_selected {
         return;
     }
-    data.scroll.top = 0;
     if is_conflict {
         // both versions are shown
         let key = data.key.clone();

@@ -175,7 +175,8 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
 
     // the value of one key is never offered for another
     typed(&mut app, ":put k 3\n");
-    app.screens.data.list.keys = vec!["k".into(), "other".into()];
+    let mut store = fixture::store::Store::of(["k", "other"]);
+    store.serve(&mut app, Msg::Key(KeyCode::Char('r').into()));
     press(&mut app, KeyCode::Down);
     assert_eq!(app.screens.data.key, "other");
     answer(&mut app, Err(failure(ErrorCode::PreconditionFailed)));
@@ -208,7 +209,11 @@ fn an_edited_value_has_to_be_json_and_an_absent_key_is_not_deleted() {
     let text = "x".repeat(20_000);
     update(&mut app, Msg::Paste(text));
     let kept = app.prompt.as_ref().map(|p| p.input.value());
-    assert_eq!(kept, Some("{\"n\":1"), "a part of a value is no value");
+    assert_eq!(
+        kept,
+        Some("{\n  \"n\": 1\n"),
+        "a part of a value is no value"
+    );
     assert!(toast(&app).contains("too long"), "{}", toast(&app));
     press(&mut app, KeyCode::Esc);
 
@@ -293,7 +298,7 @@ fn invisible_characters_are_pasted_as_escapes_or_not_at_all() {
     typed(&mut app, "e");
     update(&mut app, Msg::Paste("[\n\"a\u{200f}b\"]".into()));
     let text = app.prompt.as_ref().map(|p| p.input.value());
-    assert_eq!(text, Some("[ \"a\\u200fb\"]"));
+    assert_eq!(text, Some("[\n\"a\\u200fb\"]"));
 }
 
 #[test]
@@ -303,7 +308,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
         &mut app,
         Msg::Key(KeyEvent::new(KeyCode::Char('5'), KeyModifiers::NONE)),
     );
-    let [Effect::Keys { request, .. }] = &effects[..] else {
+    let [Effect::Keys { id, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
     let page = ListResponse {
@@ -312,7 +317,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
         keys: vec!["a b".into(), "k".into()],
         cursor: None,
     };
-    update(&mut app, Msg::Keys(request.id, Ok(page)));
+    update(&mut app, Msg::Keys(*id, Ok(page)));
     assert_eq!(app.screens.data.key, "a b");
     let sent = typed(&mut app, "\ne");
     assert!(matches!(&sent[..], [Effect::Data { request, .. }] if request.op.key() == "a b"));

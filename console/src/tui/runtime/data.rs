@@ -1,0 +1,108 @@
+//! The requests of the data screen.
+
+use std::{
+    pin::pin,
+    time::{Duration, Instant},
+};
+
+use ringmaster_client::Client;
+use tokio::{
+    sync::mpsc,
+    task::{AbortHandle, JoinSet},
+    time::{sleep, timeout},
+};
+
+use crate::tui::message::{DataAnswer, DataRequest, KeysRequest, Msg};
+
+/// Longer than the interval at which a held key repeats.
+const DEBOUNCE: Duration = Duration::from_millis(60);
+/// So long an answer waits for the comparison of the replicas, which waits for a replica that hangs.
+const COMPARE_WAIT: Duration = Duration::from_millis(150);
+/// Comparisons of replicas that differ after an operation.
+const COMPARISONS_MAX: usize = 10;
+const COMPARE_EVERY: Duration = Duration::from_secs(1);
+
+/// A task that the next one of its kind aborts.
+#[derive(Default)]
+pub struct Latest(Option<AbortHandle>);
+
+impl Latest {
+    pub fn spawn(
+        &mut self,
+        tasks: &mut JoinSet<()>,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        if let Some(earlier) = self.0.replace(tasks.spawn(task)) {
+            earlier.abort();
+        }
+    }
+}
+
+pub async fn list(
+    client: Client,
+    endpoint: String,
+    id: u64,
+    request: KeysRequest,
+    sender: mpsc::Sender<Msg>,
+) {
+    if request.cursor.is_none() {
+        sleep(DEBOUNCE).await;
+    }
+    let page = request.send(&client, endpoint).await;
+    let _ = sender.send(Msg::Keys(id, page)).await;
+}
+
+pub async fn follow(
+    client: Client,
+    endpoint: String,
+    request: DataRequest,
+    sender: mpsc::Sender<Msg>,
+) {
+    sleep(DEBOUNCE).await;
+    operate(client, endpoint, request, sender, Msg::Followed).await;
+}
+
+/// Runs a data operation, then compares the key's replicas. After a write the last replica may need
+/// a moment longer than the quorum, so they are compared until they agree.
+pub async fn operate(
+    client: Client,
+    endpoint: String,
+    request: DataRequest,
+    sender: mpsc::Sender<Msg>,
+    message: fn(Box<DataAnswer>) -> Msg,
+) {
+    let asked = Instant::now();
+    let result = request.op.send(&client, &endpoint).await;
+    let took_ms = asked.elapsed().as_millis() as u64;
+    let DataRequest { id, op } = request;
+    let key = op.key().to_owned();
+    let compare = async || client.node(&endpoint).replicas(&key).await.ok();
+    let mut first = pin!(compare());
+    let in_time = timeout(COMPARE_WAIT, &mut first).await.ok();
+    let is_late = in_time.is_none();
+    let replicas = in_time.flatten();
+    let mut differ = replicas.as_ref().is_some_and(|r| !r.agree());
+    let answer = DataAnswer {
+        id,
+        op,
+        endpoint: endpoint.clone(),
+        took_ms,
+        result: result.map_err(Into::into),
+        replicas,
+    };
+    let _ = sender.send(message(Box::new(answer))).await;
+    if is_late && let Some(replicas) = first.await {
+        differ = !replicas.agree();
+        let _ = sender.send(Msg::Replicas(id, Box::new(replicas))).await;
+    }
+    for _ in 0..COMPARISONS_MAX {
+        if !differ {
+            return;
+        }
+        sleep(COMPARE_EVERY).await;
+        if let Some(replicas) = compare().await {
+            differ = !replicas.agree();
+            let _ = sender.send(Msg::Replicas(id, Box::new(replicas))).await;
+        }
+    }
+}

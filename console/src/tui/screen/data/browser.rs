@@ -1,0 +1,375 @@
+//! The folders and keys on the screen, and the pages that they still need.
+//!
+//! One page is on its way at a time. A more urgent one replaces it, and its late answer is dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringmaster_shared::{
+    api::data::{Folder, ListResponse},
+    folder::folder_of,
+};
+
+use super::{
+    listing::{Failure, Interest, KeyRow, Listing},
+    search::Search,
+};
+use crate::tui::{
+    context::Context,
+    message::{DELIMITERS, Effect, KeysFailure, KeysRequest, Listed},
+};
+
+/// Beyond so many loaded folders, those that are not on the screen are dropped.
+const LISTINGS_MAX: usize = 32;
+/// A folder that was read longer ago is read again when the operator returns to it.
+const FRESH_MS: u64 = 10_000;
+
+#[derive(Debug, Clone, Default)]
+pub struct Browser {
+    /// The folder that the list shows. The top level is empty.
+    pub folder: String,
+    /// While there is one, the list shows its results.
+    pub search: Option<Search>,
+    /// The folders whose subfolders the tree shows.
+    pub open: BTreeSet<String>,
+    listings: BTreeMap<String, Listing>,
+    /// The listed folder at the last poll.
+    visited: String,
+    awaited: Option<(u64, KeysRequest)>,
+    /// The endpoint, if its version lists no folders.
+    older_node: Option<String>,
+}
+
+/// The rows of the list: subfolders, then keys.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Rows<'a> {
+    pub folders: &'a [Folder],
+    pub keys: &'a [KeyRow],
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Row<'a> {
+    Folder(&'a Folder),
+    Key(&'a KeyRow),
+}
+
+impl<'a> Rows<'a> {
+    pub fn len(self) -> usize {
+        self.folders.len() + self.keys.len()
+    }
+
+    pub fn get(self, row: usize) -> Option<Row<'a>> {
+        match row.checked_sub(self.folders.len()) {
+            None => self.folders.get(row).map(Row::Folder),
+            Some(row) => self.keys.get(row).map(Row::Key),
+        }
+    }
+}
+
+/// A number of keys, and whether there may be more.
+pub type Count = (u64, bool);
+
+/// A row of the tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Branch<'a> {
+    pub prefix: &'a str,
+    /// The prefix without that of its parent.
+    pub name: &'a str,
+    pub depth: usize,
+    pub count: Option<Count>,
+}
+
+/// The folders that contain `name`, from the top level down. A folder contains itself.
+pub fn path(name: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(""), move |prefix| folder_of(name, prefix, &DELIMITERS))
+}
+
+/// The folder that lists this key.
+pub fn folder_with(key: &str) -> &str {
+    path(key).last().unwrap_or_default()
+}
+
+pub fn parent(folder: &str) -> Option<&str> {
+    path(folder).take_while(|p| *p != folder).last()
+}
+
+pub fn count_of(folder: &Folder) -> Option<Count> {
+    folder.count.map(|count| (count, folder.at_least))
+}
+
+impl Browser {
+    pub fn listing(&self, folder: &str) -> Option<&Listing> {
+        self.listings.get(folder)
+    }
+
+    pub fn rows_of(&self, folder: &str) -> Rows<'_> {
+        self.listing(folder)
+            .map_or_else(Rows::default, |listing| Rows {
+                folders: &listing.folders,
+                keys: &listing.keys,
+            })
+    }
+
+    pub fn rows(&self) -> Rows<'_> {
+        match &self.search {
+            Some(search) => Rows {
+                folders: &[],
+                keys: &search.found,
+            },
+            None => self.rows_of(&self.folder),
+        }
+    }
+
+    pub fn has_sizes(&self) -> bool {
+        self.search.is_none() && self.older_node.is_none()
+    }
+
+    /// Whether the first page of the list is still to come.
+    pub fn is_loading(&self) -> bool {
+        let is_first =
+            |request: &KeysRequest| request.prefix == self.folder && request.cursor.is_none();
+        self.is_searching()
+            || self
+                .awaited
+                .as_ref()
+                .is_some_and(|(_, request)| is_first(request))
+    }
+
+    /// Whether a page of the search is on its way.
+    pub fn is_searching(&self) -> bool {
+        self.awaited
+            .as_ref()
+            .is_some_and(|(_, request)| request.kind == Listed::Search)
+    }
+
+    /// The keys below a folder, as far as they are known.
+    pub fn total(&self, folder: &str) -> Option<Count> {
+        let counted = parent(folder).and_then(|parent| {
+            let parent = self.listing(parent)?;
+            count_of(&parent.folders[parent.folder(folder).ok()?])
+        });
+        let summed = self.listing(folder).filter(|l| l.is_loaded).map(|listing| {
+            let counts = listing
+                .folders
+                .iter()
+                .map(|f| count_of(f).unwrap_or((1, true)));
+            let own = (listing.keys.len() as u64, !listing.is_complete());
+            counts.fold(own, |sum, count| (sum.0 + count.0, sum.1 || count.1))
+        });
+        let known = summed.into_iter().chain(counted);
+        let exact = known.clone().find(|(_, at_least)| !at_least);
+        exact.or(known.max())
+    }
+
+    /// The top level has a row only if there is something to select in it.
+    pub fn tree(&self) -> Vec<Branch<'_>> {
+        let mut tree = Vec::new();
+        let keys = self.rows_of("").keys.len() as u64;
+        if keys > 0 || self.folder.is_empty() {
+            let is_complete = self.listing("").is_some_and(Listing::is_complete);
+            tree.push(Branch {
+                prefix: "",
+                name: "",
+                depth: 0,
+                count: (keys > 0).then_some((keys, !is_complete)),
+            });
+        }
+        self.add_branches("", 0, &mut tree);
+        tree
+    }
+
+    fn add_branches<'a>(&'a self, parent: &str, depth: usize, tree: &mut Vec<Branch<'a>>) {
+        let folders = self.rows_of(parent).folders.iter();
+        let mut children: Vec<_> = folders.map(|f| (f.prefix.as_str(), count_of(f))).collect();
+        // the listed folder has a row even if it is empty, or if the token may not list its parent
+        if let Some(own) = folder_of(&self.folder, parent, &DELIMITERS)
+            && let Err(at) = children.binary_search_by(|(prefix, _)| (*prefix).cmp(own))
+        {
+            children.insert(at, (own, None));
+        }
+        for (prefix, count) in children {
+            let name = prefix.strip_prefix(parent).unwrap_or(prefix);
+            tree.push(Branch {
+                prefix,
+                name,
+                depth,
+                count,
+            });
+            if self.open.contains(prefix) {
+                self.add_branches(prefix, depth + 1, tree);
+            }
+        }
+    }
+
+    /// Lists a folder, and opens the tree down to it.
+    pub fn show(&mut self, folder: &str) {
+        self.search = None;
+        folder.clone_into(&mut self.folder);
+        let above = path(folder).filter(|p| *p != folder && !p.is_empty());
+        self.open.extend(above.map(str::to_owned));
+    }
+
+    /// Closes a folder of the tree, with all below it.
+    pub fn close(&mut self, folder: &str) {
+        self.open.retain(|open| !open.starts_with(folder));
+    }
+
+    pub fn find(&mut self, text: &str) {
+        let known = self.search.take().map(|s| s.found).unwrap_or_default();
+        self.search = (!text.is_empty()).then(|| Search::new(text, &self.folder, known));
+    }
+
+    /// Reads everything again. The rows stay until their pages arrive.
+    pub fn reload(&mut self) {
+        (self.awaited, self.older_node) = (None, None);
+        self.listings.values_mut().for_each(Listing::reload);
+        if let Some(search) = &mut self.search {
+            *search = Search::new(&search.text, &self.folder, Vec::new());
+        }
+    }
+
+    /// Follows what the console has read or written; `size` is `None` without a value.
+    pub fn learn(&mut self, key: &str, size: Option<u64>, is_written: bool) {
+        if let Some(search) = &mut self.search {
+            search.learn(key, size.is_some());
+        }
+        let is_older = self.older_node.is_some();
+        for prefix in path(key) {
+            let Some(listing) = self.listings.get_mut(prefix) else {
+                continue;
+            };
+            let Some(below) = folder_of(key, prefix, &DELIMITERS) else {
+                return listing.learn(key, size);
+            };
+            if size.is_some() {
+                listing.learn_folder(below);
+            }
+            // with an older node, counting again would read all names again
+            if is_written && !is_older {
+                listing.recount();
+                self.awaited
+                    .take_if(|(_, request)| request.kind == Listed::Counts);
+            }
+        }
+    }
+
+    /// Requests the most urgent page. `row` is the cursor of the list, and `subfolder` the folder under it.
+    pub fn poll(
+        &mut self,
+        ctx: &mut Context,
+        endpoint: String,
+        row: usize,
+        subfolder: Option<&str>,
+    ) {
+        if self
+            .older_node
+            .as_ref()
+            .is_some_and(|older| *older != endpoint)
+        {
+            self.reload();
+        }
+        if self.visited != self.folder {
+            self.visited.clone_from(&self.folder);
+            let listing = self.listings.get_mut(&self.folder);
+            if let Some(old) = listing.filter(|listing| listing.read_ms + FRESH_MS < ctx.now_ms) {
+                old.reload();
+            }
+        }
+        let Some(request) = self.next_page(ctx.now_ms, row, subfolder) else {
+            self.awaited = None;
+            return;
+        };
+        if self
+            .awaited
+            .as_ref()
+            .is_some_and(|(_, awaited)| *awaited == request)
+        {
+            return;
+        }
+        if self.listings.len() > LISTINGS_MAX {
+            self.listings.retain(|prefix, _| {
+                self.folder.starts_with(prefix)
+                    || self.open.contains(prefix)
+                    || subfolder == Some(prefix)
+            });
+        }
+        let id = ctx.next_request();
+        self.awaited = Some((id, request.clone()));
+        ctx.effects.push(Effect::Keys {
+            endpoint,
+            id,
+            request,
+        });
+    }
+
+    fn next_page(&self, now_ms: u64, row: usize, subfolder: Option<&str>) -> Option<KeysRequest> {
+        let request = |kind, prefix: &str, cursor| KeysRequest {
+            kind,
+            prefix: prefix.to_owned(),
+            cursor,
+        };
+        if let Some(search) = &self.search
+            && search
+                .failure
+                .as_ref()
+                .is_none_or(|f| f.is_denied || !f.blocks(now_ms))
+            && let Some((prefix, cursor)) = search.next(row)
+        {
+            return Some(request(Listed::Search, prefix, cursor));
+        }
+        let unread = Listing::default();
+        let kinds: &[Listed] = match self.older_node {
+            Some(_) => &[Listed::Flat],
+            None => &[Listed::Names, Listed::Counts],
+        };
+        let shown = [self.folder.as_str()]
+            .into_iter()
+            .chain(subfolder)
+            .chain([""]);
+        let shown = shown.chain(self.open.iter().map(String::as_str));
+        let mut pages = kinds
+            .iter()
+            .flat_map(|&kind| shown.clone().map(move |p| (kind, p)));
+        pages.find_map(|(kind, prefix)| {
+            let listing = self.listing(prefix).unwrap_or(&unread);
+            let interest = Interest {
+                row: (prefix == self.folder && self.search.is_none()).then_some(row),
+                is_open: prefix.is_empty() || self.open.contains(prefix),
+            };
+            let is_blocked = listing.failure.as_ref().is_some_and(|f| f.blocks(now_ms));
+            (!is_blocked && listing.needs(kind, interest))
+                .then(|| request(kind, prefix, listing.cursor(kind)))
+        })
+    }
+
+    pub fn answered(&mut self, ctx: &Context, id: u64, page: Result<ListResponse, KeysFailure>) {
+        let Some((_, request)) = self.awaited.take_if(|(awaited, _)| *awaited == id) else {
+            return;
+        };
+        let page = match page {
+            Ok(page) => Ok(page),
+            Err(KeysFailure::NoFolders { endpoint }) => {
+                self.listings.values_mut().for_each(Listing::reload);
+                self.older_node = Some(endpoint);
+                return;
+            }
+            Err(KeysFailure::Other { why, is_denied }) => Err(Failure {
+                why,
+                is_denied,
+                at_ms: ctx.now_ms,
+            }),
+        };
+        match (request.kind, &mut self.search, page) {
+            (Listed::Search, Some(search), Ok(page)) => search.add(page),
+            (Listed::Search, Some(search), Err(failure)) => search.failed(failure),
+            (Listed::Search, None, _) => {}
+            (kind, _, page) => {
+                let listing = self.listings.entry(request.prefix.clone()).or_default();
+                listing.read_ms = ctx.now_ms;
+                match page {
+                    Ok(page) => listing.add(&request.prefix, kind, page),
+                    Err(failure) => listing.failure = Some(failure),
+                }
+            }
+        }
+    }
+}

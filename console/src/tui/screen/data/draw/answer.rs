@@ -1,0 +1,206 @@
+//! The answer to an operation on a key, as lines: its value or its siblings, a failed write beside them, or the error.
+
+use std::rc::Rc;
+
+use ratatui::{style::Style, text::Line};
+use ringmaster_client::Outcome;
+use ringmaster_ops::format;
+use ringmaster_shared::{
+    api::data::SiblingInfo, error::ErrorCode, id::NodeId, json_text::JsonText,
+};
+use serde_json::Value;
+
+use super::code;
+use crate::tui::{
+    memo::Memo,
+    message::{DataAnswer, DataFailure, DataOp, DataOutcome},
+    screen::data::{Answered, Data, FailedWrite, edit::raw_bytes, json},
+    theme::{Theme, Tone},
+    view::View,
+};
+
+/// Bytes of a value on the screen; `ringmaster get` prints all.
+const SHOWN_MAX: usize = 64 * 1024;
+
+/// The lines of one answer, by what else they depend on: the width, the first sibling, the failed write and the theme.
+pub type Lines = Memo<(usize, usize, Option<(bool, Outcome)>, Theme), Body>;
+
+#[derive(Default)]
+pub struct Body {
+    pub lines: Vec<Line<'static>>,
+    /// `JSON · 173 B`.
+    pub kind: String,
+}
+
+struct Text<'a> {
+    view: &'a View<'a>,
+    width: usize,
+    body: Body,
+}
+
+pub fn body(view: &View, data: &Data, shown: &Answered, width: usize) -> Rc<Body> {
+    let answer = &shown.answer;
+    let is_read = !answer.op.is_write();
+    let failed = data.failed_write(answer.op.key());
+    let failed = failed.filter(|failed| failed.is_conflict || is_read);
+    let key = (
+        width,
+        data.sibling,
+        failed.map(|f| (f.is_conflict, f.left)),
+        view.theme,
+    );
+    shown.lines.get(key, |_| {
+        let body = Body::default();
+        let mut text = Text { view, width, body };
+        if let Some(failed) = failed {
+            text.own(failed, is_read);
+        }
+        text.body.kind = match &answer.result {
+            Ok(DataOutcome::Read(read)) => match read.siblings.as_deref() {
+                Some(siblings) => text.siblings(siblings, data.sibling),
+                None => text.value(&read.value, read.raw),
+            },
+            Ok(DataOutcome::Written(written)) => text.version(written.value.as_ref(), Some(false)),
+            Err(_) if answer.is_conflict() => String::new(),
+            Err(failure) => {
+                text.failure(answer, failure);
+                String::new()
+            }
+        };
+        text.body
+    })
+}
+
+impl Text<'_> {
+    fn add(&mut self, style: Style, text: &str) {
+        let lines = format::wrap(&format::printable(text), self.width, 2, 6).into_iter();
+        self.body
+            .lines
+            .extend(lines.map(|line| Line::styled(line, style)));
+    }
+
+    fn quiet(&mut self, text: &str) {
+        self.add(self.view.theme.quiet(), text);
+    }
+
+    /// Returns its kind and size.
+    fn value(&mut self, value: &JsonText, raw: Option<bool>) -> String {
+        let (theme, json) = (&self.view.theme, value.as_str());
+        let (kind, size, lines) = if let Some(bytes) = raw_bytes(value, raw) {
+            let start = &bytes[..bytes.len().min(SHOWN_MAX)];
+            ("bytes", bytes.len(), code::hex(start, self.width, theme))
+        } else {
+            let end = (0..=SHOWN_MAX).rfind(|end| json.is_char_boundary(*end));
+            let text = format::escape(&json::indent(&json[..end.unwrap_or(0)]), "\n");
+            (
+                "JSON",
+                json.len(),
+                code::numbered(&text, None, self.width, theme).lines,
+            )
+        };
+        self.body.lines.extend(lines);
+        let total = format::bytes(size as u64);
+        if size > SHOWN_MAX {
+            self.quiet(&format!("… {total} in total; ringmaster get prints all"));
+        }
+        format!("{kind} · {total}")
+    }
+
+    fn version(&mut self, value: Option<&JsonText>, raw: Option<bool>) -> String {
+        let Some(value) = value else {
+            self.quiet("(deleted)");
+            return String::new();
+        };
+        self.value(value, raw)
+    }
+
+    /// The failed write of the operator, above the present version.
+    fn own(&mut self, failed: &FailedWrite, is_read: bool) {
+        let done = match failed.op {
+            DataOp::Put { .. } => "written",
+            DataOp::Get { .. } | DataOp::Delete { .. } => "deleted",
+        };
+        let text = match failed.left {
+            _ if failed.is_conflict => &format!("▲ not {done}: the key changed after it was read"),
+            Outcome::NotStored => "▲ your last write was refused",
+            Outcome::Stored => "▲ your last write was stored as a sibling",
+            Outcome::Unknown => "▲ your last write may still take effect",
+        };
+        self.add(self.view.theme.style(Tone::Warn), text);
+        if let DataOp::Put { value, .. } = &failed.op {
+            self.quiet("yours; e edits it and replaces the other:");
+            self.value(value, Some(false));
+        }
+        if is_read {
+            self.quiet("present version; Enter keeps it:");
+        }
+    }
+
+    /// All siblings, the selected one first.
+    fn siblings(&mut self, siblings: &[SiblingInfo], first: usize) -> String {
+        let count = siblings.len();
+        let text = format!("▲ {count} siblings; writing with e resolves them");
+        self.add(self.view.theme.style(Tone::Warn), &text);
+        for index in (0..count).map(|i| (first + i) % count) {
+            let sibling = &siblings[index];
+            let time = format::event_time(sibling.written_at, self.view.utc);
+            let (number, through) = (index + 1, &sibling.node_id);
+            self.quiet(&format!(
+                "{number} of {count}, written {time} through {through}"
+            ));
+            self.version(sibling.value.as_ref(), sibling.raw);
+        }
+        format!("{count} siblings")
+    }
+
+    fn failure(&mut self, answer: &DataAnswer, failure: &DataFailure) {
+        let theme = &self.view.theme;
+        if failure.code == Some(ErrorCode::KeyNotFound) {
+            let asked = &failure.details["read_result"]["nodes_responded"];
+            let asked: Vec<NodeId> = serde_json::from_value(asked.clone()).unwrap_or_default();
+            let has_siblings = failure.details["siblings"].is_array();
+            let why = if has_siblings {
+                &failure.message
+            } else {
+                "no such key"
+            };
+            self.add(theme.plain(), &format!("{} {why}", theme.glyphs.pending));
+            return self.quiet(&format!("asked {}", format::names(&asked)));
+        }
+        let (tone, what, next) = match answer.leaves() {
+            None | Some(Outcome::NotStored) => (Tone::Bad, "failed", None),
+            Some(Outcome::Stored) => (
+                Tone::Warn,
+                "was stored, but not as requested",
+                Some("Read the key before you retry."),
+            ),
+            Some(Outcome::Unknown) => (
+                Tone::Warn,
+                "has an unknown outcome",
+                Some("It may have taken effect, or still may. Read the key before you retry."),
+            ),
+        };
+        let (glyph, verb) = (theme.glyph(tone), answer.op.verb());
+        let status = failure
+            .status
+            .map_or("no answer".to_owned(), |s| s.to_string());
+        let code = failure.code.map_or(String::new(), |c| format::word(&c));
+        let head = format!("{glyph} {verb} {what}: {status} {code}");
+        self.add(theme.style(tone), head.trim_end());
+        for text in next.into_iter().chain([failure.message.as_str()]) {
+            self.add(theme.plain(), text);
+        }
+        if let Value::Object(details) = &failure.details {
+            for (name, value) in details.iter().take(8) {
+                let text = value
+                    .as_str()
+                    .map_or_else(|| value.to_string(), str::to_owned);
+                self.quiet(&format!("{name}: {text}"));
+            }
+        }
+        self.quiet(&format!(
+            "after {} ms at {}",
+            answer.took_ms, answer.endpoint
+        ));
+    }
+}

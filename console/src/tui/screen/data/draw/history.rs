@@ -1,0 +1,57 @@
+//! The reads and writes that the operator has ordered, newest first.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+
+use super::short;
+use crate::tui::{
+    action::Action, context, panel::Panel, screen::data::Data, theme::Tone, view::View,
+    widget::Rows,
+};
+
+pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool) {
+    let theme = &view.theme;
+    let keys = [(Action::ToggleLog, "H", "close")];
+    let inside = Panel::new("History")
+        .keys(&keys[..usize::from(closes)])
+        .draw(view, buf, area);
+    let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
+    if data.log.is_empty() {
+        rows.line(
+            buf,
+            &Line::styled("Your writes and their outcomes appear here.", theme.quiet()),
+        );
+    }
+    for entry in data.log.iter().rev().take(inside.text.height.into()) {
+        let tone = match entry.tone {
+            context::Tone::Info => Tone::Good,
+            context::Tone::Warning => Tone::Warn,
+            context::Tone::Error => Tone::Bad,
+        };
+        let time = format::event_time(entry.at, view.utc);
+        let indent = " ".repeat(time.len() + 3);
+        let room = width.saturating_sub(indent.len());
+        rows.line(
+            buf,
+            &Line::from(vec![
+                Span::styled(time, theme.quiet()),
+                Span::styled(format!(" {} ", theme.glyph(tone)), theme.style(tone)),
+                Span::raw(format!(
+                    "{} {}",
+                    entry.verb,
+                    short(&entry.key, room.saturating_sub(4))
+                )),
+            ]),
+        );
+        let outcome = format::printable(&format!("{}, {} ms", entry.summary, entry.took_ms));
+        let lines = format::wrap(&outcome, room, 0, 2).into_iter();
+        rows.lines(
+            buf,
+            lines.map(|line| Line::styled(format!("{indent}{line}"), theme.quiet())),
+        );
+    }
+}

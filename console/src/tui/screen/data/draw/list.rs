@@ -1,0 +1,224 @@
+//! The subfolders and keys of one folder, or the results of the search.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    style::Style,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+
+use super::{count_text, short, track, window};
+use crate::tui::{
+    action::Action,
+    panel::{KeyHint, Panel},
+    screen::data::{
+        Data, LIST,
+        browser::{Browser, Row, count_of},
+        search::{self, Search},
+    },
+    target::Target,
+    theme::Tone,
+    view::View,
+    widget::{self, Rows, above, beside, cells},
+};
+
+fn keys(view: &View, browser: &Browser, has_tree: bool) -> Vec<KeyHint<'static>> {
+    let (is_search, writes) = (browser.search.is_some(), !view.ctx.read_only);
+    let has_parent = !is_search && !browser.folder.is_empty();
+    let all = [
+        (is_search, (Action::Back, "Esc", "end")),
+        (has_parent && !has_tree, (Action::Sideways(-1), "←", "up")),
+        (true, (Action::Search, "/", "find")),
+        (writes && !is_search, (Action::PutKey, "p", "new")),
+        (writes, (Action::DeleteKey, "x", "delete")),
+        (true, (Action::RetryNow, "r", "reload")),
+    ];
+    all.into_iter()
+        .filter_map(|(applies, key)| applies.then_some(key))
+        .collect()
+}
+
+pub fn draw(
+    view: &View,
+    data: &Data,
+    buf: &mut Buffer,
+    area: Rect,
+    is_focused: bool,
+    has_tree: bool,
+) {
+    let (theme, browser) = (&view.theme, &data.browser);
+    let (title, total) = match (&browser.search, browser.folder.as_str()) {
+        (Some(search), _) => {
+            let found = (search.found.len() as u64, !search.is_complete());
+            (format!("/{}", search.text), Some(found))
+        }
+        (None, "") => ("Top level".to_owned(), browser.total("")),
+        (None, folder) => (folder.to_owned(), browser.total(folder)),
+    };
+    let keys = keys(view, browser, has_tree);
+    let figure = match total {
+        Some((1, false)) => "1 key".to_owned(),
+        Some((0, true)) | None => String::new(),
+        Some(total) => format!("{} keys", count_text(total)),
+    };
+    let title = short(&title, usize::from(area.width).saturating_sub(6));
+    let panel = Panel::new(title).figure(figure).keys(&keys);
+    let inside = panel
+        .focused(is_focused)
+        .scrolls(LIST)
+        .draw(view, buf, area);
+
+    let rows = browser.rows();
+    let [_, text] = beside(inside.text, 1);
+    let [head, text] = above(text, 1);
+    let last = match (rows.keys, rows.folders) {
+        ([], [_, ..]) => "KEYS",
+        _ if browser.has_sizes() => "SIZE",
+        _ => "",
+    };
+    let first = if rows.folders.is_empty() {
+        "KEY"
+    } else {
+        "NAME"
+    };
+    let [first, last] = [first, last].map(|title| Line::styled(title, theme.quiet()));
+    widget::draw_ends(buf, head, first, &last);
+
+    let cursor = data.row();
+    let is_near_end = cursor.unwrap_or_else(|row| row) + usize::from(text.height) >= rows.len();
+    let (tone, note) = note(browser, is_near_end).unwrap_or((Tone::Quiet, String::new()));
+    let mut note = format::wrap(&format::printable(&note), text.width.into(), 0, 5);
+    note.retain(|line| !line.is_empty());
+    let [text, _] = above(text, text.height.saturating_sub(cells(note.len())));
+    let shown = window(
+        &data.tops[1],
+        cursor.unwrap_or_else(|row| row),
+        rows.len(),
+        text.height,
+    );
+    for (index, place) in shown.clone().zip(text.rows()) {
+        let Some(row) = rows.get(index) else { break };
+        let is_selected = cursor == Ok(index);
+        let style = if is_selected {
+            theme.bold()
+        } else {
+            theme.plain()
+        };
+        let amount = amount(row, browser.has_sizes());
+        let room =
+            usize::from(place.width).saturating_sub(amount.len() + usize::from(!amount.is_empty()));
+        let name = match (&browser.search, row) {
+            (Some(search), Row::Key(row)) => result(view, &row.key, search, room, style),
+            _ => name(view, row, &browser.folder, room, style),
+        };
+        let amount_style = if is_selected {
+            theme.plain()
+        } else {
+            theme.quiet()
+        };
+        widget::draw_ends(buf, place, name, &Line::styled(amount, amount_style));
+        let full = Rect {
+            y: place.y,
+            height: 1,
+            ..inside.full
+        };
+        if is_selected && is_focused {
+            widget::select(buf, full, theme);
+        } else if is_selected {
+            buf.set_style(full, theme.shade());
+        }
+        view.ctx.targets.add(full, Target::Item(LIST, index));
+    }
+    let below = Rect {
+        y: text.y + cells(shown.len()),
+        height: cells(note.len()),
+        ..text
+    };
+    let note = note
+        .into_iter()
+        .map(|line| Line::styled(line, theme.style(tone)));
+    Rows::new(below.intersection(inside.text)).lines(buf, note);
+    if rows.len() > shown.len() {
+        // the head and the note lie beside the track too
+        let total = rows.len() + usize::from(inside.full.height) - shown.len();
+        widget::scroll_bar(buf, track(inside.full), shown.start, total, theme);
+    }
+}
+
+/// The name of a row within its folder.
+pub fn name(view: &View, row: Row, folder: &str, room: usize, style: Style) -> Line<'static> {
+    let (mark, whole) = match row {
+        Row::Folder(folder) => ("▸ ", &folder.prefix),
+        Row::Key(row) => ("", &row.key),
+    };
+    let name = whole.strip_prefix(folder).filter(|rest| !rest.is_empty());
+    let name = short(
+        name.unwrap_or(whole),
+        room.saturating_sub(mark.chars().count()),
+    );
+    Line::from(vec![
+        Span::styled(mark, view.theme.quiet()),
+        Span::styled(name, style),
+    ])
+}
+
+/// The size of a key, or the count of a folder.
+pub fn amount(row: Row, has_sizes: bool) -> String {
+    match row {
+        Row::Folder(folder) => count_of(folder).map(count_text),
+        Row::Key(row) => row.size.filter(|_| has_sizes).map(format::bytes),
+    }
+    .unwrap_or_default()
+}
+
+/// The whole key, cut so that the match stays visible.
+fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) -> Line<'static> {
+    let from = search::position(key, &search.text).unwrap_or(0);
+    let to = from + search.text.len();
+    let parts = [key.get(..from), key.get(from..to), key.get(to..)];
+    let [before, found, after] = parts.map(|part| format::printable(part.unwrap_or_default()));
+    let for_before = room.saturating_sub(format::width(&found) + format::width(&after));
+    let before = widget::name_end(&before, for_before.max(room / 4));
+    let rest = room.saturating_sub(format::width(&before) + format::width(&found));
+    Line::from(vec![
+        Span::styled(before, style),
+        Span::styled(found, view.theme.key()),
+        Span::styled(widget::name_end(&after, rest), style),
+    ])
+}
+
+/// What the operator must know about the rows: that some are missing, and why.
+fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
+    let quiet = |text: &str| Some((Tone::Quiet, text.to_owned()));
+    if let Some(search) = &browser.search {
+        let scanned = format::count(search.scanned);
+        return match &search.failure {
+            Some(failure) if failure.is_denied => {
+                quiet("Searched only keys that the token may list.")
+            }
+            Some(failure) => Some((Tone::Warn, format!("▲ {}", failure.why))),
+            None if search.is_cut() => quiet(&format!(
+                "Stopped after {scanned} names. Type more, or open a folder first."
+            )),
+            None if browser.is_searching() => Some((Tone::Busy, format!("◐ {scanned} names read"))),
+            None if search.found.is_empty() && search.is_complete() => {
+                quiet("No key contains this.")
+            }
+            None => None,
+        };
+    }
+    let listing = browser.listing(&browser.folder)?;
+    match &listing.failure {
+        Some(failure) if failure.is_denied => quiet(&format!(
+            "{}. Press / and type a prefix that it may read.",
+            failure.why
+        )),
+        Some(failure) => Some((Tone::Warn, format!("▲ {}", failure.why))),
+        None if listing.is_cut() && is_near_end => {
+            quiet("The list ends early; / finds the other keys.")
+        }
+        None if browser.rows().len() == 0 && listing.is_complete() => quiet("No keys."),
+        None => None,
+    }
+}

@@ -1,0 +1,173 @@
+//! The replicas of the selected key: where they are on the ring, and whether they have the same record.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::format;
+use ringmaster_shared::{
+    api::data::{ReplicaView, ReplicasResponse},
+    key::Key,
+};
+
+use crate::tui::{
+    action::{Action, ScreenId},
+    panel::{
+        Panel,
+        ring::{self, Selection},
+    },
+    screen::data::{Answered, Data},
+    theme::Tone,
+    view::View,
+    widget::{self, Rows, cells},
+};
+
+/// Digits of a fingerprint that are shown.
+const PRINT: usize = 6;
+/// The width of the text beside the ring, and of the ring without names.
+const TEXT_MIN: u16 = 15;
+const RING_MIN: u16 = 25;
+
+pub fn draw(view: &View, data: &Data, shown: Option<&Answered>, buf: &mut Buffer, area: Rect) {
+    let theme = &view.theme;
+    let answer = shown.map(|shown| &shown.answer);
+    let replicas = answer.and_then(|answer| answer.replicas.as_ref());
+    let placed = || {
+        Some(
+            view.cluster
+                .topology
+                .as_ref()?
+                .partition_of(&Key::new(&data.key).ok()?),
+        )
+    };
+    let partition = replicas.map(|all| all.partition).or_else(placed);
+    let keys = [
+        (Action::Open(ScreenId::Ring), "4", "show on the ring"),
+        (Action::ToggleLog, "H", "history"),
+    ];
+    let panel = Panel::new("Replicas").keys(&keys[usize::from(partition.is_none())..]);
+    let figure = partition.map(|partition| format!("partition {partition}"));
+    let inside = panel
+        .figure(figure.unwrap_or_default())
+        .draw(view, buf, area);
+
+    // by all members, so that the ring stays in its place from key to key
+    let longest = view
+        .ring
+        .members
+        .iter()
+        .map(|member| member.id.as_str().len())
+        .max();
+    let wanted = cells(longest.unwrap_or(0) + PRINT + 3).max(TEXT_MIN);
+    let ring_width = inside
+        .full
+        .width
+        .saturating_sub(wanted)
+        .clamp(RING_MIN, ring::SMALL.0 + 6);
+    let [picture, text] =
+        widget::beside(inside.full, if theme.is_ascii() { 0 } else { ring_width });
+    ring::draw_small(
+        view,
+        buf,
+        picture,
+        Selection {
+            node: None,
+            partition,
+        },
+    );
+
+    let Some((answer, replicas)) = answer.zip(replicas) else {
+        return;
+    };
+    let text = widget::beside(text, 1)[1].intersection(inside.text);
+    let width = usize::from(text.width);
+    let (tone, word) = verdict(replicas);
+    let mut lines = vec![Line::styled(word, theme.strong(tone)), Line::default()];
+    for replica in &replicas.replicas {
+        let name = view.name(&replica.node_id);
+        let print = format::printable(replica.fingerprint.as_deref().unwrap_or("–"));
+        lines.push(Line::from(vec![
+            Span::styled(
+                widget::name_end(&name.content, width.saturating_sub(PRINT + 1)),
+                name.style,
+            ),
+            Span::styled(
+                format!(" {}", format::truncate(&print, PRINT, "")),
+                theme.quiet(),
+            ),
+        ]));
+        if let Some((tone, what)) = flaw(view, replicas, replica) {
+            let wrapped = format::wrap(&what, width, 2, 2).into_iter();
+            lines.extend(wrapped.map(|line| Line::styled(line, theme.style(tone))));
+        }
+    }
+    let verb = if answer.op.is_write() {
+        "took"
+    } else {
+        "read in"
+    };
+    let took = format!("{verb} {} ms", answer.took_ms.max(1));
+    lines.extend([Line::default(), Line::styled(took, theme.quiet())]);
+    let mut rows = Rows::new(text);
+    rows.skip(text.height.saturating_sub(cells(lines.len())).min(2));
+    rows.lines(buf, lines);
+}
+
+/// For the compact layout: one line if all is well, else one more for each replica that is not.
+pub fn brief(view: &View, replicas: &ReplicasResponse) -> Vec<Line<'static>> {
+    let (theme, (tone, word)) = (&view.theme, verdict(replicas));
+    let mut first = Line::from(Span::styled(word, theme.strong(tone)));
+    first.push_span(" ");
+    let mut flaws = Vec::new();
+    for replica in &replicas.replicas {
+        let name = view.name(&replica.node_id);
+        match flaw(view, replicas, replica) {
+            None => first.extend([Span::raw(" "), name]),
+            Some((tone, what)) => flaws.push(Line::from(vec![
+                name,
+                Span::styled(format!(" {what}"), theme.style(tone)),
+            ])),
+        }
+    }
+    flaws.insert(0, first);
+    flaws
+}
+
+fn verdict(all: &ReplicasResponse) -> (Tone, String) {
+    let answered = all.replicas.iter().filter(|r| r.error.is_none()).count();
+    match all.replicas.len() {
+        _ if !all.agree() => (Tone::Warn, "▲ different".to_owned()),
+        _ if answered == 0 => (Tone::Warn, "▲ no answer".to_owned()),
+        2.. if answered == 1 => (Tone::Warn, "▲ only 1 copy".to_owned()),
+        count if answered < count => (Tone::Warn, format!("▲ {answered} identical")),
+        _ if all.replicas.iter().all(|r| r.fingerprint.is_none()) => {
+            (Tone::Quiet, "○ not stored".to_owned())
+        }
+        1 => (Tone::Good, "✓ stored".to_owned()),
+        _ => (Tone::Good, "✓ identical".to_owned()),
+    }
+}
+
+/// How a replica differs from the one with the newest record.
+fn flaw(view: &View, all: &ReplicasResponse, replica: &ReplicaView) -> Option<(Tone, String)> {
+    if let Some(error) = &replica.error {
+        let mark = view.member(&replica.node_id).map(|row| view.mark(row));
+        return Some(match mark {
+            Some(mark) if mark.tone != Tone::Good => {
+                (mark.tone, format!("{} {}", mark.glyph, mark.word))
+            }
+            _ => (Tone::Bad, format!("✖ {}", format::printable(error))),
+        });
+    }
+    let newest = all.replicas.iter().max_by_key(|r| r.written_at)?;
+    let what = match replica.written_at {
+        _ if replica.fingerprint == newest.fingerprint => return None,
+        None => "not stored".to_owned(),
+        Some(time) if replica.present => {
+            format!("differs, written {}", format::event_time(time, view.utc))
+        }
+        Some(time) => format!("differs, deleted {}", format::event_time(time, view.utc)),
+    };
+    Some((Tone::Warn, format!("▲ {what}")))
+}

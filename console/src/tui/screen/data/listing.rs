@@ -1,0 +1,267 @@
+//! The loaded part of one folder: its subfolders and its keys.
+//!
+//! Two passes read it. The names come first and page by page, as far as the operator moves. The counts follow, because
+//! they take longer. A page replaces the rows that it covers, so reading again does not empty the screen.
+
+use ringmaster_shared::{
+    api::data::{Folder, ListResponse},
+    folder::folder_of,
+};
+
+use crate::tui::message::{DELIMITERS, Listed, NAMES_PAGE};
+
+/// Keys in the list. A search finds those behind them.
+pub const KEYS_MAX: usize = 10_000;
+/// Rows that are loaded below the cursor.
+pub const AHEAD: usize = NAMES_PAGE / 2;
+/// Requests of one pass.
+const PAGES_MAX: usize = 100;
+/// Requests that look for subfolders behind the loaded names.
+const DISCOVERY_MAX: usize = 10;
+/// Time before a failed page is requested again.
+const RETRY_MS: u64 = 5_000;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyRow {
+    pub key: String,
+    pub size: Option<u64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    pub why: String,
+    /// The token may not list these keys, so the request is not repeated.
+    pub is_denied: bool,
+    /// Console clock.
+    pub at_ms: u64,
+}
+
+impl Failure {
+    pub fn blocks(&self, now_ms: u64) -> bool {
+        self.is_denied || now_ms < self.at_ms + RETRY_MS
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Pass {
+    cursor: Option<String>,
+    /// The last name so far.
+    reached: String,
+    pages: usize,
+}
+
+impl Pass {
+    fn is_complete(&self) -> bool {
+        self.pages > 0 && self.cursor.is_none()
+    }
+
+    fn may_continue(&self) -> bool {
+        !self.is_complete() && self.pages < PAGES_MAX
+    }
+
+    fn advance(&mut self, page: &ListResponse) -> Covered {
+        let lasts = page.folders.last().map(|f| &f.prefix).into_iter();
+        let last = lasts.chain(page.keys.last()).max().unwrap_or(&self.reached);
+        let last = last.clone();
+        self.cursor.clone_from(&page.cursor);
+        self.pages += 1;
+        Covered {
+            after: std::mem::replace(&mut self.reached, last.clone()),
+            last: page.cursor.is_some().then_some(last),
+        }
+    }
+}
+
+/// The names that a page covers.
+struct Covered {
+    after: String,
+    last: Option<String>,
+}
+
+impl Covered {
+    fn replace<T>(&self, rows: &mut Vec<T>, name: fn(&T) -> &String, new: Vec<T>) {
+        let behind = |bound: &String| rows.partition_point(|row| name(row) <= bound);
+        let (from, to) = (
+            behind(&self.after),
+            self.last.as_ref().map_or(rows.len(), behind),
+        );
+        rows.splice(from..to.max(from), new);
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Listing {
+    /// Both in byte order.
+    pub folders: Vec<Folder>,
+    pub keys: Vec<KeyRow>,
+    pub failure: Option<Failure>,
+    /// Whether a page has ever arrived.
+    pub is_loaded: bool,
+    /// Console clock at its last page.
+    pub read_ms: u64,
+    names: Pass,
+    counts: Pass,
+}
+
+/// What decides whether a folder needs another page.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Interest {
+    /// The row of the cursor, if the operator moves in this folder.
+    pub row: Option<usize>,
+    /// The tree shows its subfolders.
+    pub is_open: bool,
+}
+
+impl Listing {
+    /// Reads it again from the start.
+    pub fn reload(&mut self) {
+        (self.names, self.counts, self.failure) = Default::default();
+    }
+
+    pub fn recount(&mut self) {
+        self.counts = Pass::default();
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.names.is_complete()
+    }
+
+    /// Whether it has more rows than the console loads.
+    pub fn is_cut(&self) -> bool {
+        !self.is_complete() && (self.keys.len() >= KEYS_MAX || self.names.pages >= PAGES_MAX)
+    }
+
+    pub fn folder(&self, prefix: &str) -> Result<usize, usize> {
+        self.folders
+            .binary_search_by(|f| f.prefix.as_str().cmp(prefix))
+    }
+
+    /// Whether the next page of `kind` is needed.
+    pub fn needs(&self, kind: Listed, interest: Interest) -> bool {
+        if kind == Listed::Counts {
+            let is_uncounted = self
+                .folders
+                .last()
+                .is_some_and(|f| f.prefix > self.counts.reached);
+            let may_have_more =
+                interest.is_open && !self.is_complete() && self.counts.pages < DISCOVERY_MAX;
+            return self.counts.may_continue() && (is_uncounted || may_have_more);
+        }
+        let reached = &self.names.reached;
+        let read = self.folders.len() + self.keys.partition_point(|row| row.key <= *reached);
+        let is_near_end = interest.row.is_some_and(|row| row + AHEAD >= read);
+        // an older node reveals its folders only through their keys
+        let is_scanned = kind == Listed::Flat && interest.is_open;
+        self.names.pages == 0
+            || (self.names.may_continue() && !self.is_cut() && (is_near_end || is_scanned))
+    }
+
+    pub fn cursor(&self, kind: Listed) -> Option<String> {
+        let pass = if kind == Listed::Counts {
+            &self.counts
+        } else {
+            &self.names
+        };
+        pass.cursor.clone()
+    }
+
+    pub fn add(&mut self, prefix: &str, kind: Listed, mut page: ListResponse) {
+        (self.failure, self.is_loaded) = (None, true);
+        if kind == Listed::Counts {
+            let covered = self.counts.advance(&page);
+            return covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
+        }
+        if kind == Listed::Flat {
+            page = grouped(prefix, page);
+            self.continue_count(&mut page);
+        }
+        for folder in page.folders.iter_mut().filter(|f| f.count.is_none()) {
+            if let Ok(at) = self.folder(&folder.prefix) {
+                folder.clone_from(&self.folders[at]);
+            }
+        }
+        let covered = self.names.advance(&page);
+        let sizes = page.sizes.into_iter().chain(std::iter::repeat(None));
+        let keys = page.keys.into_iter().zip(sizes);
+        let keys = keys.map(|(key, size)| KeyRow { key, size }).collect();
+        covered.replace(&mut self.keys, |row| &row.key, keys);
+        covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
+    }
+
+    /// A page of an older node may begin in the folder in which the last one ended.
+    fn continue_count(&mut self, page: &mut ListResponse) {
+        let Ok(at) = self.folder(&self.names.reached) else {
+            return;
+        };
+        let known = &mut self.folders[at];
+        known.at_least = false;
+        if page
+            .folders
+            .first()
+            .is_some_and(|f| f.prefix == known.prefix)
+        {
+            let rest = page.folders.remove(0);
+            known.count = known.count.zip(rest.count).map(|(a, b)| a + b);
+            known.at_least = rest.at_least;
+        }
+    }
+
+    /// Follows what the console has read or written of a key directly in this folder; `size` is `None` without a value.
+    pub fn learn(&mut self, key: &str, size: Option<u64>) {
+        match (
+            self.keys.binary_search_by(|row| row.key.as_str().cmp(key)),
+            size,
+        ) {
+            (Ok(at), None) => drop(self.keys.remove(at)),
+            (Ok(at), Some(_)) => self.keys[at].size = size,
+            (Err(at), Some(_)) => {
+                let key = key.to_owned();
+                self.keys.insert(at, KeyRow { key, size });
+            }
+            (Err(_), None) => {}
+        }
+    }
+
+    /// Adds a subfolder in which the console has seen a key.
+    pub fn learn_folder(&mut self, prefix: &str) {
+        if let Err(at) = self.folder(prefix) {
+            self.folders.insert(at, uncounted(prefix));
+        }
+    }
+}
+
+pub fn uncounted(prefix: &str) -> Folder {
+    Folder {
+        prefix: prefix.to_owned(),
+        count: None,
+        at_least: false,
+    }
+}
+
+/// Groups a page of plain keys, as a newer node would.
+fn grouped(prefix: &str, page: ListResponse) -> ListResponse {
+    let (mut keys, mut folders) = (Vec::new(), Vec::<Folder>::new());
+    let mut ends_in_folder = false;
+    for key in page.keys {
+        let folder = folder_of(&key, prefix, &DELIMITERS);
+        ends_in_folder = folder.is_some();
+        let Some(folder) = folder else {
+            keys.push(key);
+            continue;
+        };
+        if folders.last().is_none_or(|last| last.prefix != folder) {
+            folders.push(uncounted(folder));
+        }
+        if let Some(last) = folders.last_mut() {
+            *last.count.get_or_insert(0) += 1;
+        }
+    }
+    if let Some(last) = folders.last_mut() {
+        last.at_least = ends_in_folder && page.cursor.is_some();
+    }
+    ListResponse {
+        keys,
+        folders,
+        ..page
+    }
+}

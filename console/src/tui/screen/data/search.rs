@@ -1,0 +1,101 @@
+//! Finds the keys that contain a text. Nodes list only by prefix, so the console reads the names and filters them.
+//!
+//! The likely places come first: the keys that begin with the text, then the open folder, then all keys.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use ringmaster_shared::api::data::ListResponse;
+
+use super::listing::{AHEAD, Failure, KEYS_MAX, KeyRow};
+
+/// Names that one search reads.
+pub const SCAN_MAX: u64 = 1_000_000;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Search {
+    pub text: String,
+    /// In the order in which they were found.
+    pub found: Vec<KeyRow>,
+    pub scanned: u64,
+    pub failure: Option<Failure>,
+    seen: BTreeSet<String>,
+    /// The prefixes that are left to read.
+    scopes: VecDeque<String>,
+    cursor: Option<String>,
+}
+
+/// Where `key` contains `text`, whatever the case of ASCII letters.
+pub fn position(key: &str, text: &str) -> Option<usize> {
+    let mut windows = key.as_bytes().windows(text.len().max(1));
+    windows.position(|window| window.eq_ignore_ascii_case(text.as_bytes()))
+}
+
+impl Search {
+    /// `known` are the results of the previous text. Those that still match stay, so the list narrows without a gap.
+    pub fn new(text: &str, folder: &str, known: Vec<KeyRow>) -> Self {
+        let mut scopes = VecDeque::from([text.to_owned()]);
+        if !folder.is_empty() && !folder.starts_with(text) {
+            scopes.push_back(folder.to_owned());
+        }
+        scopes.push_back(String::new());
+        let mut search = Self {
+            text: text.to_owned(),
+            scopes,
+            ..Self::default()
+        };
+        search.take(known.into_iter().map(|row| row.key));
+        search
+    }
+
+    fn take(&mut self, keys: impl IntoIterator<Item = String>) {
+        for key in keys {
+            if position(&key, &self.text).is_some() && self.seen.insert(key.clone()) {
+                self.found.push(KeyRow { key, size: None });
+            }
+        }
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.scopes.is_empty()
+    }
+
+    /// Whether it has stopped at a limit.
+    pub fn is_cut(&self) -> bool {
+        !self.is_complete() && (self.found.len() >= KEYS_MAX || self.scanned >= SCAN_MAX)
+    }
+
+    /// The prefix and the cursor of the next page, unless enough results lie below `row`.
+    pub fn next(&self, row: usize) -> Option<(&str, Option<String>)> {
+        let is_needed = !self.is_cut() && row + AHEAD >= self.found.len();
+        let scope = self.scopes.front().filter(|_| is_needed)?;
+        Some((scope, self.cursor.clone()))
+    }
+
+    pub fn add(&mut self, page: ListResponse) {
+        self.failure = None;
+        self.scanned += page.keys.len() as u64;
+        self.take(page.keys);
+        self.cursor = page.cursor;
+        if self.cursor.is_none() {
+            self.scopes.pop_front();
+        }
+    }
+
+    /// A prefix that the token may not list is skipped.
+    pub fn failed(&mut self, failure: Failure) {
+        if failure.is_denied {
+            self.scopes.pop_front();
+            self.cursor = None;
+        }
+        self.failure = Some(failure);
+    }
+
+    /// Follows an operation of this console.
+    pub fn learn(&mut self, key: &str, exists: bool) {
+        if exists {
+            self.take([key.to_owned()]);
+        } else if self.seen.remove(key) {
+            self.found.retain(|row| row.key != key);
+        }
+    }
+}
