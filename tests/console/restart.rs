@@ -17,6 +17,16 @@ use test_support::{
     wait::{GENEROUS, eventually},
 };
 
+/// Each node has passed its six stages, and has a time.
+fn assert_lanes_are_done(screen: &str) {
+    for node in ["✓ node-1", "✓ node-2", "✓ node-3"] {
+        let lane = screen.lines().find(|line| line.contains(node));
+        let lane = lane.unwrap_or_else(|| panic!("no {node}: {screen}"));
+        assert_eq!(lane.matches('✓').count(), 7, "{screen}");
+        assert!(lane.trim_end_matches([' ', '│']).ends_with('s'), "{screen}");
+    }
+}
+
 #[tokio::test]
 async fn from_the_dashboard_with_preview_and_confirmation() {
     let mut cluster = start_with_keys().await;
@@ -43,12 +53,13 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     let running = |s: &str| s.contains("stop all") && s.contains("clear gossip");
     console.wait_for("its progress", GENEROUS, running);
     let seen = console.wait_for("its end", LONG, |s| s.contains("clean restart done in"));
-    for step in ["preflight", "bootstrap node-", "start node-", "verify"] {
-        assert!(seen.contains(step), "no {step}: {seen}");
-    }
+    assert_lanes_are_done(&seen);
     assert!(seen.contains("Writes were refused for"), "{seen}");
     console.press("l");
-    console.wait_for("its log", GENEROUS, |s| s.contains("holds until"));
+    let steps = ["preflight", "bootstrap node-", "start node-", "verify"];
+    console.wait_for("its steps and its log", GENEROUS, |s| {
+        s.contains("holds until") && steps.iter().all(|step| s.contains(step))
+    });
     console.press("1");
     console.wait_for("all nodes healthy", GENEROUS, |s| is_well(s, 3));
     restarted_with_data(&mut cluster, &before).await;
@@ -61,7 +72,8 @@ async fn from_the_dashboard_with_preview_and_confirmation() {
     open_preview(&mut console, "rolling", &["restart node-1; continue when"]);
     confirm(&mut console, "rolling");
     let done = "rolling restart of 3 nodes done in";
-    console.wait_for("its end", LONG, |s| s.contains(done));
+    let seen = console.wait_for("its end", LONG, |s| s.contains(done));
+    assert_lanes_are_done(&seen);
     restarted_with_data(&mut cluster, &before).await;
     quits(&mut console);
 }
@@ -82,7 +94,7 @@ async fn nodes_return_after_a_cancel_on_the_dashboard() {
     console.wait_for("the cancel", LONG, |s| s.contains(cancelled));
     drop(open_request);
     console.wait_for("the end", LONG, |s| {
-        s.contains(cancelled) && !s.contains("leave it running")
+        s.contains(cancelled) && s.contains("✖ Failed")
     });
     cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;

@@ -1,6 +1,7 @@
 //! Preview and progress of restarts and merges: plain values that the runner fills and the procedures
 //! screen draws.
 
+pub mod lanes;
 pub mod record;
 
 use jiff::Timestamp;
@@ -8,9 +9,12 @@ pub use ringmaster_shared::api::procedure::{Procedure, ProcedureKind};
 use ringmaster_shared::id::NodeId;
 
 use crate::{merge::Plan, snapshot::Target};
+use lanes::Lanes;
 
 /// Default timeout of ring changes and of each step of `adopt`, seconds.
 pub const WAIT_SECONDS: u64 = 600;
+
+pub const MERGE_TITLE: &str = "Merge";
 
 /// The task of one run of the runner.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,10 +81,13 @@ pub struct Progress {
     /// `None` while it runs.
     pub ended_utc: Option<Timestamp>,
     pub steps: Vec<StepView>,
+    /// The stages of each node; `None` for a merge and for an abort.
+    pub lanes: Option<Lanes>,
     /// The gate that is not met, in a sentence.
     pub waiting_for: Option<String>,
     /// How long client writes were refused, in total.
     pub writes_refused_ms: u64,
+    pub writes_refused_utc: Option<Timestamp>,
     /// The outcome in a sentence; `None` while it runs.
     pub outcome: Option<Result<String, String>>,
     /// Oldest first; the runner drops the oldest beyond a limit.

@@ -3,7 +3,7 @@
 pub mod changes;
 mod matrix;
 pub mod overlays;
-mod procedures;
+pub mod procedures;
 pub mod shapes;
 pub mod store;
 
@@ -102,5 +102,6 @@ pub fn all() -> Vec<(&'static str, App)> {
     ];
     all.extend(overlays::overlays());
     all.extend(changes::all());
+    all.extend(procedures::all());
     all
 }

@@ -104,15 +104,15 @@ fn draw_prompt(
         PromptKind::Locate => "key ",
         PromptKind::Value => "",
     };
-    let hint = match (&prompt.error, prompt.kind) {
-        (Some(error), _) => error.as_str(),
-        (None, PromptKind::Command) => "Tab complete   Enter run   Esc cancel",
-        (None, PromptKind::Value) => "",
-        (None, PromptKind::Filter) if view.ctx.screen == ScreenId::Data => {
-            "any part of a key   Enter keep   Esc clear"
+    let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
+    let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
+        PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
+        PromptKind::Value => ("", &[]),
+        PromptKind::Filter if view.ctx.screen == ScreenId::Data => {
+            ("any part of a key", &[("Enter", "keep"), clear])
         }
-        (None, PromptKind::Filter) => "text  !not  ~fuzzy  column:text   Esc clear",
-        (None, PromptKind::Locate) => "Enter show on the ring   Esc cancel",
+        PromptKind::Filter => ("text  !not  ~fuzzy  column:text", &[clear]),
+        PromptKind::Locate => ("", &[("Enter", "show on the ring"), cancel]),
     };
     let ghost = prompt.ghost();
     let widget = Prompt {
@@ -120,7 +120,9 @@ fn draw_prompt(
         text: prompt.input.value(),
         cursor: prompt.input.cursor(),
         ghost: &ghost,
-        hint,
+        syntax,
+        keys,
+        error: prompt.error.as_deref(),
     };
     widget.render(buf, area, &view.theme)
 }
@@ -133,10 +135,10 @@ fn draw_confirm(
 ) -> Option<(u16, u16)> {
     let widget = Confirm {
         title: &confirm.title,
-        effects: confirm.effects.clone(),
+        effects: &confirm.effects,
         word: &confirm.expected,
         typed: confirm.input.value(),
         refused: confirm.error.as_deref(),
     };
-    widget.render(buf, area, &view.theme)
+    widget.render(view, buf, area)
 }

@@ -68,6 +68,8 @@ pub struct View<'a> {
     /// All known nodes, the worst first.
     pub members: Vec<MemberRow>,
     pub standing: Standing,
+    /// Those that a rolling restart has stopped on purpose.
+    restarting: Vec<NodeId>,
 }
 
 impl<'a> View<'a> {
@@ -86,6 +88,7 @@ impl<'a> View<'a> {
             ring: RingView::of(cluster),
             members: rows::worst_first(cluster),
             standing: Standing::default(),
+            restarting: work::restarting(ctx),
         };
         view.standing = Standing::of(&view);
         view
@@ -173,6 +176,11 @@ impl<'a> View<'a> {
         let lifecycle = row.lifecycle.unwrap_or(Lifecycle::Serving);
         let serves = row.status == Some(MemberStatus::Alive) && lifecycle == Lifecycle::Serving;
         match (row.trouble, row.moves, row.status) {
+            (.., Some(MemberStatus::Stopped)) if self.restarting.contains(&row.id) => Mark {
+                glyph: theme.glyphs.busy,
+                word: "restarting",
+                tone: Tone::Busy,
+            },
             (Some(trouble), ..) => warning(trouble.word()),
             _ if serves && row.read_only => warning("read-only"),
             (_, Some(moves), _) if serves => theme.ring_change_mark(moves == RingRole::In),

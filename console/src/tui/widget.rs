@@ -9,7 +9,6 @@ pub mod graph;
 pub mod prompt;
 pub mod ring;
 pub mod spark;
-pub mod strip;
 pub mod table;
 pub mod toast;
 
@@ -217,6 +216,9 @@ pub fn grey(buf: &mut Buffer, area: Rect, theme: &Theme) {
     for position in area.intersection(buf.area).positions() {
         let cell = &mut buf[position];
         cell.modifier.remove(Modifier::BOLD);
+        if cell.bg != Color::Reset {
+            cell.set_style(theme.shade());
+        }
         if Some(cell.fg) != faint {
             cell.fg = Color::Reset;
             cell.set_style(theme.quiet());
@@ -329,27 +331,4 @@ pub fn centered(area: Rect, width: u16, height: u16) -> Rect {
         width,
         height,
     }
-}
-
-/// Draws an empty box with a title for an overlay; returns the area inside.
-pub fn frame(buf: &mut Buffer, area: Rect, title: &str, style: Style, theme: &Theme) -> Rect {
-    use ratatui::{
-        symbols::border,
-        widgets::{Block, Padding, Widget},
-    };
-    // a blank column on each side separates it from the text behind
-    let around = Rect {
-        x: area.x.saturating_sub(1),
-        width: area.width.saturating_add(2),
-        ..area
-    };
-    clear(buf, around);
-    let block = Block::bordered()
-        .border_set(border::ROUNDED)
-        .border_style(style)
-        .title(Span::styled(format!(" {title} "), theme.bold()))
-        .padding(Padding::horizontal(1));
-    let inner = block.inner(area);
-    block.render(area.intersection(buf.area), buf);
-    inner
 }

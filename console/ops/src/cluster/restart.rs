@@ -58,8 +58,11 @@ pub fn current_procedure<'a>(
     let same = known
         .iter()
         .filter(|p| p.procedure.id == newest.procedure.id);
-    let since = same.map(|p| p.since).min()?;
+    let since = same.clone().map(|p| p.since).min()?;
+    // the reports differ in age, and a procedure never goes back
+    let furthest = same.max_by_key(|p| (p.procedure.step, p.lease_ms))?;
     let mut found = (*newest).clone();
+    found.procedure.clone_from(&furthest.procedure);
     found.since = since;
     // untrusted text of another operator, which is shown in many places
     let procedure = &mut found.procedure;
@@ -102,12 +105,14 @@ mod tests {
             lease_ms,
         };
         // the last one is of a node that restarted and got a new lease
-        let reported = [
+        let mut reported = [
             part("old", 10, 2_000),
             part("new", 30, 9_000),
             part("new", 20, 8_000),
         ];
+        (reported[0].procedure.step, reported[2].procedure.step) = (3, 2);
         let found = current_procedure(reported.iter()).expect("one");
+        assert_eq!(found.procedure.step, 2);
         let since = found.since.as_second();
         assert_eq!((found.procedure.id.as_str(), since), ("new", 20));
         assert_eq!(found.procedure.operator, r"eve\u001b[2J");

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     format,
-    progress::{Progress, StepState, WAIT_SECONDS, record::Record},
+    progress::{MERGE_TITLE, Progress, StepState, WAIT_SECONDS, record::Record},
 };
 
 /// Stops at the first node that does not merge, and leaves the result of each in `plan`.
@@ -64,7 +64,7 @@ pub async fn run_as_procedure(
     let nodes: Vec<NodeId> = plan.pending().cloned().collect();
     let count = format::plural(nodes.len(), "node");
     let titles = nodes.iter().map(|id| format!("merge {id}")).collect();
-    let mut record = Record::new("Merge", progress);
+    let mut record = Record::new(MERGE_TITLE, progress);
     record.lay_out(nodes, titles);
     let mut has_order = false;
     let note = |_: &NodeId, note| match note {

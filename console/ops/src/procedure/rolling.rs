@@ -16,6 +16,7 @@ use super::{Gate, Refusal, findings::obstacle, not_serving, preflight};
 use crate::{
     cluster::restart::{awaits_restart, is_progressing},
     format,
+    progress::lanes::Stage,
     snapshot::{Snapshot, Target, describe_state},
 };
 
@@ -235,6 +236,32 @@ pub fn is_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Gate {
     ))
 }
 
+/// How far `node` has come since its order to restart.
+pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
+    let is_seen = || {
+        snapshot.members().all(|(_, view)| {
+            let member = view.ok().and_then(|v| v.members.cluster_members.get(node));
+            member.is_some_and(|m| {
+                m.status == MemberStatus::Alive
+                    && m.lifecycle == Lifecycle::Serving
+                    && m.generation > old
+            })
+        })
+    };
+    match snapshot.status_of(node).map(|status| &status.node) {
+        Some(own) if own.generation <= old => Stage::Stop,
+        Some(own) if own.lifecycle == Lifecycle::Serving => {
+            let has_hints = pending_hints(snapshot).any(|(_, to, _)| to == node);
+            if has_hints && is_seen() {
+                Stage::Hints
+            } else {
+                Stage::Seen
+            }
+        }
+        _ => Stage::Start,
+    }
+}
+
 /// Why `node` is not back by its own status; `None` once its new process serves.
 fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
     let status = match snapshot.view_of(snapshot.target(node)?) {
@@ -258,6 +285,16 @@ mod tests {
         super::fixture::{cut, heard, id, snapshot},
         *,
     };
+
+    #[test]
+    fn a_node_stops_until_a_new_process_answers() {
+        let three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
+        let own = three.status_of(&id("b")).expect("it answers");
+        let generation = own.node.generation;
+        assert_eq!(stage(&three, &id("b"), generation), Stage::Stop);
+        assert_eq!(stage(&three, &id("b"), generation - 1), Stage::Seen);
+        assert_eq!(stage(&three, &id("silent"), generation), Stage::Start);
+    }
 
     #[test]
     fn a_node_may_restart_only_if_quorum_holds_without_it() {

@@ -27,7 +27,11 @@ use super::{
 };
 use crate::{
     format::with_node_id,
-    progress::{Job, Procedure, ProcedureKind, Progress, StepState, record::Record},
+    progress::{
+        Job, Procedure, ProcedureKind, Progress, StepState,
+        lanes::{Move, Stage},
+        record::Record,
+    },
     snapshot::{Snapshot, Target},
 };
 use canary::Canary;
@@ -194,12 +198,25 @@ impl Runner {
         F: Fn() -> Fut,
         Fut: Future<Output = Gate>,
     {
+        self.gate_with_moves(held, || async { (ask().await, None) })
+            .await
+    }
+
+    /// [`Self::gate`], where each answer may move some nodes in their lanes.
+    async fn gate_with_moves<F, Fut>(&mut self, held: &[Target], ask: F) -> Result<String, Stop>
+    where
+        F: Fn() -> Fut,
+        Fut: Future<Output = (Gate, Option<(Vec<NodeId>, Move)>)>,
+    {
         let began = Instant::now();
         let mut timeout = GateTimeout::new(self.began.elapsed());
         loop {
             self.check()?;
             self.renew_holds(held).await;
-            let gate = ask().await;
+            let (gate, moved) = ask().await;
+            if let Some((nodes, to)) = moved {
+                self.record.advance(&nodes, to);
+            }
             if let Some(why) = timeout.ends(&gate, self.began.elapsed()) {
                 return Err(Stop::Failed(why));
             }
@@ -236,11 +253,14 @@ impl Runner {
     async fn pass_canary(&mut self, target: &Target) -> Result<(), Stop> {
         let began = Instant::now();
         let deadline = began + Duration::from_secs(10);
+        self.record
+            .advance([&target.id], Move::Begins(Stage::Canary));
         loop {
             self.check()?;
             match self.canary.pass(&self.client, target).await {
                 Ok(()) => {
                     self.record.met();
+                    self.record.advance([&target.id], Move::Ends(Stage::Canary));
                     return Ok(());
                 }
                 Err(e) if Instant::now() >= deadline => {

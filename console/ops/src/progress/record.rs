@@ -6,7 +6,10 @@ use jiff::Timestamp;
 use ringmaster_shared::id::NodeId;
 use tokio::sync::mpsc;
 
-use super::{Progress, StepState, StepView};
+use super::{
+    ProcedureKind, Progress, StepState, StepView,
+    lanes::{Lanes, Move},
+};
 
 /// Log lines kept of one run. A run writes a few per node, and the last ones matter most.
 const LOG_LINES_MAX: usize = 1000;
@@ -27,8 +30,10 @@ impl Record {
             started_utc: Timestamp::now(),
             ended_utc: None,
             steps: Vec::new(),
+            lanes: None,
             waiting_for: None,
             writes_refused_ms: 0,
+            writes_refused_utc: None,
             outcome: None,
             log: Vec::new(),
             log_dropped: 0,
@@ -64,6 +69,25 @@ impl Record {
         self.report();
     }
 
+    /// [`Self::lay_out`], with a lane for each node.
+    pub fn lay_out_lanes(&mut self, kind: ProcedureKind, nodes: Vec<NodeId>, titles: Vec<String>) {
+        self.progress.lanes = Some(Lanes::new(kind, &nodes));
+        self.lay_out(nodes, titles);
+    }
+
+    /// Moves these nodes in their lanes.
+    pub fn advance<'a>(&mut self, nodes: impl IntoIterator<Item = &'a NodeId>, to: Move) {
+        let (before, now) = (self.progress.lanes.clone(), Timestamp::now());
+        if let Some(lanes) = &mut self.progress.lanes {
+            for node in nodes {
+                lanes.advance(node, to, Some(now));
+            }
+        }
+        if self.progress.lanes != before {
+            self.report();
+        }
+    }
+
     pub fn open(&mut self, n: usize) {
         self.step_started = Instant::now();
         if let Some(step) = self.progress.steps.get_mut(n) {
@@ -82,6 +106,9 @@ impl Record {
                 detail,
                 elapsed_ms,
             };
+        }
+        if let (StepState::Failed, Some(lanes)) = (state, &mut self.progress.lanes) {
+            lanes.fail(Timestamp::now());
         }
         self.report();
     }
@@ -118,12 +145,16 @@ impl Record {
     /// From now on client writes are refused.
     pub fn writes_are_refused(&mut self) {
         self.refused_since.get_or_insert_with(Instant::now);
+        self.progress
+            .writes_refused_utc
+            .get_or_insert_with(Timestamp::now);
     }
 
     /// No node was stopped after all.
     pub fn writes_never_refused(&mut self) {
         self.refused_since = None;
         self.progress.writes_refused_ms = 0;
+        self.progress.writes_refused_utc = None;
     }
 
     /// Whether no write is known to have succeeded since.

@@ -155,6 +155,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             let command = ProcedureCommand::Merge { plan, into };
             ctx.effects.push(Effect::Procedure(command));
         }
+        ConfirmAction::Cancel => restart::cancel(ctx),
         ConfirmAction::Procedure { job, targets } => {
             restart::confirmed(procedures, ctx, job, targets)?;
         }

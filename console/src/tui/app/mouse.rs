@@ -4,7 +4,7 @@ use crossterm::event::{MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Position;
 
 use super::{App, act};
-use crate::tui::{action::Action, target::Target};
+use crate::tui::{action::Action, context::Cause, screen::procedures::restart, target::Target};
 
 /// The second click of a double click comes within this time.
 const DOUBLE_MS: u64 = 400;
@@ -26,7 +26,7 @@ fn click(app: &mut App, position: Position) {
     let (screen, now_ms) = (app.ctx.screen, app.ctx.now_ms);
     let before = app.click.take();
     let target = match app.ctx.targets.at(position) {
-        Some(Target::Key(action)) => return act::act(app, screen, action),
+        Some(Target::Key(action)) => return press(app, action),
         Some(target) => target,
         None => return,
     };
@@ -37,6 +37,18 @@ fn click(app: &mut App, position: Position) {
     let command = app.screens.get_mut(screen).point(&mut app.ctx, &target);
     act::run_or_warn(app, command);
     app.click = Some((target, now_ms));
+}
+
+/// Two keys cancel a running procedure without a dialog, which a click must not do.
+fn press(app: &mut App, action: Action) {
+    match action {
+        Action::Cancel if app.ctx.running().is_some() => return restart::ask_cancel(&mut app.ctx),
+        // each click counts as the first `Q`
+        Action::Quit => app.ctx.end_notification(Cause::QuitArmed),
+        _ => {}
+    }
+    let screen = app.ctx.screen;
+    act::act(app, screen, action);
 }
 
 fn scroll(app: &mut App, position: Position, by: isize) {

@@ -144,6 +144,10 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
     {
         return;
     }
+    // a restart takes the connection from each node in turn
+    if ctx.running().is_some() && ctx.link.state != LinkState::Disconnected {
+        return;
+    }
     let place = ctx.link.endpoint.as_deref().unwrap_or_default();
     let (tone, text) = match (ctx.link.state, from) {
         // the first connection is expected

@@ -70,6 +70,8 @@ pub enum ConfirmAction {
         /// The nodes of the confirmed preview.
         targets: Vec<Target>,
     },
+    /// Cancels the restart or merge of this console.
+    Cancel,
     Delete {
         key: String,
         expects: Option<Condition>,

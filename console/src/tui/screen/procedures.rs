@@ -1,54 +1,41 @@
 //! Restarts and ring changes: a menu, previews and plans, and their progress.
 
+mod copies;
 mod draw;
+mod follow;
 pub mod restart;
 pub mod ring_change;
 pub mod takeover;
 
+use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{
     change::ChangeVerb,
-    progress::{Job, Preview, ProcedureCommand, ProcedureKind, Progress},
+    progress::{Job, Preview, ProcedureKind, Progress},
 };
+use ringmaster_shared::api::procedure::ProcedureStatus;
 
 use super::interface::{
-    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, SELECT, Screen,
-    ScreenId, View, on,
+    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
 };
-use crate::tui::{context::Tone, message::Effect, scroll::Scroll};
-use ring_change::ChangeState;
+use crate::tui::scroll::Scroll;
+use copies::CopiesLog;
+use follow::Follow;
+use ring_change::{ChangeState, Choosing, Run, ShownPlan};
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Procedures", screens: &[ScreenId::Procedures], bindings: &[
     on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "choose, preview, confirm")),
     on(&[Char('c')], Action::Cancel, ("c", "cancel the current procedure")),
     on(&[Char('f')], Action::Finish, ("f", "finish another console's restart")),
-    on(&[Char('l')], Action::ToggleLog, ("l", "toggle steps and log")),
+    on(&[Char('l')], Action::ToggleLog, ("l", "steps, and answers of each node")),
 ]};
 
-pub const RUNNING: Footer = &[
-    (Action::Cancel, "c", "cancel"),
-    (Action::ToggleLog, "l", "log"),
-    (Action::Back, "Esc", "leave it running"),
-];
-pub const ENDED: Footer = &[
-    SELECT,
-    (Action::Enter, "Enter", "preview"),
-    (Action::ToggleLog, "l", "log"),
-    BACK,
-];
-pub const LOG: Footer = &[MOVE, (Action::ToggleLog, "l", "steps"), BACK];
-pub const BLOCKED: Footer = &[(Action::Enter, "Enter", "check again"), MOVE, BACK];
-pub const PREVIEW: Footer = &[(Action::Enter, "Enter", "confirm"), MOVE, BACK];
-pub const CHOOSING: Footer = &[SELECT, (Action::Enter, "Enter", "plan"), BACK];
-pub const PLAN: Footer = &[(Action::Enter, "Enter", "apply"), MOVE, BACK];
-pub const PLAN_AGAIN: Footer = &[(Action::Enter, "Enter", "plan again"), MOVE, BACK];
-pub const ELSEWHERE: Footer = &[
-    (Action::Finish, "f", "finish it"),
-    (Action::Cancel, "c", "abort it"),
-    BACK,
-];
-pub const CHANGING: Footer = &[(Action::Cancel, "c", "cancel"), BACK];
+/// Names of lists and panels, for the mouse.
+const MENU: &str = "menu";
+const CHOICES: &str = "choices";
+const LANES: &str = "lanes";
+const TEXT: &str = "text";
 
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Procedures {
@@ -59,6 +46,24 @@ pub struct Procedures {
     pub change: ChangeState,
     pub show_log: bool,
     pub scroll: Scroll,
+    pub lanes: Follow,
+    pub copies: CopiesLog,
+    /// The start of the procedure whose result the operator has closed.
+    pub closed: Option<Timestamp>,
+}
+
+/// What the screen shows. Each covers those after it.
+enum Layer<'a> {
+    Plan(&'a ShownPlan),
+    Choosing(&'a Choosing),
+    Preview(&'a Preview),
+    Log(&'a Progress),
+    /// The restart of another console.
+    Remote(ProcedureStatus),
+    /// The restart or merge of this console, or its result.
+    Own(&'a Progress),
+    Change(&'a Run),
+    Menu,
 }
 
 /// An entry of the menu.
@@ -88,11 +93,7 @@ impl Screen for Procedures {
         match action {
             Action::Step(by) | Action::Edge(by) => self.step(ctx, by),
             Action::Enter => self.enter(ctx),
-            Action::Cancel if ctx.running().is_some() => {
-                ctx.notify(Tone::Warning, "cancelling at the next safe point");
-                ctx.effects
-                    .push(Effect::Procedure(ProcedureCommand::Cancel));
-            }
+            Action::Cancel if ctx.running().is_some() => restart::cancel(ctx),
             Action::Cancel if ctx.remote_restart().is_some() => takeover::ask(ctx, Job::Abort),
             Action::Cancel => ring_change::choose(self, ctx, ChangeVerb::Cancel),
             Action::Finish => takeover::ask(ctx, Job::Finish),
@@ -105,40 +106,53 @@ impl Screen for Procedures {
         None
     }
 
-    fn hints(&self, ctx: &Context) -> Footer {
-        match &self.preview {
-            _ if ring_change::can_apply_plan(self, ctx) => PLAN,
-            _ if self.change.plan.is_some() => PLAN_AGAIN,
-            _ if self.change.choosing.is_some() => CHOOSING,
-            Some(preview) if preview.blocked.is_empty() => PREVIEW,
-            Some(_) => BLOCKED,
-            None if ctx.running().is_some() => RUNNING,
-            None if ctx.remote_restart().is_some() => ELSEWHERE,
-            None if self.change.is_running() => CHANGING,
-            None if self.is_log_open(ctx) => LOG,
-            None if self.latest(ctx).is_some() => ENDED,
-            None => &[SELECT, (Action::Enter, "Enter", "preview"), BACK],
+    fn point(&mut self, _: &mut Context, target: &Target) -> Option<Command> {
+        match (target, &mut self.change.choosing) {
+            (Target::Item(MENU, at), _) => self.selected = *at,
+            (Target::Item(CHOICES, at), Some(choosing)) => choosing.selected = *at,
+            (Target::Node(id), _) => return Some(Command::Node(id.clone())),
+            _ => {}
         }
+        None
+    }
+
+    fn scroll(&mut self, ctx: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        match panel {
+            LANES => self.lanes.by(by),
+            MENU | CHOICES | TEXT => self.step(ctx, by),
+            _ => {}
+        }
+        None
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
         draw::draw(view, self, buf, area);
     }
 
-    fn back(&mut self, _: &mut Context) -> bool {
+    fn back(&mut self, ctx: &mut Context) -> bool {
         let closed = self.preview.take().is_some()
             || self.change.plan.take().is_some()
             || self.change.choosing.take().is_some()
             || std::mem::take(&mut self.show_log);
         if closed {
             self.scroll = Scroll::default();
+            return true;
         }
-        closed
+        self.closed = match self.layer(ctx) {
+            Layer::Own(progress) if !progress.is_running() => Some(progress.started_utc),
+            Layer::Change(run) if !run.is_running() => Some(run.started),
+            _ => return false,
+        };
+        true
     }
 
     fn poll(&mut self, ctx: &mut Context, is_second: bool) {
         if let Some(run) = self.change.run.as_mut().filter(|_| is_second) {
             run.tick(ctx.now_ms);
+        }
+        // a node may be away for less than a second
+        if is_second || ctx.running().is_some() || ctx.screen == ScreenId::Procedures {
+            self.copies.sample(ctx);
         }
     }
 
@@ -166,29 +180,49 @@ impl Procedures {
         (last.is_running() || !later).then_some(last)
     }
 
-    /// Whether the log replaces the menu.
-    pub fn is_log_open(&self, ctx: &Context) -> bool {
-        self.show_log && self.latest(ctx).is_some()
-    }
-
     /// The selected entry of the menu.
     pub fn entry(&self) -> MenuEntry {
         let chosen = MenuEntry::all().nth(self.selected);
         chosen.unwrap_or(MenuEntry::Restart(ProcedureKind::RollingRestart))
     }
 
+    fn layer<'a>(&'a self, ctx: &'a Context) -> Layer<'a> {
+        if let Some(plan) = &self.change.plan {
+            return Layer::Plan(plan);
+        }
+        if let Some(choosing) = &self.change.choosing {
+            return Layer::Choosing(choosing);
+        }
+        if let Some(preview) = &self.preview {
+            return Layer::Preview(preview);
+        }
+        let is_open = |started| self.closed != Some(started);
+        match (self.latest(ctx), ctx.remote_restart(), &self.change.run) {
+            (Some(progress), ..) if self.show_log => Layer::Log(progress),
+            (_, Some(running), _) => Layer::Remote(running),
+            (Some(own), ..) if own.is_running() || is_open(own.started_utc) => Layer::Own(own),
+            (None, _, Some(run)) if run.is_running() || is_open(run.started) => Layer::Change(run),
+            _ => Layer::Menu,
+        }
+    }
+
     fn step(&mut self, ctx: &Context, by: isize) {
-        if self.preview.is_some() || self.change.plan.is_some() {
-            self.scroll.by(by);
-        } else if let Some(choosing) = &mut self.change.choosing {
-            let last = choosing.choices.len().saturating_sub(1);
-            choosing.selected = choosing.selected.saturating_add_signed(by).min(last);
-        } else if self.is_log_open(ctx) {
-            // The log starts at its end.
-            self.scroll.by(-by);
-        } else {
-            let last = MenuEntry::all().count() - 1;
-            self.selected = self.selected.saturating_add_signed(by).min(last);
+        match self.layer(ctx) {
+            Layer::Plan(_) | Layer::Preview(_) => self.scroll.by(by),
+            // the log starts at its end
+            Layer::Log(_) => self.scroll.by(-by),
+            Layer::Remote(_) => self.lanes.by(by),
+            Layer::Own(progress) if progress.is_running() => self.lanes.by(by),
+            Layer::Choosing(_) => {
+                if let Some(choosing) = &mut self.change.choosing {
+                    let last = choosing.choices.len().saturating_sub(1);
+                    choosing.selected = choosing.selected.saturating_add_signed(by).min(last);
+                }
+            }
+            Layer::Own(_) | Layer::Change(_) | Layer::Menu => {
+                let last = MenuEntry::all().count() - 1;
+                self.selected = self.selected.saturating_add_signed(by).min(last);
+            }
         }
     }
 
@@ -203,3 +237,6 @@ impl Procedures {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

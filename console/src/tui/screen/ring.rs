@@ -1,7 +1,7 @@
 //! The ring, the share of each node, and the replicas of a key or partition.
 
 mod change;
-mod nodes;
+pub(super) mod nodes;
 mod replicas;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};

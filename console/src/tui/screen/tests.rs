@@ -163,6 +163,9 @@ fn screens_of_the_fixtures() {
     let mut log = failed;
     log.screens.procedures.show_log = true;
     snap("failed_restart_log", &log);
+    for (name, app) in fixture::procedures::all() {
+        snap(name, &app);
+    }
     snap("matrix", &fixture::matrix());
     snap("matrix_large", &fixture::matrix_large());
     for (name, app, screens) in cases {

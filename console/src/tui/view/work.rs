@@ -7,12 +7,12 @@ use jiff::Timestamp;
 use ringmaster_ops::{
     change::{list, seen, transition, words},
     format,
-    progress::StepState,
+    progress::{ProcedureKind, StepState},
 };
 use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle};
 
 use super::View;
-use crate::tui::context::rows::MemberRow;
+use crate::tui::context::{Context, rows::MemberRow};
 
 /// `Rolling restart, node 3 of 5`, of this console or of another.
 pub fn restart(view: &View) -> Option<String> {
@@ -33,6 +33,28 @@ pub fn restart(view: &View) -> Option<String> {
         current.map_or("done", |step| &step.title),
         &own.nodes,
     ))
+}
+
+/// The current node of a rolling restart, and the one before it, whose return may not be reported yet.
+pub(super) fn restarting(ctx: &Context) -> Vec<NodeId> {
+    let own = ctx
+        .progress
+        .as_ref()
+        .filter(|progress| progress.is_running());
+    let own = own.and_then(|progress| {
+        let lanes = progress.lanes.as_ref()?;
+        Some((lanes.kind, lanes.current()?.0 + 1, progress.nodes.clone()))
+    });
+    let other = || {
+        ctx.remote_restart()
+            .map(|r| (r.procedure.kind, r.procedure.step, r.procedure.nodes))
+    };
+    match own.or_else(other) {
+        Some((ProcedureKind::RollingRestart, begun, nodes)) => {
+            nodes.into_iter().take(begun).rev().take(2).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 fn at_step(title: &str, step: &str, nodes: &[NodeId]) -> String {

@@ -39,6 +39,25 @@ pub fn bar(
     ]
 }
 
+/// A count that changes from `now` to `after`, where `most` fills the width.
+///
+/// What stays is solid, what is still to come is dotted, and what goes is hollow.
+pub fn change(
+    [now, after, most]: [usize; 3],
+    width: usize,
+    style: Style,
+    theme: &Theme,
+) -> [Span<'static>; 3] {
+    let length = |count: usize| filled(count as f64 / most.max(1) as f64, width);
+    let kept = length(now.min(after));
+    let coming = if theme.is_ascii() { "." } else { "·" };
+    [
+        Span::styled("■".repeat(kept), style),
+        Span::styled(coming.repeat(length(after) - kept), style),
+        Span::styled("□".repeat(length(now) - kept), theme.quiet()),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

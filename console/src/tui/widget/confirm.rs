@@ -2,19 +2,32 @@
 
 use ratatui::{
     buffer::Buffer,
-    layout::Rect,
+    layout::{Margin, Rect},
     text::{Line, Span},
 };
 use ringmaster_ops::format;
 
 use crate::tui::{
+    action::Action,
+    panel::{KeyHint, Panel},
     theme::{Theme, Tone},
-    widget,
+    view::View,
+    widget::{self, Rows, cells},
 };
+
+const KEYS: &[KeyHint] = &[
+    (Action::Enter, "Enter", "confirm"),
+    (Action::Back, "Esc", "cancel"),
+];
+const WIDTH_MAX: u16 = 84;
+/// Columns of border and padding on each side.
+const SIDE: u16 = 3;
+/// Cells of the input row before the typed text.
+const LEAD: u16 = 3;
 
 pub struct Confirm<'a> {
     pub title: &'a str,
-    pub effects: Vec<String>,
+    pub effects: &'a [String],
     /// The text to type; if empty, Enter is enough.
     pub word: &'a str,
     pub typed: &'a str,
@@ -23,74 +36,89 @@ pub struct Confirm<'a> {
 }
 
 impl Confirm<'_> {
-    /// Draws the dialog in the middle of `area`; returns the cursor position.
-    pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) -> Option<(u16, u16)> {
-        let width = area.width.saturating_sub(4).clamp(20, 76);
-        let inside = usize::from(width).saturating_sub(4);
-        let mut lines: Vec<Line> = self
-            .effects
-            .iter()
-            .flat_map(|text| format::wrap(text, inside, 2, 4))
-            .map(Line::raw)
-            .collect();
-        lines.push(Line::default());
-        if let Some(why) = self.refused {
-            let why = format!("{} {why}", theme.glyphs.bad);
-            let why = format::wrap(&why, inside, 2, 4).into_iter();
-            lines.extend(why.map(|l| Line::styled(l, theme.style(Tone::Bad))));
-        }
-        if self.word.is_empty() {
-            lines.push(Line::raw("Press Enter to confirm. Esc cancels."));
-        } else {
-            lines.push(Line::from(vec![
-                Span::raw("Type "),
-                Span::styled(self.word.to_owned(), theme.bold()),
-                Span::raw(" and press Enter. Esc cancels."),
-            ]));
-            lines.push(Line::from(vec![
-                Span::styled("> ", theme.quiet()),
-                Span::styled(self.typed.to_owned(), theme.bold()),
-            ]));
-        }
-        let height = lines.len() as u16 + 2;
-        let place = widget::centered(area, width, height);
-        let inner = widget::frame(buf, place, self.title, theme.style(Tone::Warn), theme);
-        let mut rows = widget::Rows::new(inner);
-        let shown = lines.len().min(usize::from(inner.height));
+    /// Draws the dialog in the middle of `area`, which turns grey; returns the cursor position.
+    pub fn render(&self, view: &View, buf: &mut Buffer, area: Rect) -> Option<(u16, u16)> {
+        let theme = &view.theme;
+        let width = area.width.saturating_sub(4).clamp(20, WIDTH_MAX);
+        let mut lines = self.lines(theme, usize::from(width - 2 * SIDE));
+        let has_input = !self.word.is_empty();
+        let needed = cells(lines.len()).saturating_add(u16::from(has_input) + 2);
+        let padding = u16::from(needed.saturating_add(2) <= area.height);
+        let place = widget::centered(area, width, needed + 2 * padding);
+        widget::grey(buf, area, theme);
+        // a blank column on each side separates it from the text behind
+        widget::clear(buf, widget::centered(area, width + 2, place.height));
+        let panel = Panel::new(format::printable(self.title)).focused(true);
+        let inside = panel.keys(KEYS).draw(view, buf, place).text;
+        let mut rows = Rows::new(inside.inner(Margin::new(1, padding)));
         // if the dialog does not fit, shows its end with the input
-        let skip = lines.len() - shown;
-        if skip > 0 {
-            let hidden = format::plural(skip + 1, "line");
-            let text = format!(
-                "{} {hidden} hidden: enlarge the terminal",
-                theme.glyphs.warn
-            );
-            lines[skip] = Line::styled(text, theme.style(Tone::Warn));
+        let room = usize::from(rows.left().saturating_sub(has_input.into()));
+        let skip = lines.len().saturating_sub(room);
+        if let Some(first) = lines.get_mut(skip).filter(|_| skip > 0) {
+            let (glyph, hidden) = (theme.glyphs.warn, format::plural(skip + 1, "line"));
+            let text = format!("{glyph} {hidden} hidden: enlarge the terminal");
+            *first = Line::styled(text, theme.style(Tone::Warn));
         }
         rows.lines(buf, lines.into_iter().skip(skip));
-        let cursor_x = inner.x + 2 + format::width(self.typed) as u16;
-        (!self.word.is_empty() && !inner.is_empty() && cursor_x < inner.right())
-            .then(|| (cursor_x, inner.y + shown as u16 - 1))
+        let row = rows.take(has_input.into());
+        let room = usize::from(row.width.saturating_sub(LEAD + 1));
+        let typed = widget::name_end(&format::printable(self.typed), room);
+        let cursor = (row.x + LEAD + cells(format::width(&typed)), row.y);
+        let input = vec![
+            Span::styled("> ", theme.key()),
+            Span::styled(typed, theme.bold()),
+        ];
+        widget::command(buf, row, input.into(), theme);
+        (!row.is_empty()).then_some(cursor)
+    }
+
+    /// All above the input.
+    fn lines(&self, theme: &Theme, width: usize) -> Vec<Line<'static>> {
+        let wrap = |text: &str| format::wrap(&format::printable(text), width, 2, 4);
+        let bullet = if self.effects.len() > 1 { "• " } else { "" };
+        let effects = self
+            .effects
+            .iter()
+            .flat_map(|text| wrap(&format!("{bullet}{text}")));
+        let mut lines: Vec<Line> = effects.map(Line::raw).collect();
+        lines.push(Line::default());
+        if let Some(why) = self.refused {
+            let why = wrap(&format!("{} {why}", theme.glyphs.bad)).into_iter();
+            lines.extend(why.map(|l| Line::styled(l, theme.style(Tone::Bad))));
+        }
+        lines.push(if self.word.is_empty() {
+            Line::styled("Press Enter to confirm.", theme.bold())
+        } else {
+            Line::from(vec![
+                Span::raw("Type "),
+                Span::styled(format::printable(self.word), theme.key()),
+                Span::raw(" and press Enter."),
+            ])
+        });
+        lines
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tui::fixture;
 
     #[test]
     fn hidden_effects_are_counted() {
+        let effects: Vec<String> = (0..9).map(|n| format!("effect {n}")).collect();
         let confirm = Confirm {
             title: "Merge",
-            effects: (0..9).map(|n| format!("effect {n}")).collect(),
+            effects: &effects,
             word: "merge",
             typed: "",
             refused: None,
         };
+        let app = fixture::healthy();
         let shown = |height| {
             let area = Rect::new(0, 0, 60, height);
             let mut buf = Buffer::empty(area);
-            confirm.render(&mut buf, area, &Theme::default());
+            confirm.render(&View::new(&app), &mut buf, area);
             let cells = buf.content.iter();
             cells.map(ratatui::buffer::Cell::symbol).collect::<String>()
         };
@@ -101,5 +129,6 @@ mod tests {
             "{low}"
         );
         assert!(low.contains("Type merge"), "{low}");
+        assert!(low.contains("╰─ Enter confirm  Esc cancel ─"), "{low}");
     }
 }

@@ -7,7 +7,10 @@ use ratatui::{
 };
 use ringmaster_ops::format;
 
-use crate::tui::{theme::Theme, widget};
+use crate::tui::{
+    theme::{Theme, Tone},
+    widget,
+};
 
 pub struct Prompt<'a> {
     /// In front of the input, e.g. `:`.
@@ -17,8 +20,10 @@ pub struct Prompt<'a> {
     pub cursor: usize,
     /// The completion, shown dim after the text.
     pub ghost: &'a str,
-    /// An error, or the keys that work; shown at the right.
-    pub hint: &'a str,
+    /// At the right: what may be typed, and the keys with their descriptions. An error replaces both.
+    pub syntax: &'a str,
+    pub keys: &'a [(&'a str, &'a str)],
+    pub error: Option<&'a str>,
 }
 
 impl Prompt<'_> {
@@ -43,16 +48,32 @@ impl Prompt<'_> {
         let at = format::width(&lead) + format::width(visible);
         let shown: String = text.chars().skip(skip).collect();
         let line = Line::from(vec![
-            Span::styled(lead, theme.bold()),
+            Span::styled(lead, theme.key()),
             Span::raw(format::truncate(&shown, room + 1, "")),
             Span::styled(self.ghost.to_owned(), theme.quiet()),
         ]);
         let taken = line.width();
         widget::draw_line(buf, area, &line);
-        let hint = Line::styled(format!("{} ", self.hint), theme.quiet());
-        widget::draw_right(buf, area, &hint, taken + 2);
+        widget::draw_right(buf, area, &self.hint(theme), taken + 2);
+        buf.set_style(
+            Rect { height: 1, ..area }.intersection(buf.area),
+            theme.shade(),
+        );
         let x = area.x + (at as u16).min(area.width - 1);
         Some((x, area.y))
+    }
+
+    fn hint(&self, theme: &Theme) -> Line<'static> {
+        if let Some(error) = self.error {
+            let text = format!("{} {} ", theme.glyphs.warn, format::printable(error));
+            return Line::styled(text, theme.style(Tone::Warn));
+        }
+        let mut line = Line::from(Span::styled(format!("{} ", self.syntax), theme.quiet()));
+        for (key, what) in self.keys {
+            line.push_span(Span::styled(format!(" {key}"), theme.key()));
+            line.push_span(Span::styled(format!(" {what} "), theme.quiet()));
+        }
+        line
     }
 }
 
@@ -69,7 +90,9 @@ mod tests {
             text: "abcdefghijklmnop",
             cursor: 16,
             ghost: "",
-            hint: "",
+            syntax: "",
+            keys: &[],
+            error: None,
         };
         let cursor = prompt.render(&mut buf, area, &Theme::default());
         let text: String = buf

@@ -1,17 +1,19 @@
-//! A short notification.
+//! A short notification. It lies in the bottom border of a screen, so it covers no content.
 
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
-    style::Modifier,
     text::{Line, Span},
 };
 use ringmaster_ops::format;
 
 use crate::tui::{
     theme::{Theme, Tone},
-    widget,
+    widget::{self, cells},
 };
+
+/// Cells of the border that stay on each side.
+const CORNER: u16 = 2;
 
 pub struct Toast<'a> {
     pub text: &'a str,
@@ -19,31 +21,59 @@ pub struct Toast<'a> {
 }
 
 impl Toast<'_> {
-    /// Draws over the bottom line of `area`.
+    /// Draws at the right end of the last row of `area`.
     pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) {
-        if area.is_empty() {
+        let area = area.intersection(buf.area);
+        if area.height == 0 || area.width <= 2 * CORNER {
             return;
         }
         let glyph = match self.tone {
-            Tone::Bad => theme.glyphs.bad,
-            Tone::Warn => theme.glyphs.warn,
-            Tone::Busy => theme.glyphs.busy,
-            Tone::Quiet | Tone::Good => theme.glyphs.good,
+            Tone::Good => theme.glyphs.done,
+            tone => theme.glyph(tone),
         };
-        let room = usize::from(area.width).saturating_sub(4);
-        let text = format::truncate(self.text, room, theme.glyphs.ellipsis);
-        let row = Rect {
-            y: area.bottom() - 1,
-            height: 1,
-            ..area
-        };
-        widget::clear(buf, row);
-        let style = theme.style(self.tone).add_modifier(Modifier::BOLD);
         let line = Line::from(vec![
-            Span::styled(format!(" {glyph} "), style),
-            Span::styled(text, theme.bold()),
+            Span::styled(format!(" {glyph} "), theme.block(self.tone)),
+            Span::styled(
+                format!(" {} ", format::printable(self.text)),
+                theme.shade().bold(),
+            ),
         ]);
-        widget::draw_line(buf, row, &line);
-        buf.set_style(row.intersection(buf.area), theme.shade());
+        let line = widget::fit(line, usize::from(area.width - 2 * CORNER));
+        let width = cells(line.width());
+        let place = Rect::new(area.right() - CORNER - width, area.bottom() - 1, width, 1);
+        restore_border(buf, area.x, place);
+        widget::clear(buf, place);
+        widget::draw_line(buf, place, &line);
+    }
+}
+
+/// Replaces the rest of a label that `place` would cut with the border.
+fn restore_border(buf: &mut Buffer, left: u16, place: Rect) {
+    let border = (left..place.x).rfind(|x| buf[(*x, place.y)].symbol() == "─");
+    if let Some(border) = border {
+        let cell = buf[(border, place.y)].clone();
+        let label =
+            (border + 1..place.x).skip_while(|x| "╯╰".contains(buf[(*x, place.y)].symbol()));
+        for x in label.collect::<Vec<u16>>() {
+            buf[(x, place.y)] = cell.clone();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_stay_whole_or_give_way() {
+        let shown = |text| {
+            let mut buf = Buffer::with_lines(["╰─ c cancel ──────────────╯"]);
+            let (area, tone) = (buf.area, Tone::Good);
+            Toast { text, tone }.render(&mut buf, area, &Theme::default());
+            let cells = buf.content.iter();
+            cells.map(ratatui::buffer::Cell::symbol).collect::<String>()
+        };
+        assert_eq!(shown("sent"), "╰─ c cancel ──── ✓  sent ─╯");
+        assert_eq!(shown("sent to all"), "╰──────── ✓  sent to all ─╯");
     }
 }

@@ -65,6 +65,15 @@ pub fn barrier(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Gate {
     }
 }
 
+/// The nodes that have reached the barrier.
+pub fn in_standby(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Vec<NodeId> {
+    let is_in_standby = |s: &StatusResponse| s.node.lifecycle == Lifecycle::Standby;
+    let standing = statuses
+        .iter()
+        .filter(|(_, s)| s.as_ref().is_ok_and(is_in_standby));
+    standing.map(|(id, _)| id.clone()).collect()
+}
+
 /// Reports nodes that entered standby without their cluster, because they lost their data directory
 /// during the restart. Started alone, such a node would found a second cluster.
 pub fn lost_data_directory(

@@ -24,7 +24,10 @@ use crate::{
         gate_timeout::StandbyRenewal,
         lease::Lease,
     },
-    progress::{Job, StepState},
+    progress::{
+        Job, StepState,
+        lanes::{Move, Stage},
+    },
     snapshot::{Snapshot, Target, ask_each},
 };
 
@@ -81,11 +84,12 @@ impl Runner {
         titles.extend(plan.order.iter().skip(1).map(|t| format!("start {}", t.id)));
         titles.push("verify".into());
         let nodes = plan.order.iter().map(|t| t.id.clone()).collect();
-        self.record.lay_out(nodes, titles);
+        self.record.lay_out_lanes(self.job.kind(), nodes, titles);
     }
 
     async fn clean_steps(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let client = self.client.clone();
+        let all: Vec<NodeId> = plan.order.iter().map(|t| t.id.clone()).collect();
         self.open(1).await?;
         let orders = self.orders()?;
         let order = Order::Standby(standby());
@@ -95,6 +99,8 @@ impl Runner {
             // recorded first: the node may get the order although its answer is lost
             self.sent.insert(target.id.clone());
             self.record.writes_are_refused();
+            self.record
+                .advance([&target.id], Move::Begins(Stage::Standby));
             if let Err(error) = self.send_order(&orders, target, &order).await {
                 if error.outcome() == Outcome::NotStored {
                     self.sent.remove(&target.id);
@@ -106,8 +112,10 @@ impl Runner {
         let mut detail = String::new();
         for _ in 0..2 {
             detail = self
-                .gate(&plan.order, || async {
-                    gates::barrier(&ask_each(&client, &plan.order, Node::status).await)
+                .gate_with_moves(&plan.order, || async {
+                    let statuses = ask_each(&client, &plan.order, Node::status).await;
+                    let moved = (gates::in_standby(&statuses), Move::Ends(Stage::Standby));
+                    (gates::barrier(&statuses), Some(moved))
                 })
                 .await?;
         }
@@ -119,30 +127,36 @@ impl Runner {
             .close(StepState::Done, format!("{detail}, checked twice"));
 
         self.open(2).await?;
+        self.record.advance(&all, Move::Begins(Stage::ClearGossip));
         let nodes = plan.order.iter().map(|t| orders.node(&t.address));
         let clearing: Vec<_> = nodes.map(Node::clear_gossip).collect();
         for cleared in join_all(clearing).await {
             cleared?;
         }
+        self.record.advance(&all, Move::Ends(Stage::ClearGossip));
         self.record
             .close(StepState::Done, format!("{} of {0}", plan.order.len()));
 
         self.start_in_order(plan).await?;
 
         self.open(plan.order.len() + 3).await?;
+        self.record.advance(&all, Move::Begins(Stage::Verify));
         let detail = self
             .gate(&[], || async {
                 gates::verified(plan, &ask_each(&client, &plan.order, Node::status).await)
             })
             .await?;
+        self.record.advance(&all, Move::Ends(Stage::Verify));
         for target in &plan.order {
             self.pass_canary(target).await?;
             self.record.writes_pass();
         }
+        self.record.advance(&all, Move::Begins(Stage::Seen));
         self.gate(&[], || async {
             gates::seen_up(&ask_each(&client, &plan.order, Node::members).await)
         })
         .await?;
+        self.record.advance(&all, Move::Ends(Stage::Seen));
         self.remove_canary().await;
         self.record.close(
             StepState::Done,
@@ -157,6 +171,8 @@ impl Runner {
         let mut started: Vec<Target> = Vec::new();
         for (n, target) in plan.order.iter().enumerate() {
             self.open(n + 3).await?;
+            self.record
+                .advance([&target.id], Move::Begins(Stage::Start));
             self.renew_holds(&plan.order[n..]).await;
             let seeds = if n == 0 {
                 Vec::new()
@@ -187,6 +203,7 @@ impl Runner {
                 .await?
             };
             self.watch_writes(&started).await;
+            self.record.advance([&target.id], Move::Ends(Stage::Start));
             self.record.close(StepState::Done, detail);
         }
         Ok(())

@@ -10,8 +10,11 @@ use ringmaster_shared::api::admin::RestartOrder;
 use super::{Runner, Stop};
 use crate::{
     format,
-    procedure::rolling,
-    progress::{Job, StepState},
+    procedure::{Gate, rolling},
+    progress::{
+        Job, StepState,
+        lanes::{Move, Stage},
+    },
     snapshot::{Snapshot, Target},
 };
 
@@ -38,7 +41,7 @@ impl Runner {
         let mut titles = vec!["preflight".to_owned()];
         titles.extend(order.iter().map(|t| format!("restart {}", t.id)));
         let nodes = order.iter().map(|t| t.id.clone()).collect();
-        self.record.lay_out(nodes, titles);
+        self.record.lay_out_lanes(self.job.kind(), nodes, titles);
         self.record.open(0);
         self.test_restarts(order.get(done..).unwrap_or_default())
             .await?;
@@ -49,6 +52,7 @@ impl Runner {
         for (n, target) in order.iter().enumerate() {
             if n < done {
                 self.record.open(n + 1);
+                self.record.advance([&target.id], Move::Ends(Stage::Canary));
                 let detail = "restarted before the take-over".to_owned();
                 self.record.close(StepState::Done, detail);
                 continue;
@@ -87,6 +91,8 @@ impl Runner {
     }
 
     async fn roll(&mut self, target: &Target, everyone: &Client) -> Result<(), Stop> {
+        self.record
+            .advance([&target.id], Move::Begins(Stage::Check));
         self.snapshot_gate(everyone, |now| rolling::may_restart(now, &target.id))
             .await?;
         let before = self.client.node(&target.address).status().await?;
@@ -97,6 +103,7 @@ impl Runner {
         if let Some(lease) = &self.lease {
             lease.restarts(&target.id);
         }
+        self.record.advance([&target.id], Move::Begins(Stage::Stop));
         let ordered = self.order(target, &Order::Restart(order)).await;
         if let (Err(_), Some(lease)) = (&ordered, &self.lease) {
             lease.stays();
@@ -104,7 +111,16 @@ impl Runner {
         ordered?;
         let old = before.node.generation;
         let detail = self
-            .snapshot_gate(everyone, |now| rolling::is_back(now, &target.id, old))
+            .gate_with_moves(&[], || async {
+                match Snapshot::take(everyone).await {
+                    Ok(now) => {
+                        let to = Move::Begins(rolling::stage(&now, &target.id, old));
+                        let gate = rolling::is_back(&now, &target.id, old);
+                        (gate, Some((vec![target.id.clone()], to)))
+                    }
+                    Err(error) => (Gate::Waiting(error.to_string()), None),
+                }
+            })
             .await?;
         if let Some(lease) = &self.lease {
             lease.renew().await;

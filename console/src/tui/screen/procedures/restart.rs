@@ -82,6 +82,7 @@ pub fn confirmed(
         Job::Finish(taken) | Job::Abort(taken) => takeover::check_still_running(ctx, &taken.id)?,
     }
     state.preview = None;
+    state.show_log = false;
     state.scroll = Scroll::default();
     let command = ProcedureCommand::Start(job, agreed);
     ctx.effects.push(Effect::Procedure(command));
@@ -97,4 +98,28 @@ fn still_planned(ctx: &Context, job: &Job, agreed: &[Target]) -> Result<(), Stri
         return Err("the members changed since the preview; open it again".to_owned());
     }
     Ok(())
+}
+
+/// Cancels the restart or merge of this console, unless it has ended.
+pub fn cancel(ctx: &mut Context) {
+    if ctx.running().is_some() {
+        ctx.notify(Tone::Warning, "cancelling at the next safe point");
+        ctx.effects
+            .push(Effect::Procedure(ProcedureCommand::Cancel));
+    }
+}
+
+/// [`cancel`], after a confirmation.
+pub fn ask_cancel(ctx: &mut Context) {
+    let Some(title) = ctx.running() else {
+        return;
+    };
+    let title = format!("Cancel the {}", title.to_lowercase());
+    let effects = vec!["It stops at the next safe point. What is done stays done.".to_owned()];
+    ctx.confirm = Some(Confirm::new(
+        ConfirmAction::Cancel,
+        title,
+        effects,
+        String::new(),
+    ));
 }

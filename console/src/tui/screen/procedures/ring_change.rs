@@ -86,6 +86,7 @@ pub struct Run {
     pub outcome: Option<Result<String, String>>,
     /// The epoch in which it ended.
     pub ended: Option<Epoch>,
+    pub ended_utc: Option<Timestamp>,
 }
 
 impl Run {
@@ -365,6 +366,7 @@ fn begin(state: &mut Procedures, ctx: &Context, watch: Watch, ours: bool) {
         steps,
         outcome: None,
         ended: None,
+        ended_utc: None,
     });
 }
 
@@ -401,6 +403,7 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
         ChangeProgress::Done => {
             // the next change may have begun since
             run.ended = Some(epoch - u64::from(ring.transition.is_some()));
+            run.ended_utc = Some(ctx.utc);
             run.reach(COMPLETE, now_ms);
             run.end(
                 StepState::Done,
@@ -413,6 +416,7 @@ pub fn follow(state: &mut Procedures, ctx: &mut Context) {
         }
         ChangeProgress::Aborted => {
             run.ended = Some(epoch);
+            run.ended_utc = Some(ctx.utc);
             run.end(
                 StepState::Failed,
                 format!("aborted at epoch {epoch}"),

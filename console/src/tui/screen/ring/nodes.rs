@@ -143,16 +143,9 @@ fn draw_bars(
         ]);
         let room = usize::from(place.width).saturating_sub(left.width() + right.width() + 1);
         if room >= BAR_MIN {
-            let length = |count: usize| bar::filled(count as f64 / most as f64, room);
-            let (kept, color) = (
-                length(now.min(member.after)),
-                theme.node(view.color(&row.id)),
-            );
-            left.spans.extend([
-                Span::styled("■".repeat(kept), color),
-                Span::styled("·".repeat(length(member.after) - kept), color),
-                Span::styled("□".repeat(length(now) - kept), theme.quiet()),
-            ]);
+            let color = theme.node(view.color(&row.id));
+            left.spans
+                .extend(bar::change([now, member.after, most], room, color, theme));
         }
         widget::draw_ends(buf, place, left, &right);
         if view.ctx.highlight.as_ref() == Some(&row.id) {

@@ -1,4 +1,4 @@
-//! One step of a restart or ring change, with its state and duration.
+//! Steps in a list, each with its state, its result and its duration.
 
 use std::time::Duration;
 
@@ -12,36 +12,44 @@ use ringmaster_ops::{
     progress::{StepState, StepView},
 };
 
-use crate::tui::{theme::Tone, view::View, widget};
+use super::{Page, text};
+use crate::tui::{panel::Inside, theme::Theme, widget};
 
-/// `● stop all   node-1 standby · node-2 standby      0.9 s`
-pub(super) fn draw_step(view: &View, step: &StepView, wide: usize, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let (glyph, tone) = match step.state {
-        StepState::Pending => (theme.glyphs.pending, Tone::Quiet),
-        StepState::Running | StepState::Waiting => (theme.glyphs.busy, Tone::Busy),
-        StepState::Done => (theme.glyphs.good, Tone::Good),
-        StepState::Failed => (theme.glyphs.bad, Tone::Bad),
+/// The width of the titles.
+pub fn title_width(steps: &[StepView]) -> usize {
+    let widest = steps.iter().map(|step| format::width(&step.title)).max();
+    widest.unwrap_or(0).clamp(12, 28)
+}
+
+/// If the steps do not fit, shows those around the current one.
+pub fn draw_all(page: Page, buf: &mut Buffer, inside: Inside, area: Rect, steps: &[StepView]) {
+    let current = steps.iter().position(|s| s.state != StepState::Done);
+    let current = current.unwrap_or(steps.len());
+    let top = page
+        .state
+        .lanes
+        .top(current, steps.len(), area.height.into());
+    let wide = title_width(steps);
+    for (step, row) in steps.iter().skip(top).zip(area.rows()) {
+        draw(&page.view.theme, buf, row, step, wide);
+    }
+    text::scroll_bar(page.view, buf, inside, area, top, steps.len());
+}
+
+/// `✓ stop all   node-1, node-2 in standby      0.9 s`
+pub fn draw(theme: &Theme, buf: &mut Buffer, row: Rect, step: &StepView, wide: usize) {
+    let (glyph, style) = text::mark(theme, step.state);
+    let time = match step.elapsed_ms {
+        0 => String::new(),
+        ms => format!(" {}", text::time(Duration::from_millis(ms))),
     };
-    let title = if step.state == StepState::Pending {
-        theme.quiet()
-    } else {
-        theme.plain()
-    };
-    let time = match step.state {
-        StepState::Pending => String::new(),
-        _ => format!("{} ", format::age(Duration::from_millis(step.elapsed_ms))),
-    };
-    let room = usize::from(area.width).saturating_sub(wide + 5 + 9);
-    let line = Line::from(vec![
-        Span::styled(format!(" {glyph} "), theme.style(tone)),
-        Span::styled(format::left(&step.title, wide), title),
-        Span::raw(format!(
-            "  {}",
-            format::truncate(&step.detail, room, theme.glyphs.ellipsis)
-        )),
+    let left = Line::from(vec![
+        glyph,
+        Span::styled(format::left(&step.title, wide), style),
+        Span::styled(
+            format!("  {}", format::printable(&step.detail)),
+            theme.quiet(),
+        ),
     ]);
-    let taken = line.width();
-    widget::draw_line(buf, area, &line);
-    widget::draw_right(buf, area, &Line::styled(time, theme.quiet()), taken);
+    widget::draw_ends(buf, row, left, &Line::styled(time, style));
 }
