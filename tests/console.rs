@@ -7,6 +7,7 @@ mod changes;
 mod connection;
 mod data;
 mod demo;
+mod events;
 mod import;
 mod incidents;
 mod keys;

@@ -61,8 +61,10 @@ async fn a_colleague_sees_the_incident() {
     });
     console.press("8");
     console.wait_for("its finding", GENEROUS, |s| s.contains("node-3 is dead"));
-    console.press("6");
-    console.wait_for("its last events", GENEROUS, |s| s.contains("MEMBER_DEAD"));
+    console.press("6/code:member_dead\r");
+    console.wait_for("its last events", GENEROUS, |s| {
+        s.contains("node-3 died") && s.contains("MEMBER_DEAD")
+    });
     console.press(&format!(":get {KEY}\r"));
     let refused = "refused: this is a file";
     console.wait_for("a refusal", GENEROUS, |s| s.contains(refused));

@@ -34,7 +34,7 @@ async fn one_key_ends_the_standby_of_all_nodes() {
     both_show(&mut consoles, "the only finding", |s| {
         s.contains("are in standby, so reads and writes are refused")
             && s.contains("1 finding")
-            && s.contains("Enter  start ")
+            && s.contains("Enter start ")
     });
     accept_proposal(&mut consoles[1]);
     both_are_well(consoles, 3);
@@ -113,15 +113,15 @@ async fn a_restart_without_its_console_is_taken_over() {
         console.press("8");
         let since = Instant::now();
         let seen = console.wait_for("the only finding", GENEROUS, |s| {
-            let is_over = since.elapsed() > LEASE && s.contains("no problems found");
-            is_over || s.contains("1 finding") && s.contains("Enter  take it over")
+            let is_over = since.elapsed() > LEASE && s.contains("No problems found");
+            is_over || s.contains("1 finding") && s.contains("Enter take it over")
         });
-        if seen.contains("no problems found") {
+        if seen.contains("No problems found") {
             continue;
         }
         console.press("\r");
         let seen = console.wait_for("the question", GENEROUS, |s| {
-            let has_ended = ["no problems found", "no other console is running"];
+            let has_ended = ["No problems found", "no other console is running"];
             s.contains(&format!("Type {words}")) || has_ended.iter().any(|text| s.contains(text))
         });
         if !seen.contains("Type") {
@@ -157,7 +157,7 @@ async fn a_split_cluster_is_merged_whole() {
     });
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {
-        s.contains("belong to 2 clusters") && s.contains("Enter  plan to merge")
+        s.contains("belong to 2 clusters") && s.contains("Enter plan to merge")
     });
     console.press("\r");
     let seen = console.wait_for("the plan", GENEROUS, |s| s.contains("Type merge 2 nodes"));
@@ -184,7 +184,7 @@ async fn one_merge_unites_three_clusters() {
     console.wait_for("the first sign", GENEROUS, |s| s.contains("Split brain"));
     console.press("8");
     console.wait_for("the finding", GENEROUS, |s| {
-        s.contains("belong to 3 clusters") && s.contains("Enter  plan to merge")
+        s.contains("belong to 3 clusters") && s.contains("Enter plan to merge")
     });
     console.press("\r");
     console.wait_for("the plan", GENEROUS, |s| s.contains("Type merge 2 nodes"));

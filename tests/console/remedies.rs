@@ -49,7 +49,7 @@ async fn a_cut_network_is_named_and_heals_without_a_restart() {
         |s: &str| s.contains("node-1 is cut off from node-2 and node-3") && s.contains("1 finding");
     for seen in both_show(&mut consoles, "the cut path", is_named) {
         assert!(
-            seen.contains("TCP and UDP") && !seen.contains("Enter  "),
+            seen.contains("TCP and UDP") && !seen.contains("Enter "),
             "{seen}"
         );
     }
@@ -174,7 +174,7 @@ async fn a_drained_node_is_resumed_with_one_key() {
     .await;
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "the finding", |s| {
-        s.contains("node-3 is drained") && s.contains("Enter  resume node-3")
+        s.contains("node-3 is drained") && s.contains("Enter resume node-3")
     });
     accept_proposal(&mut consoles[1]);
     both_are_well(consoles, 3);
@@ -230,7 +230,7 @@ async fn an_interrupted_upgrade_is_continued() {
     let mut consoles = [before, open(&all)];
     both_show(&mut consoles, "what is left", |s| {
         s.contains("An upgrade is unfinished: node-2 and node-3 still run the old program")
-            && s.contains("Enter  continue the upgrade")
+            && s.contains("Enter continue the upgrade")
     });
     let [_, later] = &mut consoles;
     later.press_until("\r", "the preview", GENEROUS, |s| {
@@ -246,7 +246,7 @@ async fn an_interrupted_upgrade_is_continued() {
         s.contains("rolling restart of 2 nodes done in")
     });
     both_show(&mut consoles, "nothing is left", |s| {
-        s.contains("no problems found")
+        s.contains("No problems found")
     });
     both_are_well(consoles, 3);
 }

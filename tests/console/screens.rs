@@ -19,7 +19,7 @@ const SCREENS: [(&str, &str); 9] = [
     ("5", ":get user:42"),
     ("6", "following"),
     ("7", "Clean restart"),
-    ("8", "Doctor: no problems found"),
+    ("8", "No problems found"),
     ("?", "Everywhere"),
     ("1", "Requests"),
 ];

@@ -159,8 +159,10 @@ fn the_released_bundle_opens() {
     console.wait_for("the cluster", GENEROUS, |s| s.contains("2 of 3 serve"));
     console.press("8");
     console.wait_for("its finding", GENEROUS, |s| s.contains("node-3 is dead"));
-    console.press("6");
-    console.wait_for("its events", GENEROUS, |s| s.contains("MEMBER_DEAD"));
+    console.press("6/code:member_dead\r");
+    console.wait_for("its events", GENEROUS, |s| {
+        s.contains("node-3 died") && s.contains("MEMBER_DEAD")
+    });
     console.press("Q");
     assert_eq!(console.wait_exit(GENEROUS), Some(0));
 }

@@ -44,11 +44,24 @@ pub fn results(found: &Diagnosis) -> Vec<CheckResult> {
         .collect()
 }
 
+/// Whether each check passes. Cheap enough for a screen.
+pub fn outcomes(cluster: &Cluster, findings: &[Finding]) -> Vec<(Check, bool)> {
+    let counts = cluster.partition_counts().unwrap_or_default();
+    let passes = |check| {
+        !findings.iter().any(|f| fails(f, check)) && symptom(check, cluster, counts).is_none()
+    };
+    Check::iter().map(|check| (check, passes(check))).collect()
+}
+
+fn fails(finding: &Finding, check: Check) -> bool {
+    finding.code.reminder().or(finding.check()) == Some(check)
+}
+
 pub fn result(check: Check, cluster: &Cluster, findings: &[Finding]) -> CheckResult {
     let counts = cluster.partition_counts().unwrap_or_default();
     let mut failures: Vec<String> = findings
         .iter()
-        .filter(|f| f.code.reminder().or(f.check()) == Some(check))
+        .filter(|f| fails(f, check))
         .map(describe)
         .collect();
     // another finding may explain what fails this check, too

@@ -5,6 +5,7 @@ pub mod changes;
 mod connection;
 mod members;
 mod procedures;
+pub mod recorded;
 pub mod tls;
 
 pub use changes::candidate;
@@ -410,6 +411,9 @@ pub fn cluster(nodes: usize) -> Cluster {
             "epoch 5: node-3 joined, 85 partitions moved in 0.8 s",
         ),
     ]);
+    for event in &mut cluster.events {
+        event.subject = Some(id("node-3"));
+    }
     cluster.logs.insert(id("node-1"), log());
     settle(&mut cluster);
     cluster

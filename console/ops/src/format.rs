@@ -170,6 +170,12 @@ pub fn word(value: &impl serde::Serialize) -> String {
     json.as_str().unwrap_or_default().to_owned()
 }
 
+pub fn capitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    let first = letters.next().into_iter().flat_map(char::to_uppercase);
+    first.chain(letters).collect()
+}
+
 /// `12:04:31`, UTC.
 pub fn clock(t: Timestamp) -> String {
     t.to_zoned(TimeZone::UTC).strftime("%H:%M:%S").to_string()

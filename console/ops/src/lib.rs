@@ -31,5 +31,6 @@ pub mod repair;
 pub mod reports;
 pub mod snapshot;
 pub mod staged;
+pub mod timeline;
 pub mod value;
 pub mod wait;

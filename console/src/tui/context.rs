@@ -26,6 +26,7 @@ use crate::{
 };
 pub use dialog::{Confirm, ConfirmAction, LINE_MAX, Prompt, PromptKind};
 pub use notification::{Cause, Toast, Tone};
+pub use ringmaster_ops::timeline::LinkChange;
 use rows::{MemberRow, TableState};
 
 /// Length of the back history.
@@ -62,18 +63,6 @@ pub struct Frozen {
     pub since_ms: u64,
     /// Updates received since. They change the live state, which is not shown.
     pub held: u64,
-}
-
-/// A change of the connection's state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LinkChange {
-    pub at: Timestamp,
-    /// `None` for the first connection.
-    pub from: Option<LinkState>,
-    pub to: LinkState,
-    /// Duration of the previous state, or of the first connection attempt.
-    pub lasted_ms: u64,
-    pub endpoint: Option<String>,
 }
 
 #[derive(Debug, Clone, Default)]

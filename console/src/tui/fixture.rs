@@ -2,6 +2,7 @@
 
 pub mod changes;
 mod matrix;
+pub mod operator;
 pub mod overlays;
 pub mod procedures;
 pub mod shapes;

@@ -10,6 +10,7 @@ pub mod may_fail;
 pub mod member_table;
 pub mod node_grid;
 pub mod ring;
+pub mod sheet;
 
 use ratatui::{
     buffer::Buffer,

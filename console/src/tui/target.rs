@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 
 use ratatui::layout::{Position, Rect};
+use ringmaster_ops::timeline::Anchor;
 use ringmaster_shared::id::NodeId;
 
 use crate::tui::action::Action;
@@ -13,6 +14,8 @@ pub enum Target {
     Key(Action),
     /// A row, tile, arc or name.
     Node(NodeId),
+    /// A line of the events, on any screen; a click opens it on theirs.
+    Event(Anchor),
     /// The head of a column that sorts.
     Column(usize),
     /// A row or cell of the named list, by its index.

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 
 use super::{
     case::Case,
-    fix::{Connection, Fix, Operation, curl},
+    fix::{Connection, Fix, Machine, Operation, curl},
 };
 use crate::format::shell_word;
 
@@ -75,6 +75,11 @@ impl Case<'_> {
         }
     }
 
+    /// Whether starting `id` is all there is to do: it neither runs nor hangs.
+    pub fn has_ended(&self, id: &NodeId) -> bool {
+        self.advice_if_running(id).is_none() && self.hung_process(id).is_none()
+    }
+
     /// How to get `ids` serving again: advice for those that run, then `how` and the commands that
     /// start the others.
     pub fn start_advice<'i>(
@@ -94,7 +99,7 @@ impl Case<'_> {
                         ),
                         Fix::Shell(format!("ps -o pid,stat,etime,args -p {pid}")),
                         Fix::Shell(format!("kill -CONT {pid}")),
-                        Fix::advice("If it is not there, start it again:"),
+                        Fix::StillThere("If it is not there, start it again:".to_owned()),
                         self.start_command(id),
                     ]
                     .into_iter()
@@ -124,7 +129,9 @@ impl Case<'_> {
             return Vec::new();
         };
         let mut steps = vec![
-            Fix::advice("If it does not start, or a restart has failed, find the reason:"),
+            Fix::StillThere(
+                "If it does not start, or a restart has failed, find the reason:".to_owned(),
+            ),
             Fix::Shell(format!("journalctl -u {} -n 50", shell_word(unit))),
         ];
         if !process.start_flags.is_empty() {
@@ -233,11 +240,11 @@ impl Case<'_> {
     /// run on one machine.
     pub fn on_machine(&self, id: &NodeId, rest: &str) -> Fix {
         let address = self.address_of(id);
-        Fix::Advice(if is_local(address) {
-            format!("On the machine of {id}{rest}")
-        } else {
-            format!("On the machine of {id} ({}){rest}", host_of(address))
-        })
+        let machine = Machine {
+            node: id.clone(),
+            host: (!is_local(address)).then(|| host_of(address).to_owned()),
+        };
+        Fix::OnMachine(machine, rest.to_owned())
     }
 
     /// The command that shows the free space on the disk of a node.

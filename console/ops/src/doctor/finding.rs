@@ -18,6 +18,9 @@ pub struct Finding {
     pub title: String,
     /// Cause and consequences, in a few sentences.
     pub explanation: String,
+    /// For a small panel, in place of the explanation and the advice before the first commands. One sentence a line.
+    #[serde(skip)]
+    pub brief: Vec<String>,
     /// Observations, one line each.
     pub evidence: Vec<String>,
     /// What to do, in order.
@@ -59,6 +62,7 @@ impl Finding {
             severity,
             title: title.into(),
             explanation: String::new(),
+            brief: Vec::new(),
             evidence: Vec::new(),
             fix: Vec::new(),
             since: None,
@@ -79,6 +83,11 @@ impl Finding {
 
     pub(super) fn explain(mut self, explanation: impl Into<String>) -> Self {
         self.explanation = explanation.into();
+        self
+    }
+
+    pub(super) fn brief(mut self, lines: impl IntoIterator<Item = String>) -> Self {
+        self.brief.extend(lines);
         self
     }
 

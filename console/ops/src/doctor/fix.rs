@@ -16,12 +16,23 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fix {
     Advice(String),
+    /// The shell commands right after it run on this machine. The text continues the sentence that names it.
+    OnMachine(Machine, String),
+    /// Advice that stays on the machine of the commands before it.
+    StillThere(String),
     /// Advice that opens the last resort. The steps after it are shown, but never proposed.
     LastResort(String),
     /// A command of another program.
     Shell(String),
     /// A command of the console.
     Run(Operation, Connection),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Machine {
+    pub node: NodeId,
+    /// `None` where all nodes run on one machine.
+    pub host: Option<String>,
 }
 
 impl Fix {
@@ -36,7 +47,9 @@ impl Fix {
     /// The command line; `None` for advice.
     pub fn command(&self) -> Option<String> {
         match self {
-            Self::Advice(_) | Self::LastResort(_) => None,
+            Self::Advice(_) | Self::OnMachine(..) | Self::StillThere(_) | Self::LastResort(_) => {
+                None
+            }
             Self::Shell(command) => Some(command.clone()),
             Self::Run(operation, connection) => Some(operation.command_line(connection)),
         }
@@ -45,7 +58,7 @@ impl Fix {
     pub fn operation(&self) -> Option<&Operation> {
         match self {
             Self::Run(operation, _) => Some(operation),
-            Self::Advice(_) | Self::LastResort(_) | Self::Shell(_) => None,
+            _ => None,
         }
     }
 }
@@ -53,7 +66,13 @@ impl Fix {
 impl fmt::Display for Fix {
     fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
         match self {
-            Self::Advice(text) | Self::LastResort(text) => f.write_str(text),
+            Self::Advice(text) | Self::StillThere(text) | Self::LastResort(text) => {
+                f.write_str(text)
+            }
+            Self::OnMachine(Machine { node, host }, rest) => match host {
+                Some(host) => write!(f, "On the machine of {node} ({host}){rest}"),
+                None => write!(f, "On the machine of {node}{rest}"),
+            },
             Self::Shell(command) => write!(f, "$ {command}"),
             Self::Run(operation, via) => write!(f, "$ {}", operation.command_line(via)),
         }

@@ -173,6 +173,15 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let hints: u64 = hints
         .filter_map(|(_, s)| s.storage.hints_owed.get(id))
         .sum();
+    let state = match m.status {
+        MemberStatus::Stopped => "It was stopped on purpose.".to_owned(),
+        _ => format!("No node has heard from it for {heard}."),
+    };
+    let brief = [
+        format!("{state} No write is lost."),
+        "Start it on its machine; it catches up by itself:".to_owned(),
+    ];
+    let finding = finding.brief(brief.into_iter().filter(|_| case.has_ended(id)));
     let finding = finding.steps(case.way_out([id]));
     finding.evidence([seen]).evidence(reason_line(m)).evidence(
         (hints > 0).then(|| format!("{} pending for it", format::plural(hints as usize, "hint"))),

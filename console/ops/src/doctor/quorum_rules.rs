@@ -1,6 +1,8 @@
 //! Partitions that cannot be read or written because replicas are missing or take no writes.
 
-use ringmaster_shared::{id::NodeId, member::MemberStatus, topology::Topology};
+use ringmaster_shared::{
+    id::NodeId, member::MemberStatus, quorum::partition_counts, topology::Topology,
+};
 
 use super::{
     case::Case,
@@ -74,11 +76,32 @@ fn quorum(case: &Case, missing: &[&NodeId]) -> Option<Finding> {
             "Requests to {lost} of {total} partitions are refused (503 QUORUM_NOT_MET) until enough \
              replicas answer again.{others}{writes}"
         ))
+        .brief(what_to_start(case, missing))
         .evidence(missing.iter().map(|id| describe_missing(case, id)))
         .evidence(case.cuts.first().map(CutPath::sentence))
         .steps(fix);
     // the latest of them made the difference
     Some(finding.since(members().map(|m| m.status_since).max()))
+}
+
+/// `None` unless starting nodes is all there is to do.
+fn what_to_start(case: &Case, missing: &[&NodeId]) -> Option<String> {
+    let ring = case.cluster.topology.as_ref()?;
+    let is_simple = case.cuts.is_empty() && case.blocked_recoveries().is_empty();
+    if !is_simple || !missing.iter().all(|id| case.has_ended(id)) {
+        return None;
+    }
+    let suffices = |id: &&NodeId| {
+        let available = case.available.iter().chain([*id]).cloned().collect();
+        partition_counts(ring, &available).unavailable == 0
+    };
+    let which = match missing.len() {
+        1 => "it on its machine",
+        _ if !missing.iter().all(suffices) => "them on their machines",
+        2 => "one of the two on its machine",
+        _ => "one of them on its machine",
+    };
+    Some(format!("Start {which}, and every key works again:"))
 }
 
 /// `node-3 is dead, for 14 s: no answer to node-1`

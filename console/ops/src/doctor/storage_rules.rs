@@ -7,7 +7,11 @@ use ringmaster_shared::{
 };
 
 use super::{
-    case::Case, code::Code, finding::Finding, fix::Operation, quorum_rules::replace_quorum_finding,
+    case::Case,
+    code::Code,
+    finding::Finding,
+    fix::{Fix, Operation},
+    quorum_rules::replace_quorum_finding,
 };
 use crate::{cluster::median, format};
 
@@ -50,7 +54,9 @@ fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
         .step(case.on_machine(id, ", check the kernel log and the free space:"))
         .shell("dmesg | tail -50")
         .step(case.disk_command(id))
-        .advise("then stop the node (Ctrl+C) and start it again:")
+        .step(Fix::StillThere(
+            "then stop the node (Ctrl+C) and start it again:".to_owned(),
+        ))
         .step(case.start_command(id))
         .advise("If the disk is broken, start it with an empty data directory on another one.")
         .since(event.time)

@@ -111,6 +111,8 @@ fn lost_quorum_comes_first() {
     assert_eq!(codes, [Code::QuorumLost], "one cause is one finding");
     assert_eq!(found[0].title, "No quorum: no key can be read or written");
     assert!(found[0].explanation.contains("256 of 256 partitions"));
+    let brief = "Start one of the two on its machine, and every key works again:";
+    assert_eq!(found[0].brief, [brief]);
     let seen = &found[0].evidence;
     assert!(
         seen[0].starts_with("node-2 is dead, for 14 s: no answer"),

@@ -4,7 +4,12 @@ use crossterm::event::{MouseButton, MouseEvent, MouseEventKind};
 use ratatui::layout::Position;
 
 use super::{App, act};
-use crate::tui::{action::Action, context::Cause, screen::procedures::restart, target::Target};
+use crate::tui::{
+    action::{Action, ScreenId},
+    context::Cause,
+    screen::procedures::restart,
+    target::Target,
+};
 
 /// The second click of a double click comes within this time.
 const DOUBLE_MS: u64 = 400;
@@ -23,13 +28,17 @@ pub(super) fn handle(app: &mut App, event: MouseEvent) {
 }
 
 fn click(app: &mut App, position: Position) {
-    let (screen, now_ms) = (app.ctx.screen, app.ctx.now_ms);
+    let (mut screen, now_ms) = (app.ctx.screen, app.ctx.now_ms);
     let before = app.click.take();
     let target = match app.ctx.targets.at(position) {
         Some(Target::Key(action)) => return press(app, action),
         Some(target) => target,
         None => return,
     };
+    if matches!(target, Target::Event(_)) {
+        screen = ScreenId::Events;
+        app.ctx.open(screen);
+    }
     let selects = matches!(target, Target::Node(_) | Target::Item(..));
     if selects && before.is_some_and(|(first, at)| first == target && now_ms < at + DOUBLE_MS) {
         return act::act(app, screen, Action::Enter);

@@ -1,40 +1,159 @@
-//! The most severe finding, with its command.
+//! A finding in a small panel. Its commands come first; the text gets the rows that they leave.
 
-use ratatui::{buffer::Buffer, layout::Rect, text::Line};
-use ringmaster_ops::{doctor::Finding, format};
+pub mod steps;
 
-use super::Panel;
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::{
+    doctor::{Finding, fix::Operation},
+    format,
+};
+
+use super::{Panel, sheet::paragraph};
 use crate::tui::{
     action::{Action, ScreenId},
     view::View,
     widget::{self, Rows},
 };
+use steps::{Step, Steps};
+
+/// A panel of at most this height belongs to a small screen, which has no clock to compare a time with.
+const LOW: u16 = 6;
 
 /// What `y` copies while the panel shows this finding.
 pub fn command(finding: &Finding) -> Option<String> {
-    finding
-        .commands()
-        .into_iter()
-        .reduce(|a, b| format!("{a}\n{b}"))
+    let commands = finding.commands();
+    (!commands.is_empty()).then(|| commands.join("\n"))
+}
+
+/// The border of a finding: its severity, its title, and since when it lasts.
+pub fn panel<'a>(view: &View, finding: &Finding, area: Rect) -> Panel<'a> {
+    let (glyph, tone) = steps::mark(view, finding);
+    let since = finding.since.map(|since| match area.height {
+        ..=LOW => format!(
+            "for {}",
+            format::age_short(format::between(since, view.utc))
+        ),
+        _ => format!("since {}", format::event_time(since, view.utc)),
+    });
+    Panel::new(format!("{glyph} {}", format::printable(&finding.title)))
+        .figure(since.unwrap_or_default())
+        .tone(tone)
 }
 
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, finding: &Finding) {
-    let mark = view.theme.severity(finding.marked_as());
-    let keys = [
-        (Action::Yank, "y", "copy the command"),
-        (Action::Open(ScreenId::Doctor), "8", "doctor"),
-    ];
-    let panel = Panel::new(format!("{} {}", mark.glyph, finding.title)).tone(mark.tone);
-    let inside = panel.keys(&keys).draw(view, buf, area);
-    let mut rows = Rows::new(inside.text);
-    let text = format::wrap(
-        &finding.explanation,
-        usize::from(inside.text.width).max(10),
-        0,
-        2,
+    let doctor = match view.findings.len() {
+        ..=1 => "doctor".to_owned(),
+        all => format!("doctor, {}", format::plural(all - 1, "more finding")),
+    };
+    let copy = match finding.commands().len() {
+        0 => None,
+        1 => Some((Action::Yank, "y", "copy the command")),
+        _ => Some((Action::Yank, "y", "copy the commands")),
+    };
+    let doctor = (Action::Open(ScreenId::Doctor), "8", doctor.as_str());
+    let keys: Vec<_> = copy.into_iter().chain([doctor]).collect();
+    let inside = panel(view, finding, area).keys(&keys).draw(view, buf, area);
+    let (width, height) = (
+        usize::from(inside.text.width),
+        usize::from(inside.text.height),
     );
-    rows.lines(buf, text.into_iter().map(Line::from));
-    for command in finding.commands() {
-        widget::command(buf, rows.take(1), Line::from(command), &view.theme);
+    if width == 0 {
+        return;
     }
+    let steps = Steps::of(finding);
+    let commands = commands(view, &steps, width, height.saturating_sub(1));
+    let text = text(finding, &steps, width, height - commands.len());
+    let mut spare = height.saturating_sub(text.len() + commands.len());
+    let mut takes_row = |is_wanted: bool| {
+        let is_taken = is_wanted && spare > 0;
+        spare -= usize::from(is_taken);
+        is_taken
+    };
+    let way_out = way_out(view, finding, &steps).filter(|line| takes_row(line.width() <= width));
+    let gaps =
+        [!commands.is_empty(), way_out.is_some()].map(|is_wanted| u16::from(takes_row(is_wanted)));
+    let mut rows = Rows::new(inside.text);
+    rows.lines(buf, text.into_iter().map(Line::from));
+    rows.skip(gaps[0]);
+    for line in commands {
+        widget::command(buf, rows.take(1), line, &view.theme);
+    }
+    rows.skip(gaps[1]);
+    rows.lines(buf, way_out);
+}
+
+/// At most `height` rows, shared evenly. The last row counts the commands without one.
+fn commands(view: &View, steps: &Steps, width: usize, height: usize) -> Vec<Line<'static>> {
+    let main: Vec<_> = steps.commands().filter(|command| command.is_main).collect();
+    let each = (height / main.len().max(1)).max(1);
+    let lines = main
+        .iter()
+        .flat_map(|c| c.lines(&view.theme, width - 1, each));
+    let mut lines: Vec<Line> = lines.collect();
+    if lines.len() > height {
+        lines.truncate(height);
+        if let [_, .., last] = &mut lines[..] {
+            let more = format!("and {} more", main.len() - height + 1);
+            *last = Line::styled(more, view.theme.quiet());
+        }
+    }
+    lines
+}
+
+/// What to do, and before it as many whole sentences of the explanation as fit.
+fn text(finding: &Finding, steps: &Steps, width: usize, height: usize) -> Vec<String> {
+    let (explanation, advice) = if let [explanation @ .., advice] = &finding.brief[..] {
+        (explanation.join(" "), advice.clone())
+    } else {
+        let opening = steps.proposed.iter().map_while(Step::advice);
+        (
+            finding.explanation.clone(),
+            opening.collect::<Vec<_>>().join(" "),
+        )
+    };
+    let mut advice = paragraph(&advice, width);
+    if advice.len() > height {
+        let rest = advice.split_off(height.saturating_sub(1)).join(" ");
+        advice.push(format::truncate(&rest, width, "…"));
+    }
+    let ends = explanation.match_indices(". ").map(|(at, _)| at + 1);
+    let longer = ends
+        .chain([explanation.len()])
+        .map(|end| paragraph(&explanation[..end], width));
+    let fitting = longer.take_while(|lines| lines.len() + advice.len() <= height);
+    let mut lines = fitting.last().unwrap_or_default();
+    if lines.is_empty() && advice.is_empty() {
+        lines.push(format::truncate(
+            &format::printable(&explanation),
+            width,
+            "…",
+        ));
+    }
+    lines.extend(advice);
+    lines
+}
+
+/// `X` acts on the node under the cursor, so it is named only while that is the node of the finding.
+fn way_out(view: &View, finding: &Finding, steps: &Steps) -> Option<Line<'static>> {
+    let (heading, _) = steps.last_resort.as_ref()?;
+    let mut operations = finding.fix.iter().filter_map(|fix| fix.operation());
+    let is_at_cursor = |operation: &Operation| match operation {
+        Operation::Remove(node) => view.ctx.node_at_cursor().is_some_and(|row| row.id == *node),
+        _ => false,
+    };
+    let (key, what) = if view.ctx.screen == ScreenId::Overview && operations.any(is_at_cursor) {
+        ("X", " plans to take it out.")
+    } else {
+        ("8", " has the steps.")
+    };
+    let theme = &view.theme;
+    Some(Line::from(vec![
+        Span::styled(format!("{heading}: "), theme.quiet()),
+        Span::styled(key, theme.key()),
+        Span::styled(what, theme.quiet()),
+    ]))
 }

@@ -1,58 +1,97 @@
-//! The events, newest at the bottom; the list follows new events until the operator scrolls back.
-//! It includes changes of the console's own connection.
+//! The folded events, newest first, and the reports behind the selected one.
+//!
+//! The selection follows the newest event until the operator moves it. Then it stays on its event.
 
-use std::time::Duration;
+mod detail;
+#[cfg(test)]
+mod tests;
 
-use jiff::{SignedDuration, Timestamp};
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    text::{Line, Span},
+use std::{
+    cell::{Cell, RefCell},
+    rc::Rc,
 };
+
+use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_ops::{
     format,
-    link::LinkState,
-    reports::{Merged, first_of, merged},
+    timeline::{Anchor, Entry, LinkChange},
 };
-use ringmaster_shared::{
-    event::{Event, Severity},
-    id::NodeId,
-};
+use ringmaster_shared::event::Severity;
 
 use super::interface::{
-    Action, Char, Command, Context, Footer, Keys, MOVE, Screen, ScreenId, View, on,
+    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target, View, on,
 };
 use crate::tui::{
-    context::{LinkChange, PromptKind, moment::time_of},
+    context::PromptKind,
     filter::Filter,
+    panel::{
+        Panel,
+        events::{Look, Row, entries, filter_figure, until},
+        sheet::track,
+    },
+    scroll::Scroll,
     widget::{self, Rows},
 };
 
-/// A first connection within this time counts as immediate.
-const FIRST_MS: u64 = 2_000;
+/// Names for the mouse.
+const LIST: &str = "events";
+const FOLDS: &str = "folds";
+const DETAIL: &str = "event";
+/// Rows of the detail below the list.
+const DETAIL_HEIGHT: u16 = 7;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Events", screens: &[ScreenId::Events], bindings: &[
+    on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "open or close the event")),
+    on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "open it")),
+    on(&[Code(KeyCode::Left)], Action::Sideways(-1), ("←", "close it")),
+    on(&[Code(KeyCode::Tab)], Action::NextNode, ("Tab", "move between list and details")),
     on(&[Char('/')], Action::Search, ("/", "filter")),
     on(&[Char('s')], Action::Sort, ("s", "minimum severity")),
 ]};
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct Events {
     filter: String,
     /// Only events at least this severe.
     least: Option<Severity>,
-    /// Lines between the newest event and the lowest one shown; 0 follows.
-    back: usize,
+    /// `None`: the newest.
+    selected: Option<Selected>,
+    open: Vec<Anchor>,
+    /// The first row of the last frame. It moves only when the selection leaves the panel.
+    top: Cell<usize>,
+    detail: Scroll,
+    is_detail_focused: bool,
+    matching: Matching,
 }
+
+#[derive(Debug, Clone)]
+struct Selected {
+    anchor: Anchor,
+    is_step: bool,
+}
+
+/// Whether each entry matches, with the entries and the filter that this holds for.
+type Matches = (Rc<Vec<Entry>>, String, Rc<[bool]>);
+
+/// A filter reads every report, which is too costly for each frame.
+#[derive(Debug, Clone, Default)]
+struct Matching(RefCell<Option<Matches>>);
 
 impl Screen for Events {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
+        let entries = entries(&View::new(ctx));
+        let rows = self.rows(&entries);
+        let at = self.position(&rows);
         match action {
-            Action::Step(by) | Action::Edge(by) => {
-                let most = ctx.shown().events.len().saturating_sub(1);
-                self.back = self.back.saturating_add_signed(-by).min(most);
+            Action::Step(by) if self.is_detail_focused => self.detail.by(by),
+            Action::Edge(by) if self.is_detail_focused => self.detail.edge(by),
+            Action::Step(by) | Action::Edge(by) => self.select(&rows, at.saturating_add_signed(by)),
+            Action::Enter => self.toggle(rows.get(at).filter(|row| row.is_folded())?),
+            Action::Sideways(by) => {
+                self.toggle(rows.get(at).filter(|row| row.is_open == (by < 0))?);
             }
+            Action::NextNode => self.is_detail_focused ^= true,
             Action::Search => ctx.ask(PromptKind::Filter, &self.filter),
             Action::Sort => {
                 self.least = match self.least {
@@ -60,56 +99,88 @@ impl Screen for Events {
                     Some(Severity::Warning) => Some(Severity::Error),
                     Some(Severity::Error) => None,
                 };
-                self.back = 0;
+                self.select(&rows, 0);
             }
             _ => {}
         }
         None
     }
 
-    fn hints(&self, _: &Context) -> Footer {
-        &[
-            MOVE,
-            (Action::Search, "/", "filter"),
-            (Action::Sort, "s", "severity"),
-        ]
+    fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
+        let entries = entries(&View::new(ctx));
+        let rows = self.rows(&entries);
+        match target {
+            Target::Item(FOLDS, at) => self.toggle(rows.get(*at)?),
+            Target::Item(LIST, at) => self.select(&rows, *at),
+            Target::Event(anchor) => {
+                let entry = entries.iter().find(|entry| entry.contains(anchor))?;
+                // another screen shows it, whatever the filter
+                if !rows.iter().any(|row| row.entry.contains(anchor)) {
+                    (self.filter, self.least) = (String::new(), None);
+                }
+                self.set_open(entry, true);
+            }
+            _ => return None,
+        }
+        self.is_detail_focused = false;
+        None
+    }
+
+    fn scroll(&mut self, ctx: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        if panel == DETAIL {
+            self.detail.by(by);
+            return None;
+        }
+        self.is_detail_focused = false;
+        self.act(ctx, Action::Step(by))
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let theme = &view.theme;
-        let mut rows = Rows::new(area);
-        let shown = filtered(view, self);
-        let room = usize::from(area.height.saturating_sub(1));
-        // stops at the oldest page
-        let back = self.back.min(shown.len().saturating_sub(room));
-        let title = title(view, self, shown.len(), back);
-        let fresh = view.fresh(view.cluster.members.as_ref());
-        widget::heading(buf, rows.take(1), title, fresh, theme);
-        let body = rows.rest();
-        if shown.is_empty() {
-            let text = if entries(view).is_empty() {
-                " No events yet."
-            } else {
-                " No event matches."
-            };
-            rows.line(buf, &Line::styled(text, theme.quiet()));
-        }
-        let page = shown.iter().rev().skip(back).take(room);
-        rows.fill_upwards(
-            buf,
-            page.map(|entry| entry.lines(view, usize::from(area.width), 3)),
-        );
-        if fresh.stale {
-            widget::dim(buf, body);
-        }
+        let is_compact = Size::of(area) == Size::Compact;
+        let [list, beside] = if is_compact {
+            widget::above(area, area.height.saturating_sub(DETAIL_HEIGHT))
+        } else {
+            widget::beside(area, area.width - area.width / 3)
+        };
+        let entries = entries(view);
+        let rows = self.rows(&entries);
+        let at = self.position(&rows);
+        self.draw_list(view, buf, list, (&rows, at), entries.len());
+        let tab = if self.is_detail_focused {
+            "list"
+        } else {
+            "scroll"
+        };
+        let keys = [(Action::NextNode, "Tab", tab), (Action::Yank, "y", "copy")];
+        let mut panel = Panel::new("Details")
+            .focused(self.is_detail_focused)
+            .scrolls(DETAIL);
+        let Some(row) = rows.get(at) else {
+            panel.draw(view, buf, beside);
+            return;
+        };
+        panel = panel.figure(format::plural(detail::reports(row).len().max(1), "report"));
+        let inside = panel.keys(&keys).draw(view, buf, beside);
+        detail::sheet(view, row, beside, is_compact).draw(view, buf, inside, &self.detail, None);
     }
 
     fn back(&mut self, _: &mut Context) -> bool {
-        !std::mem::take(&mut self.filter).is_empty()
+        std::mem::take(&mut self.is_detail_focused) || !std::mem::take(&mut self.filter).is_empty()
+    }
+
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        let entries = entries(&View::new(ctx));
+        let rows = self.rows(&entries);
+        rows.get(self.position(&rows)).map(detail::text)
     }
 
     fn set_filter(&mut self, _: &mut Context, text: &str) {
         text.clone_into(&mut self.filter);
+    }
+
+    fn opened(&mut self) {
+        self.select(&[], 0);
+        self.is_detail_focused = false;
     }
 
     fn shows_moment(&self) -> bool {
@@ -117,255 +188,183 @@ impl Screen for Events {
     }
 }
 
-fn title(view: &View, state: &Events, shown: usize, back: usize) -> String {
-    let all = entries(view).len();
-    let mut parts = vec![if shown < all {
-        let all = format::count(all as u64);
-        format!("{} of {all}", format::plural(shown, "event"))
-    } else {
-        format::plural(shown, "event")
-    }];
-    match state.least {
-        Some(Severity::Warning) => parts.push("warnings and errors".to_owned()),
-        Some(Severity::Error) => parts.push("errors only".to_owned()),
-        Some(Severity::Info) | None => {}
-    }
-    if !state.filter.is_empty() {
-        parts.push(format!("filter /{}", state.filter));
-    }
-    parts.push(if let Some(moment) = view.ctx.moment {
-        format!("until {}", format::clock(time_of(moment)))
-    } else if back == 0 {
-        "following".to_owned()
-    } else {
-        format!("{back} newer below")
-    });
-    parts.join(", ")
-}
-
-pub struct Entry {
-    time: Timestamp,
-    severity: Severity,
-    code: String,
-    /// The nodes that reported it, in order of arrival.
-    reporters: Vec<String>,
-    about: String,
-    message: String,
-}
-
-impl Entry {
-    fn of_event(event: &Event) -> Self {
-        let code = serde_json::to_value(event.code).ok();
-        let code = code.and_then(|v| v.as_str().map(str::to_owned));
-        Self {
-            time: event.time,
-            severity: event.severity,
-            code: code.unwrap_or_default(),
-            reporters: vec![event.reporter.to_string()],
-            about: event
-                .subject
-                .as_ref()
-                .unwrap_or(&event.reporter)
-                .to_string(),
-            message: format::printable(&event.message),
-        }
+impl Events {
+    fn rows<'e>(&self, entries: &'e Rc<Vec<Entry>>) -> Vec<Row<'e>> {
+        let matches = self.matching.of(entries, &self.filter);
+        let is_severe = |entry: &Entry| self.least.is_none_or(|least| entry.severity() >= least);
+        let shown = entries.iter().zip(matches.iter());
+        let shown = shown.filter(|(entry, matches)| **matches && is_severe(entry));
+        let is_open = |entry: &Entry| self.open.iter().any(|anchor| entry.contains(anchor));
+        shown
+            .flat_map(|(entry, _)| Row::all(entry, is_open(entry)))
+            .collect()
     }
 
-    fn of_link(change: &LinkChange) -> Self {
-        let severity = match change.to {
-            LinkState::Connected => Severity::Info,
-            LinkState::Fallback => Severity::Warning,
-            LinkState::Disconnected => Severity::Error,
+    fn position(&self, rows: &[Row]) -> usize {
+        let Some(Selected { anchor, is_step }) = &self.selected else {
+            return 0;
         };
-        let endpoint = change.endpoint.as_ref();
-        let endpoint = endpoint.filter(|_| change.to != LinkState::Disconnected);
-        let endpoint = endpoint.map(|e| format!(" at {e}"));
-        let lasted = format::age(Duration::from_millis(change.lasted_ms));
-        let before = match change.from {
-            Some(from) => format!(", previously {} for {lasted}", from.label()),
-            None if change.lasted_ms < FIRST_MS => String::new(),
-            None => format!(", after trying for {lasted}"),
+        let is_it = |row: &Row| {
+            row.step
+                .is_some_and(|at| row.entry.steps[at].contains(anchor))
         };
-        Self {
-            time: change.at,
-            severity,
-            code: "LINK_CHANGED".to_owned(),
-            reporters: vec!["console".to_owned()],
-            about: "console".to_owned(),
-            message: format!(
-                "{}{}{before}",
-                change.to.label(),
-                endpoint.unwrap_or_default()
-            ),
-        }
-    }
-
-    /// `node-1 +2`: reported by node-1 and two others.
-    fn by(&self) -> String {
-        first_of(&self.reporters)
-    }
-
-    pub(super) fn is_about(&self, node: &NodeId) -> bool {
-        self.about == node.as_str()
-    }
-
-    /// `12:04:17   ✖ node-3: …`
-    pub(super) fn brief(&self, view: &View) -> Line<'static> {
-        let mark = view.theme.severity(self.severity);
-        let time = format::event_time(self.time, view.ctx.utc);
-        Line::from(vec![
-            Span::styled(format!(" {}", format::left(&time, 11)), view.theme.quiet()),
-            Span::styled(format!(" {} ", mark.glyph), view.theme.style(mark.tone)),
-            Span::raw(self.message.clone()),
-        ])
-    }
-
-    /// `12:04:17  ✖ MEMBER_DEAD       node-3: …`, with the message on at most `lines_max` lines.
-    pub fn lines(&self, view: &View, width: usize, lines_max: usize) -> Vec<Line<'static>> {
-        let theme = &view.theme;
-        let mark = theme.severity(self.severity);
-        let time = format::event_time(self.time, view.ctx.utc);
-        let code_width = if width < 100 { 17 } else { 20 };
-        let mut head = vec![
-            Span::styled(format!(" {time}  "), theme.quiet()),
-            Span::styled(format!("{} ", mark.glyph), theme.style(mark.tone)),
-            Span::raw(format::left(&self.code, code_width)),
-            Span::styled(format!(" {}  ", self.by()), theme.quiet()),
-        ];
-        let taken: usize = head.iter().map(Span::width).sum();
-        let room = width.saturating_sub(taken + 1);
-        if lines_max <= 1 {
-            let text = format::truncate(&self.message, room, theme.glyphs.ellipsis);
-            head.push(Span::raw(text));
-            return vec![Line::from(head)];
-        }
-        let mut texts = format::wrap(&self.message, room, 0, lines_max).into_iter();
-        head.push(Span::raw(texts.next().unwrap_or_default()));
-        let more = texts.map(|t| Line::raw(format!("{}{t}", " ".repeat(taken))));
-        std::iter::once(Line::from(head)).chain(more).collect()
-    }
-}
-
-/// All events up to the moment that is shown, oldest first.
-pub fn entries(view: &View) -> Vec<Entry> {
-    let off = view.cluster.clocks_off(view.ctx.now_ms, view.ctx.utc);
-    let mut events: Vec<Event> = view.cluster.events.iter().cloned().collect();
-    // otherwise those of a node whose clock is ahead would hide newer ones
-    for event in &mut events {
-        let ahead = off.get(&event.reporter).copied().unwrap_or_default();
-        event.time = event
-            .time
-            .saturating_sub(SignedDuration::from_secs(ahead))
-            .unwrap_or(event.time);
-    }
-    events.sort_by_key(|event| event.time);
-    let events = folded(events.iter()).into_iter();
-    let links = view.ctx.link_log.iter().map(Entry::of_link);
-    let mut all: Vec<Entry> = events.chain(links).collect();
-    // stable: events of equal time keep their order of arrival
-    all.sort_by_key(|e| e.time);
-    if let Some(moment) = view.ctx.moment {
-        all.retain(|e| e.time < time_of(moment + 1));
-    }
-    all
-}
-
-/// One entry for each event, whoever reports it.
-fn folded<'a>(events: impl Iterator<Item = &'a Event>) -> Vec<Entry> {
-    let entry = |merged: Merged| Entry {
-        reporters: merged.reporters.iter().map(ToString::to_string).collect(),
-        ..Entry::of_event(merged.event)
-    };
-    merged(events).into_iter().map(entry).collect()
-}
-
-fn filtered(view: &View, state: &Events) -> Vec<Entry> {
-    let filter = Filter::parse(&state.filter);
-    let mut entries = entries(view);
-    entries.retain(|e| {
-        state.least.is_none_or(|least| e.severity >= least)
-            && filter.matches(&[
-                ("code", e.code.as_str()),
-                ("severity", view.theme.severity(e.severity).word),
-                ("node", e.about.as_str()),
-                ("reporter", e.reporters.join(" ").as_str()),
-                ("message", e.message.as_str()),
-            ])
-    });
-    entries
-}
-
-#[cfg(test)]
-mod tests {
-    use ringmaster_shared::event::EventCode;
-
-    use super::*;
-    use crate::tui::fixture::{event, id};
-
-    fn ring_changed(ago: i64, by: &str, message: &str) -> Event {
-        event(ago, EventCode::RingChanged, Severity::Info, by, message)
-    }
-
-    #[test]
-    fn a_first_connection_has_no_previous_state() {
-        let message = |from, lasted_ms| {
-            let change = LinkChange {
-                at: crate::tui::fixture::utc(),
-                from,
-                to: LinkState::Connected,
-                lasted_ms,
-                endpoint: Some("localhost:8081".to_owned()),
-            };
-            Entry::of_link(&change).message
+        let step = rows.iter().position(|row| *is_step && is_it(row));
+        let entry = || {
+            rows.iter()
+                .position(|row| row.step.is_none() && row.entry.contains(anchor))
         };
-        assert_eq!(message(None, 30), "Connected at localhost:8081");
-        let waited = "Connected at localhost:8081, after trying for 1m 04s";
-        assert_eq!(message(None, 64_000), waited);
-        let back = "Connected at localhost:8081, previously Disconnected for 1m 04s";
-        assert_eq!(message(Some(LinkState::Disconnected), 64_000), back);
+        step.or_else(entry).unwrap_or(0)
     }
 
-    #[test]
-    fn reports_of_several_nodes_are_merged_and_counted() {
-        let mut dead = ["node-1", "node-2"].map(|by| {
-            let text = format!("node-3 did not answer {by}");
-            let mut e = event(5, EventCode::MemberDead, Severity::Error, by, &text);
-            e.subject = Some(id("node-3"));
-            e
+    fn select(&mut self, rows: &[Row], at: usize) {
+        let at = at.min(rows.len().saturating_sub(1));
+        self.selected = rows.get(at).filter(|_| at > 0).map(|row| Selected {
+            anchor: row
+                .step
+                .map_or_else(|| row.entry.anchor(), |at| row.entry.steps[at].anchor()),
+            is_step: row.step.is_some(),
         });
-        let events = [
-            ring_changed(
-                60,
-                "node-1",
-                "epoch 5: node-3 joined, 85 partitions moved in 0.8 s",
-            ),
-            ring_changed(
-                60,
-                "node-2",
-                "epoch 5: node-3 joined, 85 partitions moved in 0.9 s",
-            ),
-            // the same node again: another event
-            ring_changed(
-                59,
-                "node-1",
-                "epoch 5: node-3 joined, 85 partitions moved in 0.8 s",
-            ),
-            // too late to be merged
-            ring_changed(
-                20,
-                "node-3",
-                "epoch 5: node-3 joined, 85 partitions moved in 0.8 s",
-            ),
-            ring_changed(19, "node-1", "epoch 6: node-3 left"),
-            dead[0].clone(),
-            dead[1].clone(),
-        ];
-        let by = |entries: Vec<Entry>| entries.iter().map(Entry::by).collect::<Vec<_>>();
-        assert_eq!(
-            by(folded(events.iter())),
-            ["node-1 +1", "node-1", "node-3", "node-1", "node-1 +1"]
-        );
-        dead[1].subject = Some(id("node-4"));
-        assert_eq!(by(folded(dead.iter())).len(), 2, "about another node");
+        self.detail = Scroll::default();
     }
+
+    fn toggle(&mut self, row: &Row) {
+        self.set_open(row.entry, !row.is_open);
+    }
+
+    /// Selects the entry, too.
+    fn set_open(&mut self, entry: &Entry, is_open: bool) {
+        self.open.retain(|anchor| !entry.contains(anchor));
+        self.open.extend(is_open.then(|| entry.anchor()));
+        self.selected = Some(Selected {
+            anchor: entry.anchor(),
+            is_step: false,
+        });
+        self.detail = Scroll::default();
+    }
+
+    fn draw_list(
+        &self,
+        view: &View,
+        buf: &mut Buffer,
+        area: Rect,
+        (rows, at): (&[Row], usize),
+        all: usize,
+    ) {
+        let theme = &view.theme;
+        let fold = match rows.get(at) {
+            Some(row) if row.step.is_some() => Some((Action::Sideways(-1), "←", "close")),
+            Some(row) if row.is_open => Some((Action::Enter, "Enter", "close")),
+            Some(row) if row.is_folded() => Some((Action::Enter, "Enter", "open")),
+            _ => None,
+        };
+        let keys = [
+            (Action::Search, "/", "filter"),
+            (Action::Sort, "s", "severity"),
+        ];
+        let keys: Vec<_> = keys.into_iter().chain(fold).collect();
+        let order = if self.selected.is_none() {
+            "following"
+        } else {
+            "newest first"
+        };
+        let shown = rows.iter().filter(|row| row.step.is_none()).count();
+        let inside = Panel::new("Events")
+            .figure(filter_figure(
+                (shown, all),
+                "event",
+                self.least,
+                &self.filter,
+            ))
+            .note(until(view).unwrap_or(order.to_owned()))
+            .keys(&keys)
+            .focused(!self.is_detail_focused)
+            .scrolls(LIST)
+            .draw(view, buf, area);
+        if rows.is_empty() {
+            let text = if all == 0 {
+                "No events yet."
+            } else {
+                "No event matches."
+            };
+            return Rows::new(inside.text).line(buf, &Line::styled(text, theme.quiet()));
+        }
+        let look = Look::of(view, rows, true);
+        let room = usize::from(inside.full.height).max(1);
+        // an opened entry shows its steps
+        let steps = rows[at..]
+            .iter()
+            .skip(1)
+            .take_while(|row| row.step.is_some());
+        let last = at
+            + if rows[at].step.is_none() {
+                steps.count()
+            } else {
+                0
+            };
+        let top = self.top.get().max((last + 1).saturating_sub(room)).min(at);
+        let top = top.min(rows.len().saturating_sub(room));
+        self.top.set(top);
+        let places = inside.full.rows().zip(inside.text.rows());
+        for ((index, row), (full, text)) in rows.iter().enumerate().skip(top).zip(places) {
+            row.draw(view, buf, widget::beside(text, 1)[1], look);
+            let target = match row.step {
+                Some(_) => Target::Item(LIST, index),
+                None => Target::Event(row.entry.anchor()),
+            };
+            view.ctx.targets.add(full, target);
+            if row.is_folded() {
+                view.ctx
+                    .targets
+                    .add(look.fold_place(text), Target::Item(FOLDS, index));
+            }
+            if index == at {
+                widget::select(buf, full, theme);
+            }
+        }
+        widget::scroll_bar(buf, track(inside), top, rows.len(), theme);
+    }
+}
+
+impl Matching {
+    fn of(&self, entries: &Rc<Vec<Entry>>, text: &str) -> Rc<[bool]> {
+        let mut kept = self.0.borrow_mut();
+        kept.take_if(|(known, filter, _)| !Rc::ptr_eq(known, entries) || filter != text);
+        let (.., matches) = kept.get_or_insert_with(|| {
+            let filter = Filter::parse(text);
+            let each = entries
+                .iter()
+                .map(|entry| text.is_empty() || matches(&filter, entry));
+            (Rc::clone(entries), text.to_owned(), each.collect())
+        });
+        Rc::clone(matches)
+    }
+}
+
+/// An entry has the cells of all its reports.
+fn matches(filter: &Filter, entry: &Entry) -> bool {
+    let mut cells = vec![
+        ("message", entry.detailed.clone()),
+        ("message", entry.sentence.clone()),
+        ("severity", format::word(&entry.severity())),
+    ];
+    cells.extend(entry.nodes.iter().map(|node| ("node", node.to_string())));
+    for report in entry.reports() {
+        cells.extend([
+            ("code", format::word(&report.code)),
+            ("reporter", report.reporter.to_string()),
+            ("message", report.message.clone()),
+        ]);
+    }
+    if let Some(link) = &entry.link {
+        cells.extend([
+            ("code", LinkChange::CODE.to_owned()),
+            ("message", link.message()),
+        ]);
+        cells.extend(["node", "reporter"].map(|column| (column, "console".to_owned())));
+    }
+    let cells: Vec<(&str, &str)> = cells
+        .iter()
+        .map(|(column, text)| (*column, text.as_str()))
+        .collect();
+    filter.matches(&cells)
 }

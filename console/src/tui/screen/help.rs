@@ -1,78 +1,115 @@
 //! The help screen, generated from the tables that dispatch keys and commands.
 
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    text::{Line, Span},
-};
+use ratatui::{buffer::Buffer, layout::Rect, text::Span};
 use ringmaster_ops::format;
 
-use super::interface::{Action, BACK, Command, Context, Footer, MOVE, Screen, View};
+use super::interface::{Action, BACK, Command, Context, MOVE, Screen, Size, View};
 use crate::tui::{
+    chord::Hint,
     command,
     keymap::{self, Keymap},
+    panel::{Panel, sheet::Sheet},
     scroll::Scroll,
-    widget::{Rows, draw_line},
+    widget,
 };
+
+type Topic = (&'static str, Vec<Hint>);
+
+/// The panels from left to right, for the mouse.
+const PANELS: [&str; 3] = ["first", "second", "third"];
+/// The widest column of keys. A longer usage has a row of its own.
+const KEYS_MAX: usize = 20;
+
+const MOUSE: [(&str, &str); 4] = [
+    ("click", "open a tab, select, sort, press a key"),
+    ("double", "the same as Enter"),
+    ("wheel", "scroll the panel under the pointer"),
+    ("Shift", "select text, in most terminals"),
+];
 
 #[derive(Debug, Clone, Default)]
 pub struct Help {
     pub keymap: Keymap,
-    scroll: Scroll,
+    scrolls: [Scroll; PANELS.len()],
 }
 
 impl Screen for Help {
     fn act(&mut self, _: &mut Context, action: Action) -> Option<Command> {
-        match action {
-            Action::Step(by) => self.scroll.by(by),
-            Action::Edge(by) => self.scroll.edge(by),
-            _ => {}
+        for scroll in &mut self.scrolls {
+            match action {
+                Action::Step(by) => scroll.by(by),
+                Action::Edge(by) => scroll.edge(by),
+                _ => {}
+            }
         }
         None
     }
 
-    fn hints(&self, _: &Context) -> Footer {
-        &[MOVE, BACK]
+    fn scroll(&mut self, _: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        self.scrolls[PANELS.iter().position(|name| *name == panel)?].by(by);
+        None
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let theme = &view.theme;
-        let mut lines: Vec<Line> = Vec::new();
-        let mut sections = keymap::help(self.keymap);
-        sections.push(("Commands", command::help()));
-        for (title, hints) in &sections {
-            lines.push(Line::styled(format!(" {title}"), theme.bold()));
-            let wide = hints.iter().map(|h| format::width(h.keys)).max();
-            let wide = wide.unwrap_or(0).clamp(8, 24);
-            for hint in hints {
-                lines.push(Line::from(vec![
-                    Span::raw(format!("   {}", format::left(hint.keys, wide))),
-                    Span::styled(format!("  {}", hint.what), theme.quiet()),
-                ]));
-            }
-            lines.push(Line::default());
-        }
-        let columns: u16 = if area.width >= 100 { 2 } else { 1 };
-        let width = area.width / columns;
-        let room = usize::from(area.height);
-        let capacity = room * usize::from(columns);
-        let top = self.scroll.clamped(lines.len().saturating_sub(capacity));
-        let mut rest = lines.into_iter().skip(top);
-        for column in 0..columns {
-            let place = Rect {
-                x: area.x + column * width,
-                width,
-                ..area
-            };
-            let mut rows = Rows::new(place);
-            for line in rest.by_ref().take(room) {
-                let row = rows.take(1);
-                draw_line(buf, row, &line);
-            }
+        let mut keys = keymap::help(self.keymap);
+        let mut of_screens = keys.split_off(1);
+        keys.push((
+            "Mouse",
+            MOUSE.map(|(what, does)| Hint::new(what, does)).into(),
+        ));
+        // the operator most likely asks about the screen that was open
+        let came_from = view.ctx.trail.last();
+        let own = self
+            .keymap
+            .iter()
+            .find(|keys| came_from.is_some_and(|id| keys.screens.contains(id)));
+        of_screens.sort_by_key(|(topic, _)| own.is_none_or(|own| own.topic != *topic));
+        let commands = vec![("Typed after a colon", command::help())];
+        let panels = match Size::of(area) {
+            Size::Compact => vec![("Help", [keys, of_screens, commands].concat())],
+            Size::Normal => vec![
+                ("Keys and commands", [keys, commands].concat()),
+                ("Keys of the screens", of_screens),
+            ],
+            Size::Large => vec![
+                ("Keys", keys),
+                ("Keys of the screens", of_screens),
+                ("Commands", commands),
+            ],
+        };
+        let mut rest = area;
+        for (at, (title, topics)) in panels.iter().enumerate() {
+            let place;
+            [place, rest] = widget::beside(rest, rest.width / widget::cells(panels.len() - at));
+            let keys = if at == 0 { &[MOVE, BACK][..] } else { &[] };
+            let inside = Panel::new(*title)
+                .keys(keys)
+                .scrolls(PANELS[at])
+                .draw(view, buf, place);
+            sheet(view, place, topics).draw(view, buf, inside, &self.scrolls[at], None);
         }
     }
 
     fn needs_cluster(&self) -> bool {
         false
     }
+}
+
+fn sheet(view: &View, area: Rect, topics: &[Topic]) -> Sheet {
+    let theme = &view.theme;
+    let mut sheet = Sheet::new(view, area);
+    for (topic, hints) in topics {
+        sheet.heading(topic);
+        let widths = hints.iter().map(|hint| format::width(hint.keys));
+        let wide = widths.max().unwrap_or(0).clamp(8, KEYS_MAX);
+        for Hint { keys, what } in hints {
+            let is_long = format::width(keys) > wide;
+            if is_long {
+                sheet.text(keys, theme.key());
+            }
+            let keys = format::left(if is_long { "" } else { keys }, wide + 2);
+            sheet.hanging(Span::styled(keys, theme.key()), what, theme.plain());
+        }
+    }
+    sheet
 }

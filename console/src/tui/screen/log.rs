@@ -13,19 +13,37 @@ use ringmaster_shared::{
 };
 
 use super::interface::{
-    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, Screen, ScreenId,
-    View, on,
+    Action, BACK, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, Size,
+    Target, View, on,
 };
 use crate::tui::{
     context::{PromptKind, moment::time_of, rows::all_members},
     filter::Filter,
     message::Effect,
+    panel::{
+        Panel,
+        events::{filter_figure, until},
+        sheet::{paragraph, track},
+    },
     theme::Tone,
     widget::{self, Rows},
 };
 
 /// Lines of the screen for one of the log.
 const WRAPPED_MAX: usize = 4;
+/// Cells of a name in the list of nodes.
+const NAME_MIN: usize = 8;
+const NAME_MAX: usize = 20;
+/// Names for the mouse.
+const LINES: &str = "lines";
+const NODES: &str = "nodes";
+
+const HINTS: Footer = &[
+    (Action::NextNode, "Tab", "next node"),
+    (Action::Search, "/", "filter"),
+    (Action::Sort, "s", "level"),
+    BACK,
+];
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Log", screens: &[ScreenId::Log], bindings: &[
@@ -69,57 +87,82 @@ impl Screen for Log {
                 let rows = all_members(ctx.shown());
                 let here = rows.iter().position(|row| Some(&row.id) == node.as_ref());
                 let next = rows.get(here.map_or(0, |at| at + 1)).or(rows.first());
-                self.node = next.map(|row| row.id.clone());
-                ctx.table.selected.clone_from(&self.node);
-                self.back = 0;
+                self.show(ctx, next.map(|row| row.id.clone()));
             }
             _ => {}
         }
         None
     }
 
-    fn hints(&self, _: &Context) -> Footer {
-        &[
-            MOVE,
-            (Action::NextNode, "Tab", "next node"),
-            (Action::Search, "/", "filter"),
-            (Action::Sort, "s", "level"),
-            BACK,
-        ]
+    fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
+        if let Target::Node(node) = target {
+            self.show(ctx, Some(node.clone()));
+        }
+        None
+    }
+
+    fn scroll(&mut self, ctx: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        if panel == LINES {
+            return self.act(ctx, Action::Step(by));
+        }
+        let (rows, node) = (all_members(ctx.shown()), self.node(ctx)?);
+        let here = rows.iter().position(|row| row.id == node)?;
+        self.show(
+            ctx,
+            Some(rows.get(here.checked_add_signed(by)?)?.id.clone()),
+        );
+        None
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
         let Some(node) = self.node(view.ctx) else {
             return;
         };
+        let longest = view
+            .members
+            .iter()
+            .map(|row| format::width(row.id.as_str()))
+            .max();
+        let width = match Size::of(area) {
+            Size::Compact => 0,
+            _ => longest.unwrap_or(0).clamp(NAME_MIN, NAME_MAX) + 7,
+        };
+        let [nodes, area] = widget::beside(area, widget::cells(width));
+        draw_nodes(view, buf, nodes, &node);
         let unread = NodeLog::default();
         let log = view.cluster.logs.get(&node).unwrap_or(&unread);
-        let mut rows = Rows::new(area);
         let shown = filtered(view, self, log);
-        let heading = rows.take(1);
-        if let Some(problem) = &log.problem {
-            let problem = format::printable(problem);
-            let text = if log.lines.is_empty() {
-                format!(" The log cannot be read: {problem}")
-            } else {
-                format!(" No new lines: {problem}")
-            };
-            rows.line(buf, &Line::styled(text, view.theme.style(Tone::Warn)));
-        }
         // stops at the oldest page
-        let room = usize::from(rows.left());
+        let room = usize::from(area.height).saturating_sub(2 + usize::from(log.problem.is_some()));
         let back = self.back.min(shown.len().saturating_sub(room));
-        let title = format!(
-            "Log of {node}: {}",
-            title(view, self, log, shown.len(), back)
-        );
-        let fresh = view.fresh(log.process.as_ref());
-        widget::heading(buf, heading, title, fresh, &view.theme);
-        if shown.is_empty() && !log.lines.is_empty() {
-            rows.line(buf, &Line::styled(" No line matches.", view.theme.quiet()));
+        let place = until(view).unwrap_or_else(|| match back {
+            0 => "following".to_owned(),
+            _ => format!("{back} newer below"),
+        });
+        let inside = Panel::new(format!("Log of {node}"))
+            .figure(figure(self, log, shown.len()))
+            .keys(HINTS)
+            .note(place)
+            .focused(true)
+            .scrolls(LINES)
+            .draw(view, buf, area);
+        let (mut rows, width) = (Rows::new(inside.text), usize::from(inside.text.width));
+        if let Some(problem) = &log.problem {
+            let (glyph, problem) = (view.theme.glyphs.warn, format::printable(problem));
+            let text = if log.lines.is_empty() {
+                format!("{glyph} The log cannot be read: {problem}")
+            } else {
+                format!("{glyph} No new lines: {problem}")
+            };
+            let line = Line::styled(text, view.theme.style(Tone::Warn));
+            rows.line(buf, &widget::fit(line, width));
         }
+        if shown.is_empty() && !log.lines.is_empty() {
+            rows.line(buf, &Line::styled("No line matches.", view.theme.quiet()));
+        }
+        let top = shown.len().saturating_sub(room + back);
+        widget::scroll_bar(buf, track(inside), top, shown.len(), &view.theme);
         let page = shown.into_iter().rev().skip(back).take(room);
-        let width = usize::from(area.width);
         rows.fill_upwards(buf, page.map(|line| lines(view, line, width)));
     }
 
@@ -155,6 +198,11 @@ impl Screen for Log {
 }
 
 impl Log {
+    fn show(&mut self, ctx: &mut Context, node: Option<NodeId>) {
+        ctx.table.selected.clone_from(&node);
+        (self.node, self.back) = (node, 0);
+    }
+
     /// The node whose log is open; at first the one under the cursor, or else the connected one.
     fn node(&self, ctx: &Context) -> Option<NodeId> {
         let at_cursor = || Some(ctx.node_at_cursor()?.id);
@@ -173,29 +221,33 @@ fn read(ctx: &Context, node: NodeId) -> Option<Effect> {
     })
 }
 
-fn title(view: &View, state: &Log, log: &NodeLog, shown: usize, back: usize) -> String {
-    let all = log.lines.len();
-    let mut parts = vec![if shown < all {
-        format!("{} of {}", shown, format::plural(all, "line"))
-    } else {
-        format::plural(all, "line")
-    }];
-    match state.least {
-        Some(LogLevel::Error) => parts.push("errors only".to_owned()),
-        Some(_) => parts.push("warnings and errors".to_owned()),
-        None => {}
+/// In the order of `Tab`.
+fn draw_nodes(view: &View, buf: &mut Buffer, area: Rect, shown: &NodeId) {
+    let inside = Panel::new("Nodes").scrolls(NODES).draw(view, buf, area);
+    let rows = all_members(view.cluster);
+    let at = rows.iter().position(|row| row.id == *shown).unwrap_or(0);
+    let top = (at + 1).saturating_sub(inside.full.height.into());
+    for (row, place) in rows.iter().skip(top).zip(inside.full.rows()) {
+        let mark = view.mark(row);
+        let line = Line::from(vec![
+            Span::styled(format!("  {} ", mark.glyph), view.theme.style(mark.tone)),
+            view.name_in(&row.id, NAME_MAX),
+        ]);
+        widget::draw_line(buf, place, &line);
+        view.ctx.targets.add(place, Target::Node(row.id.clone()));
+        if row.id == *shown {
+            widget::select(buf, place, &view.theme);
+        }
     }
-    if !state.filter.is_empty() {
-        parts.push(format!("filter /{}", state.filter));
-    }
-    parts.push(if let Some(moment) = view.ctx.moment {
-        format!("until {}", format::clock(time_of(moment)))
-    } else if back == 0 {
-        "following".to_owned()
-    } else {
-        format!("{back} newer below")
+    widget::scroll_bar(buf, track(inside), top, rows.len(), &view.theme);
+}
+
+fn figure(state: &Log, log: &NodeLog, shown: usize) -> String {
+    let least = state.least.map(|least| match least {
+        LogLevel::Error => Severity::Error,
+        _ => Severity::Warning,
     });
-    parts.join(", ")
+    filter_figure((shown, log.lines.len()), "line", least, &state.filter)
 }
 
 /// Up to the moment that is shown, oldest first.
@@ -237,15 +289,18 @@ fn lines(view: &View, line: &LogLine, width: usize) -> Vec<Line<'static>> {
     } else {
         theme.plain()
     };
-    let time = format::event_time(line.timestamp, view.ctx.utc);
+    let time = format::event_time(line.timestamp, view.utc);
     let head = vec![
-        Span::styled(format!(" {time} "), theme.quiet()),
+        Span::styled(format!("{time}  "), theme.quiet()),
         Span::styled(format!("{glyph} "), style),
     ];
     let taken: usize = head.iter().map(Span::width).sum();
-    let room = width.saturating_sub(taken + 1);
-    let text = format::printable(&line.text);
-    let texts = format::wrap(&text, room, 0, WRAPPED_MAX);
+    let room = width.saturating_sub(taken);
+    let mut texts = paragraph(&line.text, room);
+    if texts.len() > WRAPPED_MAX {
+        let rest = texts.split_off(WRAPPED_MAX - 1).join(" ");
+        texts.push(format::truncate(&rest, room, "…"));
+    }
     let mut head = Some(head);
     let drawn = texts.into_iter().map(|text| {
         let mut spans = head

@@ -19,12 +19,9 @@ use ringmaster_shared::{
     member::{Lifecycle, Load, MemberStatus},
 };
 
-use super::{
-    events,
-    interface::{
-        Action, BACK, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, SELECT,
-        Screen, ScreenId, View, on,
-    },
+use super::interface::{
+    Action, BACK, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, MOVE, SELECT,
+    Screen, ScreenId, View, on,
 };
 use crate::tui::{
     action::NodeAction,
@@ -32,7 +29,7 @@ use crate::tui::{
         PromptKind,
         rows::{self, MemberRow},
     },
-    panel::{Panel, member_table::MemberTable},
+    panel::{Panel, events, member_table::MemberTable},
     scroll::Scroll,
     theme::{Theme, Tone},
     widget::{self, Rows, spark},
@@ -417,13 +414,7 @@ fn draw_detail(
             &Line::from(vec![label, Span::raw(value)]).into_clipped(area.width),
         );
     }
-    let entries = events::entries(view);
-    let about = entries.iter().rev().filter(|e| e.is_about(&row.id));
-    rows.skip(1);
-    let room = usize::from(rows.left());
-    for entry in about.take(room) {
-        rows.line(buf, &entry.brief(view).into_clipped(area.width));
-    }
+    events::draw_of_node(view, buf, rows.rest(), &row.id);
     if fresh.stale {
         widget::dim(buf, body);
     }

@@ -1,10 +1,13 @@
-//! The doctor's screen: the selected finding, and what its keys do.
+//! The doctor's screen: the selected finding and command, and what their keys do.
 
-use ringmaster_ops::doctor::{Finding, code::Code, diagnose};
+use std::cell::{Cell, RefCell};
+
+use ringmaster_ops::doctor::{Finding, code::Code};
 
 use crate::tui::{
     command::Command,
     context::{Context, Tone},
+    panel::finding::{self, steps::Steps},
     proposal::proposals,
     scroll::Scroll,
 };
@@ -13,48 +16,68 @@ use crate::tui::{
 pub struct Doctor {
     /// Code and title of the selected finding; `None`: the first one.
     selected: Option<(Code, String)>,
+    /// The selected command, by its number and text: in a finding that has changed, a number is another command.
+    pub(super) command: Option<(usize, String)>,
     /// Scroll position of its details.
-    pub details: Scroll,
+    pub(super) details: RefCell<Scroll>,
+    /// Set until a frame has scrolled to the selected command.
+    pub(super) seeks_command: Cell<bool>,
 }
 
 impl Doctor {
     /// The index of the selected finding. One whose title has changed is found by its code.
-    pub fn position(&self, findings: &[Finding]) -> usize {
+    pub(super) fn position(&self, findings: &[Finding]) -> usize {
         let Some((code, title)) = &self.selected else {
             return 0;
         };
-        let same = findings.iter();
-        let same = same
-            .clone()
+        let same = findings
+            .iter()
             .position(|f| f.code == *code && f.title == *title);
         let alike = || findings.iter().position(|f| f.code == *code);
         same.or_else(alike).unwrap_or(0)
     }
-}
 
-fn findings(ctx: &Context) -> Vec<Finding> {
-    diagnose(ctx.shown(), &ctx.link, ctx.now_ms, ctx.utc)
-}
-
-pub fn select(state: &mut Doctor, ctx: &Context, by: isize) {
-    let findings = findings(ctx);
-    let Some(last) = findings.len().checked_sub(1) else {
-        return;
-    };
-    let here = state.position(&findings);
-    let there = here.saturating_add_signed(by).min(last);
-    if let Some(finding) = findings.get(there) {
-        state.selected = Some((finding.code, finding.title.clone()));
+    pub(super) fn select(&mut self, findings: &[Finding], at: usize) {
+        let at = at.min(findings.len().saturating_sub(1));
+        if at != self.position(findings) {
+            *self = Self::default();
+        }
+        self.selected = findings.get(at).map(|f| (f.code, f.title.clone()));
     }
-    if there != here {
-        state.details = Scroll::default();
+
+    /// The number of the selected command, while the finding has it.
+    pub(super) fn command_in(&self, steps: &Steps) -> Option<usize> {
+        let (number, line) = self.command.as_ref()?;
+        (steps.commands().nth(*number)?.line == *line).then_some(*number)
+    }
+
+    pub(super) fn select_command(&mut self, finding: &Finding, number: usize) {
+        let steps = Steps::of(finding);
+        self.command = steps
+            .commands()
+            .nth(number)
+            .map(|c| (number, c.line.clone()));
+    }
+
+    /// After the last command none is selected.
+    pub(super) fn next_command(&mut self, finding: &Finding) {
+        let number = self.command_in(&Steps::of(finding));
+        self.select_command(finding, number.map_or(0, |number| number + 1));
+        self.seeks_command.set(true);
+    }
+
+    /// The selected command, or else the first ones of the finding.
+    pub(super) fn to_copy(&self, finding: &Finding) -> Option<String> {
+        let is_selected = self.command_in(&Steps::of(finding)).is_some();
+        let selected = self.command.clone().filter(|_| is_selected);
+        selected
+            .map(|(_, line)| line)
+            .or_else(|| finding::command(finding))
     }
 }
 
-/// The proposal with this index of the selected finding. Without one, it notifies the operator.
-pub fn proposal(state: &Doctor, ctx: &mut Context, which: usize) -> Option<Command> {
-    let findings = findings(ctx);
-    let finding = findings.get(state.position(&findings))?;
+/// The proposal with this index. Without one, it notifies the operator.
+pub(super) fn proposal(finding: &Finding, ctx: &mut Context, which: usize) -> Option<Command> {
     let proposal = proposals(finding).into_iter().nth(which);
     if proposal.is_none() {
         let text = if finding.commands().is_empty() {
@@ -65,12 +88,4 @@ pub fn proposal(state: &Doctor, ctx: &mut Context, which: usize) -> Option<Comma
         ctx.notify(Tone::Info, text);
     }
     proposal.map(|proposal| proposal.command)
-}
-
-/// The commands of the selected finding, one a line.
-pub fn commands(state: &Doctor, ctx: &Context) -> Option<String> {
-    let findings = findings(ctx);
-    let finding = findings.get(state.position(&findings))?;
-    let commands = finding.commands();
-    (!commands.is_empty()).then(|| commands.join("\n"))
 }
