@@ -161,6 +161,10 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
     let took = started.map(|o| format::age(format::between(o.time, changed.time)));
     let took = took.map_or(String::new(), |took| format!(" in {took}"));
     let moved = format!("{} {verb}", partitions(count));
-    Summary::new(changed.time, State::Done, format!("{outcome}, {moved}"))
+    let brief = match thread.named.len() {
+        many @ 3.. if outcome.ends_with(" joined") => format!("{many} nodes joined"),
+        _ => outcome.to_owned(),
+    };
+    Summary::new(changed.time, State::Done, format!("{brief}, {moved}"))
         .detailed(format!("{outcome}{zone}, {moved}{took}"))
 }

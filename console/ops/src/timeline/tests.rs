@@ -200,6 +200,15 @@ fn a_restart_without_its_end_is_not_called_done() {
 }
 
 #[test]
+fn many_nodes_that_join_together_are_counted() {
+    let changed = "0 node-1 info RING_CHANGED - - epoch 4: node-1, node-2 and node-3 joined, 256 partitions moved";
+    assert_eq!(
+        said(&entries(&lines(changed))),
+        ["Done: 3 nodes joined, 256 partitions copied"]
+    );
+}
+
+#[test]
 fn a_node_sees_its_own_part() {
     let all = entries(&recorded::events(
         RELEASED,

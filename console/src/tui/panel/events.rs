@@ -182,6 +182,34 @@ fn time_text(view: &View, time: Timestamp, is_detailed: bool) -> String {
     text
 }
 
+/// The longest form that fits in `room`. Names are shortened before the last clause, with its figures, is dropped.
+fn sentence(view: &View, entry: &Entry, look: Look, room: usize) -> String {
+    let fits = |text: &str| format::width(text) <= room;
+    if look.is_detailed && fits(&entry.detailed) {
+        return entry.detailed.clone();
+    }
+    if fits(&entry.sentence) {
+        return entry.sentence.clone();
+    }
+    let shorten = |word: &str| {
+        let name = word.trim_end_matches([',', ':']);
+        match view.members.iter().find(|row| row.id.as_str() == name) {
+            Some(row) => word.replacen(name, &view.short_name(&row.id), 1),
+            None => word.to_owned(),
+        }
+    };
+    let short = entry
+        .sentence
+        .split(' ')
+        .map(shorten)
+        .collect::<Vec<_>>()
+        .join(" ");
+    match short.rsplit_once(", ") {
+        Some((first, _)) if !fits(&short) && first.contains(' ') => first.to_owned(),
+        _ => short,
+    }
+}
+
 /// An entry, or one of the steps below it.
 #[derive(Debug, Clone, Copy)]
 pub struct Row<'e> {
@@ -241,18 +269,7 @@ impl<'e> Row<'e> {
         };
         let room =
             usize::from(place.width).saturating_sub(time.len() + 2 + right.chars().count() + 1);
-        // the last clause has the figures, which the details repeat
-        let clause = entry.sentence.rsplit_once(", ").map(|(first, _)| first);
-        let forms = [
-            look.is_detailed.then_some(entry.detailed.as_str()),
-            Some(entry.sentence.as_str()),
-            clause.filter(|first| first.contains(' ')),
-        ];
-        let sentence = forms
-            .into_iter()
-            .flatten()
-            .find(|form| format::width(form) <= room);
-        let sentence = sentence.unwrap_or(&entry.sentence);
+        let sentence = &sentence(view, entry, look, room);
         let by = entry.by.as_ref().filter(|_| look.is_detailed);
         let by = by.map(|by| format!(" by {by}  {right:>0$}", digits + 2));
         let spare = room.saturating_sub(format::width(sentence)) + right.chars().count();
@@ -263,7 +280,7 @@ impl<'e> Row<'e> {
         let line = Line::from(vec![
             Span::styled(time, theme.quiet()),
             glyph,
-            Span::styled(sentence, style),
+            Span::styled(sentence.as_str(), style),
         ]);
         widget::draw_ends(buf, place, line, &Line::styled(right, theme.quiet()));
     }

@@ -150,9 +150,11 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
 
 fn add_report(view: &View, sheet: &mut Sheet, report: &Event) {
     let theme = &view.theme;
-    let time = format!("{} ", format::event_time(report.time, view.utc));
-    let head = format!("{} {}", report.reporter, format::word(&report.code));
-    sheet.hanging(Span::styled(time, theme.quiet()), &head, theme.quiet());
+    let (time, code) = (
+        format::event_time(report.time, view.utc),
+        format::word(&report.code),
+    );
+    sheet.text(&format!("{time} {} {code}", report.reporter), theme.quiet());
     sheet.hanging("  ".into(), &report.message, theme.plain());
     let details = report.details.as_object().into_iter().flatten();
     let details: Vec<String> = details
