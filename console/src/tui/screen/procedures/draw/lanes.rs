@@ -71,8 +71,8 @@ struct Columns {
 
 impl Columns {
     fn new(page: Page, lanes: &Lanes, width: u16, is_dense: bool) -> Self {
-        let names = lanes.rows.iter().map(|l| format::width(l.node.as_str()));
-        let name = names.max().unwrap_or(0).min(usize::from(width) / 5);
+        let nodes = lanes.rows.iter().map(|lane| &lane.node);
+        let name = text::name_width(page.view, nodes, usize::from(width) / 5);
         let lead = cells(name) + if page.is_compact() { 3 } else { 5 };
         let stages = cells(Stage::all(lanes.kind).len());
         let stage = width.saturating_sub(lead + SUM_WIDTH) / stages;

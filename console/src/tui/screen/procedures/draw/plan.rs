@@ -213,7 +213,7 @@ fn share_lines(view: &View, shares: &[Share], width: usize) -> (Line<'static>, L
     let widest = |of: fn(&Share) -> usize| shares.iter().map(of).max().unwrap_or(0);
     let most = widest(|s| s.counts(|s| s.replicas).into_iter().max().unwrap_or(0));
     let digits = most.to_string().len().max(3);
-    let name = widest(|s| format::width(s.id.as_str())).clamp(4, (width / 4).max(4));
+    let name = text::name_width(view, shares.iter().map(|s| s.id), width / 4).max("NODE".len());
     let role = widest(|s| s.role().len() + usize::from(!s.role().is_empty()));
     let zone = widest(|s| format::width(&s.zone())).clamp(4, ZONE_MAX);
     let has_zones = shares.windows(2).any(|two| two[0].zone() != two[1].zone());

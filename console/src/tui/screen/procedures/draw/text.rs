@@ -9,6 +9,7 @@ use ratatui::{
     text::{Line, Span},
 };
 use ringmaster_ops::{change, format, progress::StepState};
+use ringmaster_shared::id::NodeId;
 
 use super::{GRAPH_MIN, Page};
 use crate::tui::{
@@ -38,6 +39,12 @@ pub fn time(time: Duration) -> String {
 /// The width of the text in a panel.
 pub fn width_in(panel: Rect) -> u16 {
     panel.width.saturating_sub(4)
+}
+
+/// The width of a column of names, which are shortened to at most `room` cells.
+pub fn name_width<'a>(view: &View, nodes: impl Iterator<Item = &'a NodeId>, room: usize) -> usize {
+    let widths = nodes.map(|id| view.name_in(id, room).width());
+    widths.max().unwrap_or(0)
 }
 
 pub fn wrapped(text: &str, width: u16, style: Style) -> Lines {
