@@ -45,7 +45,7 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
     assert!(!is_judged, "old health shown as current: {cut}");
     console.press("2");
     console.wait_for("another stale screen", GENEROUS, |s| {
-        s.contains("3 members") && is_outdated(s)
+        s.contains("sees them") && is_outdated(s)
     });
     console.press("1");
     assert!(console.is_running());

@@ -13,8 +13,8 @@ use test_support::{
 
 /// Key, and a text that only its screen has.
 const SCREENS: [(&str, &str); 9] = [
-    ("2", "3 members"),
-    ("3", "256 partitions, 3 replicas each, quorum is 2"),
+    ("2", "sees them"),
+    ("3", "Any one node may stop."),
     ("4", "Tab node"),
     ("5", ":get user:42"),
     ("6", "following"),
@@ -53,7 +53,7 @@ async fn screens_keys_and_commands() {
 
 fn filter(console: &mut Terminal) {
     console.press("2");
-    console.wait_for("the members", GENEROUS, |s| s.contains("3 members"));
+    console.wait_for("the members", GENEROUS, |s| s.contains("sees them"));
     console.press("/node-2");
     console.wait_for("one row", GENEROUS, |s| s.contains("/node-2  1 shown"));
     console.press("\r");
@@ -70,9 +70,9 @@ fn run_commands(console: &mut Terminal) {
     console.wait_for("the error", GENEROUS, |s| s.contains("no command"));
     console.press_until("\x1b", "no prompt", GENEROUS, |s| !s.contains(":nonsense"));
     console.press(":mem\t\r");
-    console.wait_for("the members", GENEROUS, |s| s.contains("3 members"));
+    console.wait_for("the members", GENEROUS, |s| s.contains("sees them"));
     console.press(":node node-3\r");
-    console.wait_for("its details", GENEROUS, |s| s.contains("generation"));
+    console.wait_for("its details", GENEROUS, |s| s.contains("Generation"));
     console.press(":locate user:42\r");
     console.wait_for("the location of the key", GENEROUS, |s| {
         s.contains("◆  user:42") && s.contains("copy 3")

@@ -111,18 +111,16 @@ async fn a_killed_node_is_marked_dead_with_a_reason() {
     assert!(counts.deaths >= 1, "{counts:?}");
 
     console.press("2");
-    console.wait_for("the members", GENEROUS, |s| {
-        s.contains("3 members, 2 alive")
-    });
+    console.wait_for("the members", GENEROUS, |s| s.contains("2 of 3 serve · as"));
     console.press("w");
     console.wait_for("the matrix", GENEROUS, |s| {
-        s.contains("Membership views") && s.contains("✖ dead") && !s.contains("3 members")
+        s.contains("Who sees whom") && s.contains("✖ dead") && !s.contains("sees them")
     });
     console.wait_for("the node without response", GENEROUS, |s| {
-        s.lines().any(|l| l.contains("node-3   ? "))
+        s.lines().any(|l| l.contains("node-3  no answer"))
     });
     console.press_until("\x1b", "the table again", GENEROUS, |s| {
-        s.contains("3 members")
+        s.contains("sees them")
     });
     console.press(":node node-3\r");
     console.wait_for("the reason", GENEROUS, |s| s.contains("no answer to node-"));

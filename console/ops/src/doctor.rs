@@ -32,10 +32,26 @@ mod way_out;
 mod tests;
 
 use jiff::Timestamp;
+use ringmaster_shared::id::NodeId;
 
 use self::case::Case;
 pub use self::finding::Finding;
 use crate::{cluster::Cluster, link::LinkView};
+
+/// The shell command that starts a member again; `None` if it is known to run.
+pub fn start_command(
+    cluster: &Cluster,
+    link: &LinkView,
+    now_ms: u64,
+    utc: Timestamp,
+    id: &NodeId,
+) -> Option<String> {
+    let case = Case::new(cluster, link, now_ms, utc);
+    match case.advice_if_running(id) {
+        Some(_) => None,
+        None => case.start_command(id).command(),
+    }
+}
 
 /// All findings, the most urgent first.
 pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp) -> Vec<Finding> {

@@ -8,7 +8,7 @@ pub mod procedures;
 pub mod shapes;
 pub mod store;
 
-pub use matrix::{matrix, matrix_large};
+pub use matrix::{matrix, matrix_large, with_dead};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
 pub use ringmaster_ops::fixture::*;
 use ringmaster_ops::{fixture as scenes, link::LinkState};

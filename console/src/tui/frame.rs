@@ -112,7 +112,7 @@ fn draw_prompt(
             ("any part of a key", &[("Enter", "keep"), clear])
         }
         PromptKind::Filter => ("text  !not  ~fuzzy  column:text", &[clear]),
-        PromptKind::Locate => ("", &[("Enter", "show on the ring"), cancel]),
+        PromptKind::Locate => ("", &[("Enter", "show its replicas"), cancel]),
     };
     let ghost = prompt.ghost();
     let widget = Prompt {

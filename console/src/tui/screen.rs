@@ -22,7 +22,9 @@ pub use interface::Screen;
 
 pub const KEYMAP: Keymap = &[
     members::KEYS,
+    members::PAGE_KEYS,
     quorum::KEYS,
+    quorum::FOCUS_KEYS,
     ring::KEYS,
     ring::HIGHLIGHT_KEYS,
     data::KEYS,

@@ -7,6 +7,7 @@ use tui_input::{Input, InputRequest};
 
 use super::{App, act};
 use crate::tui::{
+    action::ScreenId,
     chord::Chord,
     command,
     context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
@@ -53,8 +54,21 @@ fn cancel(app: &mut App) {
         PromptKind::Command => {}
         PromptKind::Value => app.screens.data.edit = None,
         PromptKind::Filter => set_filter(app, ""),
-        PromptKind::Locate => app.screens.ring.located = None,
+        PromptKind::Locate => forget_key(app),
     }
+}
+
+/// Quorum shows the key among its partitions.
+fn locate(app: &mut App, key: &str) -> Result<(), String> {
+    match app.ctx.screen {
+        ScreenId::Quorum => app.screens.quorum.locate(&app.ctx, key),
+        _ => app.screens.ring.locate(&app.ctx, key),
+    }
+}
+
+fn forget_key(app: &mut App) {
+    app.screens.ring.located = None;
+    app.screens.quorum.forget_key();
 }
 
 fn enter(app: &mut App) {
@@ -68,7 +82,7 @@ fn enter(app: &mut App) {
             Ok(())
         }
         PromptKind::Locate if line.is_empty() => Ok(()),
-        PromptKind::Locate => app.screens.ring.locate(&app.ctx, &line),
+        PromptKind::Locate => locate(app, &line),
         PromptKind::Value => {
             let allowed = app.ctx.may_write();
             allowed.and_then(|()| edit::write_value(&mut app.screens.data, &mut app.ctx, &line))
@@ -166,8 +180,8 @@ fn changed(app: &mut App) {
         PromptKind::Command | PromptKind::Value => {}
         PromptKind::Filter => set_filter(app, &line),
         PromptKind::Locate => {
-            if let Err(why) = app.screens.ring.locate(&app.ctx, &line) {
-                app.screens.ring.located = None;
+            if let Err(why) = locate(app, &line) {
+                forget_key(app);
                 if let Some(prompt) = app.ctx.prompt.as_mut().filter(|_| !line.is_empty()) {
                     prompt.error = Some(why);
                 }

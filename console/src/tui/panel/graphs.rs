@@ -55,6 +55,15 @@ struct Look {
 }
 
 impl Chart {
+    fn title(self, node: Option<&NodeId>) -> &'static str {
+        match (self, node) {
+            (Self::Requests, Some(_)) => "Its requests",
+            (Self::Latency, Some(_)) => "Its latency",
+            (Self::Hints, Some(_)) => "Hints for it",
+            _ => self.look().title,
+        }
+    }
+
     fn look(self) -> Look {
         let (title, metric, unit, least, color) = match self {
             Self::Requests => ("Requests", Metric::Requests, 1.0, REQUESTS_LEAST, 1),
@@ -129,8 +138,7 @@ fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
 
 /// Of one node, or of the whole cluster.
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: Option<&NodeId>) {
-    let look = chart.look();
-    let panel = Panel::new(look.title).figure(figure(view, chart, node, area.width));
+    let panel = Panel::new(chart.title(node)).figure(figure(view, chart, node, area.width));
     let window = window(
         view,
         Rect {
@@ -184,8 +192,12 @@ pub fn draw_dots(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: 
         } else {
             Vec::new()
         },
-        style: theme.node(NodeColor(look.color)),
-        is_filled: true,
+        style: match (chart, node) {
+            (Chart::Hints, Some(id)) if view.cluster.hints_for(id) > 0 => theme.ink(Tone::Warn),
+            (Chart::Requests, Some(id)) => theme.node(view.color(id)),
+            _ => theme.node(NodeColor(look.color)),
+        },
+        is_filled: chart != Chart::Hints,
         least: look.least,
         cursor: cursor.map(|second| (second * columns as u64 / span_s) as usize),
     }
@@ -204,7 +216,10 @@ pub fn figure(view: &View, chart: Chart, node: Option<&NodeId>, width: u16) -> L
         Chart::Requests => ("", count(now), "/s"),
         Chart::Latency => ("p99 ", millis(), " ms"),
         Chart::Sync => ("", millis(), " ms"),
-        Chart::Hints => ("", count(now), " pending"),
+        Chart::Hints if now > 0.0 => {
+            return Span::styled(count(now), theme.strong(Tone::Warn)).into();
+        }
+        Chart::Hints => return Line::from("none"),
         Chart::Cpu => ("", count(now), "%"),
         Chart::Memory => ("", count(now), " MB"),
     };
@@ -224,7 +239,7 @@ pub fn figure(view: &View, chart: Chart, node: Option<&NodeId>, width: u16) -> L
     }
     let kinds = format!(" · {} get · {} put", count(gets), count(puts));
     // the title, two blanks around each text, the corners and a piece of the border
-    if look.title.len() + line.width() + format::width(&kinds) + 10 <= usize::from(width) {
+    if chart.title(node).len() + line.width() + format::width(&kinds) + 10 <= usize::from(width) {
         line.push_span(kinds);
     }
     line

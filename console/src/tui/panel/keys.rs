@@ -11,7 +11,11 @@ use ringmaster_shared::id::NodeId;
 use super::Panel;
 use crate::tui::{
     theme::Tone,
-    view::{View, ring_view::Copies, standing::Level},
+    view::{
+        View,
+        ring_view::{Copies, RingView},
+        standing::Level,
+    },
     widget::{
         self, Rows,
         bar::{Weight, bar},
@@ -32,7 +36,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     if view.standing.level == Level::Unknown || view.ring.is_empty() {
         return rows.line(buf, &Line::styled("not known", theme.quiet()));
     }
-    draw_bars(view, buf, rows.take(HEIGHT - 2));
+    draw_bars(view, buf, rows.take(HEIGHT - 2), &bars(&view.ring));
     let lines = [
         ("May fail now  ", may_fail(view)),
         ("Hints         ", hints(view)),
@@ -45,23 +49,39 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     }
 }
 
-/// A row for each class of keys.
-pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect) {
+/// The partitions of one class.
+pub struct Bar {
+    pub class: Copies,
+    pub tone: Tone,
+    pub label: String,
+    pub count: usize,
+}
+
+/// One for each class of keys.
+pub fn bars(ring: &RingView) -> Vec<Bar> {
+    let bar = |class: Copies| Bar {
+        class,
+        tone: class.tone(),
+        label: ring.label(class),
+        count: ring.count(class),
+    };
+    ring.classes().map(bar).collect()
+}
+
+pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect, bars: &[Bar]) {
     let (theme, ring) = (&view.theme, &view.ring);
-    let label_width = ring
-        .classes()
-        .map(|class| format::width(&ring.label(class)))
-        .fold(LABEL_WIDTH, usize::max);
-    for (class, row) in ring.classes().zip(area.rows()) {
-        let count = ring.count(class);
+    let widths = bars.iter().map(|bar| format::width(&bar.label));
+    let label_width = widths.fold(LABEL_WIDTH, usize::max);
+    for (one, row) in bars.iter().zip(area.rows()) {
+        let (class, count) = (one.class, one.count);
         let (tone, text) = if count > 0 {
-            (class.tone(), theme.plain())
+            (one.tone, theme.plain())
         } else {
             (Tone::Quiet, theme.quiet())
         };
         let mut left = Line::from(vec![
             Span::styled(format!("{} ", class.glyph(theme)), theme.style(tone)),
-            Span::styled(format::left(&ring.label(class), label_width + 1), text),
+            Span::styled(format::left(&one.label, label_width + 1), text),
         ]);
         let mut right = Line::from(Span::styled(
             format::right(&ring.share(count), 4),

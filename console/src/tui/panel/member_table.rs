@@ -61,7 +61,7 @@ const FOR_MEMBERS: Order = {
     use MemberColumn::{Address, Cpu, Data, DiskFree, Health, Hints, Keys, Memory, Node, Owns, P99, Requests, SeenBy, State, Sync, Up, Version, Zone};
     [
         Some(Node), Some(State), Some(SeenBy), Some(Requests), Some(Hints), Some(Keys), Some(P99), Some(Up), Some(Zone),
-        Some(Address), Some(DiskFree), Some(Version), Some(Cpu), Some(Memory), None, Some(Data), Some(Health),
+        Some(Address), Some(DiskFree), Some(Version), Some(Data), Some(Cpu), Some(Memory), None, Some(Health),
         Some(Sync), Some(Owns),
     ]
 };
@@ -172,7 +172,12 @@ impl MemberTable {
                 self.selected().map(|row| &row.id),
             ) + 2;
         }
-        cells(self.rows.len().max(1)).saturating_add(3)
+        Self::height_for(self.rows.len())
+    }
+
+    /// Rows of a panel with a row for each of so many nodes.
+    pub fn height_for(nodes: usize) -> u16 {
+        cells(nodes.max(1)).saturating_add(3)
     }
 
     pub fn selected(&self) -> Option<&MemberRow> {
@@ -183,6 +188,15 @@ impl MemberTable {
     pub fn draw(&self, view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
         let state = &view.ctx.table;
         let figure = match state.filter.as_str() {
+            "" if view.ctx.screen == ScreenId::Members => match &view.cluster.members {
+                Some(members) => {
+                    let viewer = view
+                        .name_in(&members.value.current_node, 2 * NAME_MIN)
+                        .content;
+                    format!("{} · as {viewer} sees them", serving(view))
+                }
+                None => serving(view),
+            },
             "" => serving(view),
             filter => format!(
                 "/{}  {} shown",
@@ -331,6 +345,7 @@ fn seen(view: &View, row: &MemberRow) -> Cell {
         Some(_) if row.own_udp_blocked_since.is_some() => warning("no UDP".to_owned()),
         Some(_) if row.udp_blocked => warning("TCP only".to_owned()),
         Some(_) if row.disagrees => warning("differs".to_owned()),
+        Some((0, all @ 1..)) => Cell::new(format!("0 of {all}"), theme.style(Tone::Bad)),
         Some((seen, all)) if seen < all => warning(format!("{seen} of {all}")),
         Some((seen, all)) => Cell::new(format!("{seen} of {all}"), theme.quiet()),
     }

@@ -2,6 +2,7 @@
 
 mod arcs;
 mod centre;
+mod small;
 
 use ratatui::{buffer::Buffer, layout::Rect, text::Line};
 use ringmaster_shared::id::{NodeId, PartitionId};
@@ -9,7 +10,6 @@ use ringmaster_shared::id::{NodeId, PartitionId};
 use super::Panel;
 use crate::tui::{
     target::Target,
-    theme::Tone,
     view::{View, ring_view::Copies, standing::Level},
     widget::{
         self,
@@ -17,6 +17,7 @@ use crate::tui::{
     },
 };
 use arcs::Arcs;
+pub use small::{SMALL, draw_small, fits_small, small_width_for};
 
 /// A smaller ring cannot be read.
 const RADIUS_MIN: u16 = 11;
@@ -24,9 +25,6 @@ const RADIUS_MIN: u16 = 11;
 const TALL: u16 = 24;
 /// The least length of a band in units, so that one partition shows.
 const BAND_MIN: f64 = 2.5;
-
-/// The size of the text area that [`draw_small`] wants.
-pub const SMALL: (u16, u16) = (40, 13);
 
 /// What the operator looks at.
 #[derive(Debug, Clone, Copy, Default)]
@@ -91,6 +89,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
         view,
         circle,
         selection.node.and_then(|id| partners(view, id)),
+        selection.node,
     );
     let mut bands = arcs.bands();
     bands.extend(key_bands(view, &arcs, circle));
@@ -110,55 +109,6 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel, selection: 
             &Line::styled(" ◆ ", view.theme.bold().reversed()),
         );
     }
-}
-
-/// A ring without keys: a key's replicas joined by lines, or a node joined to each that it shares partitions with.
-pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, selection: Selection) {
-    if view.theme.is_ascii()
-        || view.ring.is_empty()
-        || area.height < RADIUS_MIN
-        || area.width < 2 * RADIUS_MIN + 1
-    {
-        return;
-    }
-    let circle = circle(area, RADIUS_MIN, 0);
-    let (kept, pairs): (Vec<usize>, Vec<(usize, usize)>) =
-        match (selection.partition, selection.node) {
-            (Some(partition), _) => {
-                let all = replicas(view, partition);
-                let pairs = all
-                    .iter()
-                    .copied()
-                    .zip(all.iter().copied().cycle().skip(1))
-                    .collect();
-                (all, pairs)
-            }
-            (None, node) => {
-                let all = node.and_then(|id| partners(view, id)).unwrap_or_default();
-                let pairs = all.iter().map(|other| (all[0], *other)).collect();
-                (all, pairs)
-            }
-        };
-    let arcs = Arcs::new(view, circle, Some(kept));
-    let end = |member| circle.point(arcs.middle(member), circle.radius - arcs.thickness - 1.0);
-    let line = |(from, to): (usize, usize)| {
-        let are_up = view.ring.members[from].is_up && view.ring.members[to].is_up;
-        (
-            end(from),
-            end(to),
-            if are_up {
-                view.theme.ink(Tone::Good)
-            } else {
-                view.theme.ink(Tone::Warn)
-            },
-        )
-    };
-    let lines = pairs
-        .into_iter()
-        .filter(|(from, to)| from != to)
-        .map(line)
-        .collect();
-    render(view, buf, area, &arcs, arcs.bands(), lines, false);
 }
 
 fn render(

@@ -1,373 +1,210 @@
-//! The quorum of every partition, and the effect of losing one more node.
+//! What may fail now: a tile for each node, the keys before and after its stop, and every partition.
 
-use std::collections::BTreeMap;
+mod keys;
+mod partitions;
+mod stop;
+#[cfg(test)]
+mod tests;
+mod tiles;
 
-use ratatui::{
-    buffer::Buffer,
-    layout::Rect,
-    text::{Line, Span},
-};
-use ringmaster_ops::{
-    format,
-    quorum::{self, WouldLose},
-};
-use ringmaster_shared::quorum::{PartitionCounts, PartitionHealth};
+use ratatui::{buffer::Buffer, layout::Rect};
+use ringmaster_shared::{id::NodeId, key::Key};
 
 use super::interface::{
-    Action, COMMAND, Char, Code, Command, Context, Footer, KeyCode, Keys, Screen, ScreenId, View,
-    on,
+    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target, View, on,
 };
 use crate::tui::{
-    context::rows::{MemberRow, ring_members},
-    theme::{Tone, node_letter},
-    view::ring_view::Part,
-    widget::{
-        self, Rows,
-        table::{Cell, Column, Table},
+    context::PromptKind,
+    panel::{
+        Panel,
+        ring::{self, Selection},
     },
+    view::{FRAME_ROWS, ring_view::RingView},
+    widget::{above, beside, cells},
 };
-
-const COLUMNS: [Column; 6] = [
-    Column::left("", 1, 2),
-    Column::left("NODE", 8, 0).at_most(24),
-    Column::right("REPLICAS", 6, 2),
-    Column::right("PRIMARY", 8, 3),
-    Column::left("IF THIS NODE STOPS", 40, 1),
-    Column::left("", 0, 9),
-];
+use partitions::Grid;
+use tiles::Tiles;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum, ScreenId::Ring], bindings: &[
-    on(&[Char('h'), Code(KeyCode::Left)], Action::Sideways(-1), ("h ←", "previous partition")),
-    on(&[Char('l'), Code(KeyCode::Right)], Action::Sideways(1), ("l →", "next partition")),
+    on(&[Char('h'), Code(KeyCode::Left)], Action::Sideways(-1), ("h ←", "previous partition or node")),
+    on(&[Char('l'), Code(KeyCode::Right)], Action::Sideways(1), ("l →", "next partition or node")),
 ]};
+#[rustfmt::skip]
+pub const FOCUS_KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum], bindings: &[
+    on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "on Quorum: nodes or partitions")),
+]};
+
+/// The least rows of the panels below the tiles, on a small screen and on others.
+const LOWER_COMPACT: u16 = 8;
+const LOWER: u16 = 14;
+/// With so many rows below the tiles, the ring is shown too.
+const LOWER_WITH_RING: u16 = 24;
+const KEYS_WIDTH: u16 = 52;
+/// Columns of the partitions with a blank after each.
+const PARTITIONS_WIDTH: u16 = 68;
 
 #[derive(Debug, Clone, Default)]
 pub struct Quorum {
-    /// The partition under the cursor.
-    cursor: u16,
+    node: Option<NodeId>,
+    /// The partition under the cursor; at first the one with the fewest copies.
+    partition: Option<usize>,
+    /// The key that the operator has looked for in that partition.
+    key: Option<String>,
+    is_on_partitions: bool,
+}
+
+/// A panel that is not shown has an empty area.
+struct Layout {
+    tiles: Tiles,
+    keys: Rect,
+    partitions: Rect,
+    ring: Rect,
 }
 
 impl Screen for Quorum {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
-        let row = isize::from(partitions_per_row(ctx.size.0).cast_signed());
-        let by = match action {
-            Action::Step(lines) => lines.clamp(-4, 4) * row,
-            Action::Sideways(by) | Action::Edge(by) => by,
-            _ => return None,
-        };
-        let last = usize::from(ctx.partitions().saturating_sub(1));
-        self.cursor = usize::from(self.cursor).saturating_add_signed(by).min(last) as u16;
+        match action {
+            Action::NextPanel => self.is_on_partitions = !self.is_on_partitions,
+            Action::Search => ctx.ask(PromptKind::Locate, ""),
+            Action::Enter if !self.is_on_partitions => {
+                let ring = RingView::of(ctx.shown());
+                let member = ring.members.get(self.member(&ring))?;
+                return Some(Command::Node(member.id.clone()));
+            }
+            Action::Step(rows) => self.move_by(ctx, rows, 0),
+            Action::Sideways(by) | Action::Edge(by) => self.move_by(ctx, 0, by),
+            _ => {}
+        }
         None
     }
 
-    fn hints(&self, _: &Context) -> Footer {
-        &[(Action::Sideways(1), "←↓↑→", "partition"), COMMAND]
+    fn point(&mut self, _: &mut Context, target: &Target) -> Option<Command> {
+        match target {
+            Target::Node(id) => (self.node, self.is_on_partitions) = (Some(id.clone()), false),
+            Target::Item(partitions::NAME, partition) => self.show(*partition, None),
+            _ => {}
+        }
+        None
+    }
+
+    fn scroll(&mut self, ctx: &mut Context, panel: &'static str, by: isize) -> Option<Command> {
+        self.is_on_partitions = panel == partitions::NAME;
+        if self.is_on_partitions {
+            self.move_by(ctx, by, 0);
+        } else {
+            self.move_by(ctx, 0, by);
+        }
+        None
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        draw(view, self, buf, area);
-    }
-
-    fn selection(&self, _: &Context) -> Option<String> {
-        Some(self.cursor.to_string())
-    }
-}
-
-/// Partitions in a row of the grid on a terminal of `columns`.
-fn partitions_per_row(columns: u16) -> u16 {
-    if columns >= 72 { 64 } else { 32 }
-}
-
-fn draw(view: &View, state: &Quorum, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let fresh = view.fresh(view.cluster.ring.as_ref());
-    let Some(counts) = view.cluster.partition_counts().filter(|c| c.total > 0) else {
-        widget::heading(buf, rows.take(1), "Quorum", fresh, theme);
-        rows.line(
-            buf,
-            &Line::styled(" No ring data received yet.", theme.quiet()),
-        );
-        return;
-    };
-    let title = format!(
-        "{} partitions, {} each, quorum is {}",
-        counts.total,
-        format::plural(view.ring.copies(), "replica"),
-        view.ring.copies() / 2 + 1
-    );
-    widget::heading(buf, rows.take(1), title, fresh, theme);
-    let body = rows.rest();
-    draw_counts(view, counts, buf, &mut rows);
-    rows.skip(1);
-    draw_grid(view, state, buf, &mut rows);
-    rows.line(buf, &cursor_line(view, state));
-    rows.skip(1);
-    let gaps = gaps(view);
-    let nodes = view.ring.members.len() as u16 + 1;
-    let roomy = rows.left() > nodes + 3;
-    let gap_room = if roomy {
-        rows.left() - nodes - 1
-    } else {
-        rows.left().min(2)
-    };
-    rows.lines(buf, gaps.into_iter().take(usize::from(gap_room)));
-    if roomy {
-        rows.skip(1);
-    }
-    draw_nodes(view, counts, buf, rows.rest());
-    if fresh.stale {
-        widget::dim(buf, body);
-    }
-}
-
-fn draw_counts(view: &View, counts: PartitionCounts, buf: &mut Buffer, rows: &mut Rows) {
-    let theme = &view.theme;
-    let read_only = view.cluster.read_only_partitions();
-    let mut items = vec![
-        (
-            "all replicas",
-            counts.all_replicas,
-            theme.glyphs.good,
-            Tone::Good,
-        ),
-        (
-            "quorum only",
-            counts.quorum - counts.all_replicas,
-            theme.glyphs.warn,
-            Tone::Warn,
-        ),
-        ("no quorum", counts.unavailable, theme.glyphs.bad, Tone::Bad),
-    ];
-    if read_only > 0 {
-        items.push(("no writes", read_only, theme.glyphs.bad, Tone::Bad));
-    }
-    let mut line = Line::from(" ");
-    for (label, n, glyph, tone) in items {
-        let tone = if n == 0 { Tone::Quiet } else { tone };
-        let share = 100.0 * f64::from(n) / f64::from(counts.total.max(1));
-        line.push_span(Span::styled(format!("{glyph} {label} "), theme.style(tone)));
-        line.push_span(Span::styled(n.to_string(), theme.bold()));
-        let share = if rows.rest().width < 100 {
-            "    ".to_owned()
-        } else {
-            format!("  {}      ", format::percent(share))
-        };
-        line.push_span(Span::styled(share, theme.quiet()));
-    }
-    rows.line(buf, &line);
-}
-
-/// One cell per partition with its number of live replicas.
-fn draw_grid(view: &View, state: &Quorum, buf: &mut Buffer, rows: &mut Rows) {
-    let theme = &view.theme;
-    let parts = &view.ring.parts;
-    let per_row = usize::from(partitions_per_row(rows.rest().width));
-    let cursor = usize::from(state.cursor);
-    let lines_max = usize::from(rows.left().saturating_sub(6));
-    let lines = parts.len().div_ceil(per_row);
-    // if the rows do not fit, shows those around the cursor
-    let from = (cursor / per_row + 1).saturating_sub(lines_max);
-    for row in (from..lines).take(lines_max) {
-        let first = row * per_row;
-        let label = format!(" {}  ", format::right(&first.to_string(), 5));
-        let mut line = Line::from(Span::styled(label, theme.quiet()));
-        for (i, part) in parts.iter().enumerate().skip(first).take(per_row) {
-            let (c, style) = (part.live, theme.style(part.copies().tone()));
-            let style = if i == cursor { theme.selected() } else { style };
-            line.push_span(Span::styled(c.to_string(), style));
-        }
-        rows.line(buf, &line);
-    }
-}
-
-fn cursor_line(view: &View, state: &Quorum) -> Line<'static> {
-    let theme = &view.theme;
-    let cursor = usize::from(state.cursor);
-    let Some(part) = view.ring.parts.get(cursor) else {
-        return Line::default();
-    };
-    let mut line = Line::from(Span::styled(
-        format!(" partition {cursor}: "),
-        theme.quiet(),
-    ));
-    line.spans.extend(replicas(view, part));
-    line
-}
-
-/// `● node-1   ✖ node-3`, the primary first.
-pub(super) fn replicas(view: &View, part: &Part) -> Vec<Span<'static>> {
-    let theme = &view.theme;
-    let mut spans = Vec::new();
-    for (list, note) in [(&part.replicas, ""), (&part.incoming, " (joining)")] {
-        for i in list {
-            let (glyph, tone) = if part.missing.contains(i) {
-                (theme.glyphs.bad, Tone::Bad)
-            } else {
-                (theme.glyphs.good, Tone::Good)
+        let (layout, member) = (self.layout(view, area), self.member(&view.ring));
+        layout.tiles.draw(view, buf, member, !self.is_on_partitions);
+        keys::draw(view, buf, layout.keys, member);
+        let grid = Grid::new(&view.ring, layout.partitions, member, self.partition);
+        grid.draw(view, buf, self.key.as_deref(), self.is_on_partitions);
+        if !layout.ring.is_empty() {
+            let node = view.ring.members.get(member).map(|member| &member.id);
+            let selection = Selection {
+                node: node.filter(|_| !self.is_on_partitions),
+                partition: grid.cursor().filter(|_| self.is_on_partitions).map(cells),
             };
-            spans.push(Span::styled(format!("{glyph} "), theme.style(tone)));
-            spans.push(Span::raw(format!("{}{note}   ", view.ring.members[*i].id)));
+            ring::draw(view, buf, layout.ring, Panel::new("Ring"), selection);
         }
     }
-    spans
+
+    fn back(&mut self, _: &mut Context) -> bool {
+        self.key = None;
+        std::mem::take(&mut self.is_on_partitions)
+    }
+
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        let ring = RingView::of(ctx.shown());
+        let member = self.member(&ring);
+        if !self.is_on_partitions {
+            return ring.members.get(member).map(|member| member.id.to_string());
+        }
+        let cursor = Grid::new(&ring, Rect::default(), member, self.partition).cursor();
+        cursor.map(|partition| partition.to_string())
+    }
 }
 
-/// Partitions with missing replicas, grouped by the missing nodes.
-fn gaps(view: &View) -> Vec<Line<'static>> {
-    let theme = &view.theme;
-    let mut by_missing: BTreeMap<(PartitionHealth, Vec<usize>), Vec<usize>> = BTreeMap::new();
-    for (p, part) in view.ring.parts.iter().enumerate() {
-        if part.health != PartitionHealth::AllReplicas {
-            let mut missing = part.missing.clone();
-            missing.sort_unstable();
-            by_missing
-                .entry((part.health, missing))
-                .or_default()
-                .push(p);
+impl Quorum {
+    /// Moves the cursor to the partition of a key.
+    pub fn locate(&mut self, ctx: &Context, text: &str) -> Result<(), String> {
+        let key = Key::new(text).map_err(|e| e.to_string())?;
+        if !ctx.partitions().is_power_of_two() {
+            return Err("no ring data received yet".to_owned());
         }
+        self.show(key.partition(ctx.partitions()).into(), Some(text));
+        Ok(())
     }
-    if by_missing.is_empty() {
-        let (glyph, text, tone) = if let Some(copies) = view.cluster.few_copies() {
-            let text = format!("Every partition has {copies}: the ring has no more members.");
-            (theme.glyphs.warn, text, Tone::Warn)
+
+    pub fn forget_key(&mut self) {
+        self.key = None;
+    }
+
+    fn show(&mut self, partition: usize, key: Option<&str>) {
+        self.partition = Some(partition);
+        self.key = key.map(str::to_owned);
+        self.is_on_partitions = true;
+    }
+
+    /// The selected member; at first one whose replicas count.
+    fn member(&self, ring: &RingView) -> usize {
+        let chosen = self.node.as_ref().and_then(|id| ring.index_of(id));
+        let first = || ring.members.iter().position(|member| member.is_up);
+        chosen.or_else(first).unwrap_or(0)
+    }
+
+    fn move_by(&mut self, ctx: &Context, rows: isize, places: isize) {
+        let view = View::new(ctx);
+        let area = Rect::new(0, 0, ctx.size.0, ctx.size.1.saturating_sub(FRAME_ROWS));
+        let (layout, member) = (self.layout(&view, area), self.member(&view.ring));
+        if self.is_on_partitions {
+            let grid = Grid::new(&view.ring, layout.partitions, member, self.partition);
+            (self.partition, self.key) = (grid.moved(rows, places), None);
         } else {
-            let text = "Every partition has all its replicas.".to_owned();
-            (theme.glyphs.good, text, Tone::Good)
-        };
-        let line = Line::styled(format!(" {glyph} {text}"), theme.style(tone));
-        return vec![line];
-    }
-    let line = |((health, missing), parts): (&(PartitionHealth, Vec<usize>), &Vec<usize>)| {
-        let names: Vec<&str> = missing
-            .iter()
-            .map(|i| view.ring.members[*i].id.as_str())
-            .collect();
-        let (glyph, word, tone) = match health {
-            PartitionHealth::Unavailable => (theme.glyphs.bad, "no quorum", Tone::Bad),
-            _ => (theme.glyphs.warn, "quorum only", Tone::Warn),
-        };
-        Line::from(vec![
-            Span::styled(format!(" {glyph} {word}  "), theme.style(tone)),
-            Span::styled(format::plural(parts.len(), "partition"), theme.bold()),
-            Span::raw(format!(" without {}   ", names.join(", "))),
-            Span::styled(ranges(parts), theme.quiet()),
-        ])
-    };
-    by_missing.iter().map(line).collect()
-}
-
-/// `0-2, 12, 14-19`, at most 24 ranges.
-fn ranges(sorted: &[usize]) -> String {
-    let mut out: Vec<String> = Vec::new();
-    let mut i = 0;
-    while i < sorted.len() {
-        let start = sorted[i];
-        while sorted.get(i + 1) == Some(&(sorted[i] + 1)) {
-            i += 1;
+            let there = layout.tiles.moved(member, rows, places);
+            self.node = view.ring.members.get(there).map(|member| member.id.clone());
         }
-        out.push(if sorted[i] == start {
-            start.to_string()
+    }
+
+    /// It depends on the members and not on their states, so a failure moves no panel.
+    fn layout(&self, view: &View, area: Rect) -> Layout {
+        let size = Size::of(area);
+        let least = if size == Size::Compact {
+            LOWER_COMPACT.min(area.height / 2)
         } else {
-            format!("{start}-{}", sorted[i])
-        });
-        i += 1;
-        if out.len() == 24 && i < sorted.len() {
-            out.push("…".to_owned());
-            break;
+            LOWER
+        };
+        let [most, _] = above(area, area.height.saturating_sub(least));
+        let tiles = Tiles::new(view, most);
+        let [_, lower] = above(area, tiles.area.height);
+        let none = Rect::default();
+        let ring_width = ring::width_for(lower.height).min(lower.width / 5 * 2);
+        let [left, right] = beside(lower, lower.width - ring_width);
+        let ([keys, partitions], ring) = match size {
+            Size::Compact if lower.height >= keys::BESIDE_HEIGHT + LOWER => {
+                (above(lower, keys::BESIDE_HEIGHT), none)
+            }
+            Size::Compact if self.is_on_partitions => ([none, lower], none),
+            Size::Compact => ([lower, none], none),
+            _ if lower.height >= LOWER_WITH_RING && ring::fits(view, right) => {
+                (above(left, keys::BESIDE_HEIGHT), right)
+            }
+            _ => {
+                let width = KEYS_WIDTH.max(lower.width / 3);
+                let width = width.min(lower.width - PARTITIONS_WIDTH);
+                (beside(lower, width), none)
+            }
+        };
+        Layout {
+            tiles,
+            keys,
+            partitions,
+            ring,
         }
-    }
-    out.join(", ")
-}
-
-fn draw_nodes(view: &View, now: PartitionCounts, buf: &mut Buffer, area: Rect) {
-    let theme = &view.theme;
-    let Some(report) = quorum::report(view.cluster) else {
-        return;
-    };
-    let members = ring_members(view.cluster);
-    let row = |row: &MemberRow| {
-        let (id, index) = (&row.id, view.ring.index_of(&row.id));
-        let Some(i) = index else {
-            return Vec::new();
-        };
-        let badge = view.cluster.badges.of(id);
-        let holds = view
-            .ring
-            .parts
-            .iter()
-            .filter(|p| p.replicas.contains(&i))
-            .count();
-        let first = view
-            .ring
-            .parts
-            .iter()
-            .filter(|p| p.replicas.first() == Some(&i))
-            .count();
-        let (text, tone) = match report.would_lose.iter().find(|w| w.node_id == *id) {
-            Some(effect) => verdict(now, effect),
-            None => ("already unavailable".to_owned(), Tone::Quiet),
-        };
-        let glyph = match tone {
-            Tone::Good => theme.glyphs.good,
-            Tone::Bad => theme.glyphs.bad,
-            Tone::Warn => theme.glyphs.warn,
-            Tone::Quiet | Tone::Busy => theme.glyphs.pending,
-        };
-        vec![
-            Cell::new(node_letter(badge).to_string(), theme.node_style(badge)),
-            Cell::from(id.as_str()),
-            Cell::from(format::count(holds as u64)),
-            Cell::from(format::count(first as u64)),
-            Cell::new(format!("{glyph} {text}"), theme.style(tone)),
-        ]
-    };
-    let table = Table {
-        columns: &COLUMNS,
-        rows: members.iter().map(row).collect(),
-        states: members.iter().map(MemberRow::state_word).collect(),
-        selected: None,
-        sort: None,
-        total: None,
-    };
-    table.render(buf, area, theme);
-}
-
-/// The effect of losing a node.
-fn verdict(now: PartitionCounts, &WouldLose { lost, thinner, .. }: &WouldLose) -> (String, Tone) {
-    if lost.all > 0 {
-        let text = format!("{} lose quorum: unavailable", partitions(lost.all));
-        (text, Tone::Bad)
-    } else if lost.writes > 0 {
-        (
-            format!("{} would take no writes", partitions(lost.writes)),
-            Tone::Bad,
-        )
-    } else if thinner > 0 {
-        let text = format!("quorum kept; {} lose a replica", partitions(thinner));
-        (text, Tone::Good)
-    } else if now.unavailable > 0 {
-        let text = format!("{} already without quorum", partitions(now.unavailable));
-        (text, Tone::Warn)
-    } else {
-        ("no change".to_owned(), Tone::Good)
-    }
-}
-
-fn partitions(n: u16) -> String {
-    format::plural(usize::from(n), "partition")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ranges_are_short() {
-        assert_eq!(ranges(&[0, 1, 2, 12, 14, 15]), "0-2, 12, 14-15");
-        assert_eq!(ranges(&[]), "");
-        let odd: Vec<usize> = (0..100).map(|i| i * 2).collect();
-        assert!(ranges(&odd).ends_with("46, …"));
     }
 }

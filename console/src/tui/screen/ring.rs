@@ -36,7 +36,7 @@ const EVENTS_MIN: u16 = 6;
 const NODES_MIN: u16 = 7;
 
 #[rustfmt::skip]
-pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Ring], bindings: &[
+pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum, ScreenId::Ring], bindings: &[
     on(&[Char('/')], Action::Search, ("/", "find a key")),
     on(&[Code(KeyCode::Enter)], Action::Enter, ("Enter", "open the highlighted node")),
 ]};

@@ -159,11 +159,11 @@ fn escape_backs_out_one_layer_at_a_time_and_never_quits() {
     let mut app = app();
     let mut effects = typed(&mut app, "2/node\n j");
     effects.extend(press(&mut app, KeyCode::Enter));
-    assert!(app.screens.members.open.is_some() && app.frozen.is_some());
+    assert!(app.screens.members.is_open && app.frozen.is_some());
     typed(&mut app, ":help");
     let layers: [fn(&App) -> bool; 6] = [
-        |a| a.prompt.is_none() && a.screens.members.open.is_some(),
-        |a| a.screens.members.open.is_none() && !a.table.filter.is_empty(),
+        |a| a.prompt.is_none() && a.screens.members.is_open,
+        |a| !a.screens.members.is_open && !a.table.filter.is_empty(),
         |a| a.table.filter.is_empty() && a.frozen.is_some(),
         |a| a.frozen.is_none() && a.screen == ScreenId::Members,
         |a| a.screen == ScreenId::Overview,

@@ -3,6 +3,7 @@
 use ratatui::style::Style;
 use ringmaster_ops::format;
 use ringmaster_shared::{
+    id::NodeId,
     member::{Lifecycle, MemberStatus},
     topology::Step,
 };
@@ -34,10 +35,17 @@ pub(super) struct Arcs<'a> {
     edges: Vec<f64>,
     /// If set, the arcs of the other members are grey.
     kept: Option<Vec<usize>>,
+    /// Its name is reversed.
+    selected: Option<&'a NodeId>,
 }
 
 impl<'a> Arcs<'a> {
-    pub fn new(view: &'a View<'a>, circle: Circle, kept: Option<Vec<usize>>) -> Self {
+    pub fn new(
+        view: &'a View<'a>,
+        circle: Circle,
+        kept: Option<Vec<usize>>,
+        selected: Option<&'a NodeId>,
+    ) -> Self {
         let members = &view.ring.members;
         let all = members
             .iter()
@@ -55,6 +63,7 @@ impl<'a> Arcs<'a> {
             thickness,
             edges: [0.0].into_iter().chain(ends).collect(),
             kept,
+            selected,
         }
     }
 
@@ -233,8 +242,7 @@ impl<'a> Arcs<'a> {
                 } else {
                     theme.quiet()
                 };
-                let is_highlighted =
-                    view.ctx.highlight.as_ref() == Some(&row.id) && self.kept.is_some();
+                let is_highlighted = self.selected == Some(&row.id);
                 names.push(Name {
                     style: if is_highlighted {
                         style.reversed()

@@ -1,7 +1,8 @@
 //! Draws the matrix of membership views: observers down, members across, messages below.
 //!
-//! Columns have full names where they fit, otherwise the part that distinguishes them. A matrix
-//! that does not fit scrolls, and a line shows its size. `matrix.rs` selects the rows and columns.
+//! Columns have full names where they fit, or else the part that distinguishes them, at last written downwards.
+
+use std::ops::Range;
 
 use ratatui::{
     buffer::Buffer,
@@ -11,190 +12,282 @@ use ratatui::{
 use ringmaster_ops::format;
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 
-use super::{
-    Members,
-    views::{Cell, Matrix},
-};
+use super::views::{Cell, Matrix, Row};
 use crate::tui::{
+    action::Action,
+    keymap::BACK,
+    panel::{KeyHint, Panel},
+    scroll::Scroll,
+    target::Target,
     theme::{Mark, Theme, Tone},
     view::View,
-    widget::{self, Rows},
+    widget::{self, Rows, beside, cells},
 };
 
+/// The full-screen panel, for the wheel.
+pub const NAME: &str = "matrix";
+
 /// Width of the longest cell and a gap: `▲ suspected`.
-const WORDY: usize = 12;
+const WORDY: usize = 13;
 /// Longest label of a column when the names do not fit.
 const SHORT_MAX: usize = 5;
+const NAME_MAX: usize = 20;
 
-struct Labels {
-    texts: Vec<String>,
-    column_width: usize,
-    words: bool,
-}
-
-pub fn draw(view: &View, state: &Members, buf: &mut Buffer, area: Rect, whole: bool) {
-    let theme = &view.theme;
-    let mut rows = Rows::new(area);
-    let fresh = view.fresh(view.cluster.observations.as_ref());
-    widget::heading(buf, rows.take(1), "Membership views", fresh, theme);
-    let body = rows.rest();
-    let Some(known) = &view.cluster.observations else {
-        let text = " No membership views received yet.";
-        return rows.line(buf, &Line::styled(text, theme.quiet()));
-    };
-    let matrix = Matrix::of(&known.value);
-    let width = usize::from(area.width);
-    let names = matrix
-        .rows
-        .iter()
-        .map(|r| format::width(r.observer.as_str()));
-    let name_width = names.max().unwrap_or(0).clamp(8, 20);
-    let room = width.saturating_sub(name_width + 4);
-    let labels = Labels::of(&matrix.columns, room);
-    let foot = foot(&matrix, &labels, width, theme);
-    let heads = 1 + u16::from(matrix.disputed.contains(&true));
-    let most = (area.height / 2).max(4);
-    let foot_height = u16::try_from(foot.len()).unwrap_or(u16::MAX).min(most);
-    let places = rows.left().saturating_sub(foot_height + heads);
-    // the line with the size takes the place of a row
-    let fit = (room / labels.column_width).max(1);
-    let cut = matrix.rows.len() > usize::from(places) || matrix.columns.len() > fit;
-    let places = usize::from(places.saturating_sub(u16::from(cut)));
-    let (top, left) = if whole {
-        (
-            state.rows.clamped(matrix.rows.len().saturating_sub(places)),
-            state
-                .columns
-                .clamped(matrix.columns.len().saturating_sub(fit)),
-        )
-    } else {
-        (0, 0)
-    };
-    let shown = left..(left + fit).min(matrix.columns.len());
-    for head in heading(&matrix, &labels, shown.clone(), name_width, theme) {
-        rows.line(buf, &head);
-    }
-    for row in matrix.rows.iter().skip(top).take(places) {
-        let name = format::left(row.observer.as_str(), name_width + 1);
-        let mut line = Line::from(format!(" {name}"));
-        if let Some(error) = row.error.as_ref().filter(|_| labels.words) {
-            // wide columns have room for the reason in place of question marks
-            let why = format!("? {}", format::printable(error));
-            let room = labels.column_width * shown.len();
-            let why = format::truncate(&why, room, theme.glyphs.ellipsis);
-            line.push_span(Span::styled(why, theme.quiet()));
-            rows.line(buf, &line);
-            continue;
-        }
-        for cell in row.cells.iter().take(shown.end).skip(shown.start) {
-            let mark = mark(theme, *cell);
-            let text = if labels.words {
-                format!("{} {}", mark.glyph, mark.word)
-            } else {
-                mark.glyph.to_owned()
-            };
-            let text = format::left(&text, labels.column_width);
-            line.push_span(Span::styled(text, theme.style(mark.tone)));
-        }
-        if let Some(error) = &row.error {
-            let free = width.saturating_sub(line.width() + 2);
-            if free >= 16 {
-                let why = format::truncate(&format::printable(error), free, theme.glyphs.ellipsis);
-                line.push_span(Span::styled(format!(" {why}"), theme.quiet()));
-            }
-        }
-        rows.line(buf, &line);
-    }
-    if cut {
-        let (from, to) = (top + 1, (top + places).min(matrix.rows.len()));
-        let text = format!(
-            " observers {from} to {to} of {}, members {} to {} of {}{}",
-            matrix.rows.len(),
-            shown.start + 1,
-            shown.end,
-            matrix.columns.len(),
-            if whole {
-                "   ↑↓←→ scroll"
-            } else {
-                "   w full screen"
-            }
-        );
-        rows.line(buf, &Line::styled(text, theme.quiet()));
-    }
-    for line in foot.into_iter().take(usize::from(foot_height)) {
-        rows.line(buf, &line);
-    }
-    if fresh.stale {
-        widget::dim(buf, body);
-    }
-}
-
-/// The column labels, with a mark above each member that the observers disagree about.
-fn heading(
-    matrix: &Matrix,
-    labels: &Labels,
-    shown: std::ops::Range<usize>,
+struct Columns {
+    labels: Vec<String>,
+    /// Of each column, and of the observers' names before them.
+    width: usize,
     name_width: usize,
-    theme: &Theme,
-) -> Vec<Line<'static>> {
-    let start = |text: &str| format!(" {}", format::left(text, name_width + 1));
-    let mut lines = Vec::new();
-    if matrix.disputed.contains(&true) {
-        let mut line = Line::from(start(""));
-        for disputed in matrix.disputed.iter().take(shown.end).skip(shown.start) {
-            let text = if *disputed { theme.glyphs.warn } else { "" };
-            let text = format::left(text, labels.column_width);
-            line.push_span(Span::styled(text, theme.style(Tone::Warn)));
-        }
-        lines.push(line);
-    }
-    let mut line = Line::styled(start("observer"), theme.quiet());
-    for (i, text) in labels.texts.iter().enumerate() {
-        if shown.contains(&i) {
-            let cut = labels.column_width.saturating_sub(1);
-            let text = format::truncate(text, cut, theme.glyphs.ellipsis);
-            let style = if matrix.disputed.get(i) == Some(&true) {
-                theme.bold()
-            } else {
-                theme.quiet()
-            };
-            line.push_span(Span::styled(
-                format::left(&text, labels.column_width),
-                style,
-            ));
-        }
-    }
-    lines.push(line);
-    lines
+    /// How many fit.
+    count: usize,
+    /// Rows of the labels; with more than one they are written downwards.
+    head: usize,
 }
 
-impl Labels {
-    fn of(columns: &[NodeId], room: usize) -> Self {
-        let count = columns.len().max(1);
-        let names: Vec<String> = columns.iter().map(ToString::to_string).collect();
-        let widest = |texts: &[String]| texts.iter().map(|t| format::width(t)).max().unwrap_or(1);
-        let longest = widest(&names);
-        if (longest.max(WORDY - 1) + 1) * count <= room {
-            return Self {
-                texts: names,
-                column_width: longest.max(WORDY - 1) + 1,
-                words: true,
-            };
+fn panel<'a>(keys: &'a [KeyHint<'a>]) -> Panel<'a> {
+    Panel::new("Who sees whom")
+        .figure("a row is one node's view")
+        .keys(keys)
+}
+
+/// Beside the other panels. If not all nodes fit, it has those with problems.
+pub fn draw(view: &View, buf: &mut Buffer, area: Rect) {
+    let inside = panel(&[(Action::Matrix, "w", "full screen")])
+        .draw(view, buf, area)
+        .text;
+    let Some(seen) = view
+        .cluster
+        .observations
+        .as_ref()
+        .filter(|_| !inside.is_empty())
+    else {
+        return draw_none(view, buf, inside);
+    };
+    let mut matrix = Matrix::of(&seen.value, false);
+    let columns = Columns::of(view, &matrix, inside.width.into());
+    if columns.count < matrix.columns.len()
+        || matrix.rows.len() + columns.head >= inside.height.into()
+    {
+        matrix = Matrix::of(&seen.value, true);
+    }
+    draw_inside(
+        view,
+        buf,
+        inside,
+        &matrix,
+        &Scroll::default(),
+        &Scroll::default(),
+    );
+}
+
+pub fn draw_whole(view: &View, buf: &mut Buffer, area: Rect, down: &Scroll, across: &Scroll) {
+    let keys = [
+        (Action::Step(1), "←↓↑→", "scroll"),
+        (Action::Matrix, "w", "table"),
+        BACK,
+    ];
+    let inside = panel(&keys)
+        .focused(true)
+        .scrolls(NAME)
+        .draw(view, buf, area)
+        .text;
+    match &view.cluster.observations {
+        Some(seen) => draw_inside(
+            view,
+            buf,
+            inside,
+            &Matrix::of(&seen.value, false),
+            down,
+            across,
+        ),
+        None => draw_none(view, buf, inside),
+    }
+}
+
+fn draw_none(view: &View, buf: &mut Buffer, area: Rect) {
+    let line = Line::styled("No membership views received yet.", view.theme.quiet());
+    widget::draw_line(buf, area, &line);
+}
+
+fn draw_inside(
+    view: &View,
+    buf: &mut Buffer,
+    area: Rect,
+    matrix: &Matrix,
+    down: &Scroll,
+    across: &Scroll,
+) {
+    let (theme, width, height) = (
+        &view.theme,
+        usize::from(area.width),
+        usize::from(area.height),
+    );
+    let columns = Columns::of(view, matrix, width);
+    let mut foot = messages(matrix, width, theme);
+    let mut rows = Rows::new(area);
+    if matrix.columns.is_empty() {
+        rows.skip(1);
+        return rows.lines(buf, foot);
+    }
+    let legend = (columns.width < WORDY).then(|| legend(matrix, width, theme));
+    let is_disputed = matrix.disputed.contains(&true);
+    let head = columns.head + usize::from(is_disputed);
+    // the messages give way to the rows, down to a third of the panel
+    let left = height.saturating_sub(head + matrix.rows.len());
+    let kept = if left > 0 { left } else { height / 3 };
+    foot.truncate(kept);
+    let legend = legend.filter(|_| foot.len() < kept);
+    let room = height.saturating_sub(head + foot.len() + usize::from(legend.is_some()));
+    let is_cut = matrix.rows.len() > room || matrix.columns.len() > columns.count;
+    let room = room.saturating_sub(is_cut.into());
+    let top = down.clamped(matrix.rows.len().saturating_sub(room));
+    let first = across.clamped(matrix.columns.len() - columns.count);
+    let shown = first..first + columns.count;
+    let spare = room.saturating_sub(matrix.rows.len());
+    rows.skip((spare >= 4 && !is_disputed).into());
+    rows.lines(buf, columns.heads(view, matrix, &shown));
+    rows.skip((spare >= 3).into());
+    for row in matrix.rows.iter().skip(top).take(room) {
+        let place = rows.take(1);
+        widget::draw_line(buf, place, &columns.line(view, row, &shown, width));
+        let [name, _] = beside(place, cells(columns.name_width));
+        if view.member(&row.observer).is_some() {
+            view.ctx
+                .targets
+                .add(name, Target::Node(row.observer.clone()));
         }
-        if (longest + 1) * count <= room {
-            return Self {
-                texts: names,
-                column_width: longest + 1,
-                words: false,
-            };
+    }
+    if is_cut {
+        let (all, last) = (matrix.rows.len(), (top + room).min(matrix.rows.len()));
+        let mut text = format!("rows {} to {last} of {all}", top + 1);
+        if shown.len() < matrix.columns.len() {
+            text = format!(
+                "{text}, columns {} to {} of {}",
+                first + 1,
+                shown.end,
+                matrix.columns.len()
+            );
         }
-        let short = distinct(&names);
-        let column_width = widest(&short).clamp(1, SHORT_MAX) + 1;
+        rows.line(buf, &widget::fit(Line::styled(text, theme.quiet()), width));
+    }
+    rows.skip((spare >= 1).into());
+    rows.lines(buf, foot);
+    rows.skip((spare >= 2).into());
+    rows.lines(buf, legend);
+}
+
+impl Columns {
+    fn of(view: &View, matrix: &Matrix, width: usize) -> Self {
+        let widest = |texts: &[String]| {
+            texts
+                .iter()
+                .map(|text| format::width(text))
+                .max()
+                .unwrap_or(1)
+        };
+        let observers = matrix
+            .rows
+            .iter()
+            .map(|row| view.name_in(&row.observer, NAME_MAX.min(width / 4)).width());
+        let name_width = observers.max().unwrap_or(0) + 1;
+        let (room, all) = (width.saturating_sub(name_width), matrix.columns.len());
+        let each = room / all.max(1);
+        let mut labels: Vec<String> = matrix.columns.iter().map(NodeId::to_string).collect();
+        if widest(&labels) >= each {
+            labels = distinct(&labels);
+        }
+        let label = widest(&labels);
+        let (width, head) = match each {
+            _ if label < each => (each.min(WORDY.max(label + 2)), 1),
+            0 => (label + 1, 1),
+            _ => (each, label),
+        };
         Self {
-            texts: short,
-            column_width,
-            words: false,
+            labels,
+            width,
+            name_width,
+            count: all.min(room / width),
+            head,
         }
+    }
+
+    /// In the middle of a column, or at its start if the cells have words.
+    fn cell(&self, text: &str) -> String {
+        let free = self.width.saturating_sub(format::width(text));
+        let before = if self.width >= WORDY {
+            1
+        } else {
+            free.div_ceil(2)
+        };
+        format::left(&format!("{}{text}", " ".repeat(before)), self.width)
+    }
+
+    /// The labels, with a mark above each member that the observers disagree about.
+    fn heads(&self, view: &View, matrix: &Matrix, shown: &Range<usize>) -> Vec<Line<'static>> {
+        let theme = &view.theme;
+        let line = |span: &dyn Fn(usize) -> Span<'static>| -> Line<'static> {
+            let start = Span::raw(" ".repeat(self.name_width));
+            [start].into_iter().chain(shown.clone().map(span)).collect()
+        };
+        let mark = |column: usize| {
+            let glyph = if matrix.disputed[column] {
+                theme.glyphs.caret
+            } else {
+                ""
+            };
+            Span::styled(self.cell(glyph), theme.style(Tone::Warn))
+        };
+        let label = |column: usize, row: usize| {
+            let text = match self.head {
+                1 => self.labels[column].clone(),
+                rows => format::right(&self.labels[column], rows)
+                    .chars()
+                    .skip(row)
+                    .take(1)
+                    .collect(),
+            };
+            view.name(&matrix.columns[column]).content(self.cell(&text))
+        };
+        let marks = matrix.disputed.contains(&true).then(|| line(&mark));
+        let labels = (0..self.head).map(|row| line(&|column| label(column, row)));
+        marks.into_iter().chain(labels).collect()
+    }
+
+    fn line(&self, view: &View, row: &Row, shown: &Range<usize>, width: usize) -> Line<'static> {
+        let theme = &view.theme;
+        let name = view.name_in(&row.observer, self.name_width - 1).content;
+        let mut line = Line::from(
+            view.name(&row.observer)
+                .content(format::left(&name, self.name_width)),
+        );
+        if let Some(error) = &row.error {
+            line.push_span(Span::styled(format!(" {}", silence(error)), theme.quiet()));
+            return widget::fit(line, width);
+        }
+        for cell in &row.cells[shown.clone()] {
+            let mark = mark(theme, *cell);
+            let text = match self.width {
+                WORDY.. => format!("{} {}", mark.glyph, mark.word),
+                _ => mark.glyph.to_owned(),
+            };
+            let style = if *cell == Cell::Itself {
+                theme.faint()
+            } else {
+                theme.style(mark.tone)
+            };
+            line.push_span(Span::styled(self.cell(&text), style));
+        }
+        line
+    }
+}
+
+/// `no answer: connection refused`. The row has the node, so its address is left out.
+fn silence(error: &str) -> String {
+    let cause = format::printable(error.rsplit(": ").next().unwrap_or(error));
+    if cause.starts_with("no answer") {
+        cause
+    } else {
+        format!("no answer: {cause}")
     }
 }
 
@@ -224,7 +317,7 @@ fn mark(theme: &Theme, cell: Cell) -> Mark {
         tone: Tone::Quiet,
     };
     match cell {
-        Cell::Itself => quiet(theme.glyphs.dot, ""),
+        Cell::Itself => quiet(if theme.is_ascii() { "-" } else { "·" }, ""),
         Cell::Sees(status) => theme.status(status),
         Cell::TcpOnly => Mark {
             glyph: theme.glyphs.busy,
@@ -240,60 +333,76 @@ fn mark(theme: &Theme, cell: Cell) -> Mark {
     }
 }
 
-/// The lines below the matrix: problems, what is hidden, and the legend.
-fn foot(matrix: &Matrix, labels: &Labels, width: usize, theme: &Theme) -> Vec<Line<'static>> {
-    let mut lines = Vec::new();
-    let room = width.saturating_sub(4);
-    let mut add = |glyph: &str, tone: Tone, text: &str| {
-        for (i, part) in format::wrap(text, room, 0, 2).into_iter().enumerate() {
-            let glyph = if i == 0 { glyph } else { " " };
-            let text = Span::styled(part, theme.plain());
-            let glyph = Span::styled(format!(" {glyph} "), theme.style(tone));
-            lines.push(Line::from(vec![glyph, text]));
-        }
+/// The problems, or that there are none, and what is hidden.
+fn messages(matrix: &Matrix, width: usize, theme: &Theme) -> Vec<Line<'static>> {
+    let wrapped = |text: &str| {
+        format::wrap(
+            &format::printable(text),
+            width.saturating_sub(2).max(1),
+            0,
+            3,
+        )
     };
-    for sentence in &matrix.trouble {
-        add(theme.glyphs.warn, Tone::Warn, sentence);
-    }
-    if let Some(sentence) = &matrix.silent {
-        add("?", Tone::Warn, sentence);
-    }
+    let message = |glyph: &'static str, tone: Tone, text: &str| {
+        let glyphs = std::iter::once(glyph).chain(std::iter::repeat(" "));
+        let line = move |(glyph, part)| {
+            Line::from(vec![
+                Span::styled(format!("{glyph} "), theme.style(tone)),
+                Span::raw(part),
+            ])
+        };
+        glyphs.zip(wrapped(text)).map(line)
+    };
+    let problems = matrix.trouble.iter().chain(&matrix.silent);
+    let mut lines: Vec<Line> = problems
+        .flat_map(|text| message(theme.glyphs.warn, Tone::Warn, text))
+        .collect();
     if lines.is_empty() {
-        let text = format!(" {} all nodes that answered agree", theme.glyphs.good);
-        lines.push(Line::styled(text, theme.style(Tone::Good)));
+        let text = match matrix.answered {
+            0 | 1 => "No other node answers, so there is one view.".to_owned(),
+            count => format!("All {count} that answer agree."),
+        };
+        let tone = if matrix.answered > 1 {
+            Tone::Good
+        } else {
+            Tone::Quiet
+        };
+        let glyph = if matrix.answered > 1 {
+            theme.glyphs.done
+        } else {
+            theme.glyphs.pending
+        };
+        lines.extend(message(glyph, tone, &text));
     }
-    if let Some(hidden) = &matrix.hidden {
-        let parts = format::wrap(hidden, room, 0, 2).into_iter();
-        lines.extend(parts.map(|p| Line::styled(format!(" {p}"), theme.quiet())));
-    }
-    if !labels.words {
-        lines.extend(legend(matrix, width, theme));
-    }
+    let hidden = matrix.hidden.iter().flat_map(|text| wrapped(text));
+    lines.extend(hidden.map(|part| Line::styled(part, theme.quiet())));
     lines
 }
 
-/// The legend of the symbols in use.
-fn legend(matrix: &Matrix, width: usize, theme: &Theme) -> Option<Line<'static>> {
-    let all = [
-        Cell::Sees(MemberStatus::Alive),
-        Cell::Sees(MemberStatus::Suspected),
-        Cell::Sees(MemberStatus::Dead),
-        Cell::Sees(MemberStatus::Stopped),
-        Cell::TcpOnly,
-        Cell::Unlisted,
-        Cell::Silent,
-    ];
-    let mut line = Line::default();
-    for cell in all {
-        if matrix.rows.iter().any(|r| r.cells.contains(&cell)) {
-            let mark = mark(theme, cell);
-            let text = format!(" {} {} ", mark.glyph, mark.word);
-            if line.width() + format::width(&text) < width {
-                line.push_span(Span::styled(text, theme.style(mark.tone)));
-            }
-        }
+/// The symbols in use; if there is room, also the usual ones that are not.
+fn legend(matrix: &Matrix, width: usize, theme: &Theme) -> Line<'static> {
+    use MemberStatus::{Alive, Dead, Stopped, Suspected};
+    let usual = [Alive, Suspected, Dead].map(Cell::Sees);
+    let all = usual
+        .into_iter()
+        .chain([Cell::Sees(Stopped), Cell::TcpOnly, Cell::Unlisted]);
+    let is_used = |cell: &Cell| matrix.rows.iter().any(|row| row.cells.contains(cell));
+    let entry = |cell: Cell| {
+        let mark = mark(theme, cell);
+        [
+            Span::styled(mark.glyph, theme.style(mark.tone)),
+            Span::styled(format!(" {}  ", mark.word), theme.quiet()),
+        ]
+    };
+    let full: Line = all
+        .clone()
+        .filter(|cell| usual.contains(cell) || is_used(cell))
+        .flat_map(entry)
+        .collect();
+    if full.width() <= width + 2 {
+        return full;
     }
-    (!line.spans.is_empty()).then_some(line)
+    widget::fit(all.filter(is_used).flat_map(entry).collect(), width)
 }
 
 #[cfg(test)]

@@ -48,6 +48,8 @@ pub struct Matrix {
     /// Whether the observers disagree about each member of `columns`.
     pub disputed: Vec<bool>,
     pub rows: Vec<Row>,
+    /// The observers that answered, also hidden ones.
+    pub answered: usize,
     /// A summary of what is hidden.
     pub hidden: Option<String>,
     /// Messages about disagreements and about members reached over TCP only.
@@ -57,7 +59,8 @@ pub struct Matrix {
 }
 
 impl Matrix {
-    pub fn of(seen: &ObservationsResponse) -> Self {
+    /// `is_brief`: only the problems, as in a large cluster.
+    pub fn of(seen: &ObservationsResponse, is_brief: bool) -> Self {
         let mut columns: BTreeSet<NodeId> = seen
             .observers
             .iter()
@@ -69,7 +72,7 @@ impl Matrix {
             0 => columns.len(),
             well => listed.len() + well,
         };
-        let large = members >= LARGE_FROM;
+        let large = is_brief || members >= LARGE_FROM;
         let mut rows: Vec<&Observer> = seen.observers.iter().collect();
         if large {
             let well = well(&seen.observers);
@@ -88,6 +91,7 @@ impl Matrix {
             disputed: columns.iter().map(disputed).collect(),
             rows: rows.into_iter().map(|o| row(o, &columns)).collect(),
             columns,
+            answered: seen.observers.iter().filter(|o| o.answered).count(),
             hidden: hidden.flatten(),
             trouble: trouble(seen),
             silent: silent(seen),
@@ -260,7 +264,7 @@ mod tests {
         observers[4].answered = false;
         observers[4].sees.clear();
         observers[4].error = Some("connection refused".to_owned());
-        let matrix = Matrix::of(&observed(observers));
+        let matrix = Matrix::of(&observed(observers), false);
         assert_eq!((matrix.rows.len(), matrix.columns.len()), (5, 5));
         assert_eq!(matrix.disputed, [false, false, false, false, true]);
         assert_eq!(matrix.rows[0].cells[0], Cell::Itself);
@@ -288,7 +292,7 @@ mod tests {
         observers[99].answered = false;
         let mut seen = observed(observers);
         seen.current_node = id("node-001");
-        let matrix = Matrix::of(&seen);
+        let matrix = Matrix::of(&seen, false);
         assert_eq!(matrix.columns, ["node-005", "node-100"].map(id));
         let rows: Vec<&str> = matrix.rows.iter().map(|r| r.observer.as_str()).collect();
         assert_eq!(rows, ["node-001", "node-042", "node-100"]);
@@ -314,7 +318,7 @@ mod tests {
             udp_blocked: true,
         };
         observers[0].views.insert(id("node-003"), sight);
-        let matrix = Matrix::of(&observed(observers));
+        let matrix = Matrix::of(&observed(observers), false);
         assert_eq!(matrix.rows[0].cells[2], Cell::TcpOnly);
         let text = "node-001 reaches node-003 over TCP only: is UDP blocked between them?";
         assert_eq!(matrix.trouble, [text]);

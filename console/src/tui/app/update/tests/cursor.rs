@@ -4,20 +4,24 @@ use ringmaster_shared::member::MemberStatus;
 
 use super::*;
 
-/// The node in the row with the cursor.
+/// The node in the row with the cursor, or in the title of the open node.
 fn marked(app: &App) -> String {
     let screen = screen(app);
     let row = screen.lines().find_map(|row| row.split_once("│▸"));
+    let row = row.or_else(|| screen.split_once("╭─"));
     let mut words = row.expect("a cursor").1.split_whitespace();
     words.next().expect("a node").to_owned()
 }
 
 fn assert_keys_act_on(app: &App, node: &str) {
     assert_eq!(marked(app), node);
-    // on Overview, the key copies the command of a finding
-    assert_eq!(
-        typed(&mut app.clone(), "2y"),
-        [Effect::Yank(node.to_owned())]
+    // on Overview, the key copies the command of a finding; for a dead node, its start command
+    let effects = typed(&mut app.clone(), "2y");
+    let is_dead = app.cluster.member(&id(node)).expect("a member").status == MemberStatus::Dead;
+    let starts = |text: &str| text.starts_with(&format!("ringd --node-id={node} "));
+    assert!(
+        matches!(&effects[..], [Effect::Yank(text)] if if is_dead { starts(text) } else { text == node }),
+        "{effects:?}"
     );
     for (keys, text) in [
         ("l", format!("Log of {node}")),

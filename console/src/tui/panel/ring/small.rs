@@ -1,0 +1,61 @@
+//! A ring without keys: a key's replicas joined by lines, or a node joined to each that it shares partitions with.
+
+use ratatui::{buffer::Buffer, layout::Rect};
+
+use super::{Arcs, RADIUS_MIN, Selection, circle, partners, render, replicas};
+use crate::tui::{
+    theme::Tone,
+    view::{NAMED_NODES_MAX, View},
+};
+
+/// The size of the text area for the least radius. The ring grows with a larger one.
+pub const SMALL: (u16, u16) = (40, 13);
+const RADIUS_MAX: u16 = 21;
+/// Columns and rows around the ring, for the names.
+const MARGINS: (u16, u16) = (SMALL.0 - 2 * RADIUS_MIN, SMALL.1 - RADIUS_MIN);
+
+fn radius(width: u16, height: u16) -> u16 {
+    let across = width.saturating_sub(MARGINS.0 - 2) / 2;
+    across
+        .min(height.saturating_sub(MARGINS.1))
+        .clamp(RADIUS_MIN, RADIUS_MAX)
+}
+
+/// The width that the ring and its names fill at this height.
+pub fn small_width_for(height: u16) -> u16 {
+    2 * radius(u16::MAX, height) + MARGINS.0
+}
+
+pub fn fits_small(view: &View, area: Rect) -> bool {
+    let has_room = area.height >= RADIUS_MIN && area.width > 2 * RADIUS_MIN;
+    has_room && !view.theme.is_ascii() && !view.ring.is_empty()
+}
+
+/// Draws nothing unless [`fits_small`].
+pub fn draw_small(view: &View, buf: &mut Buffer, area: Rect, selection: Selection) {
+    if !fits_small(view, area) {
+        return;
+    }
+    let circle = circle(area, radius(area.width, area.height), 0);
+    let (kept, pairs): (Vec<usize>, Vec<(usize, usize)>) =
+        if let Some(partition) = selection.partition {
+            let all = replicas(view, partition);
+            let next = all.iter().copied().cycle().skip(1);
+            let pairs = all.iter().copied().zip(next).collect();
+            (all, pairs)
+        } else {
+            let all = selection
+                .node
+                .and_then(|id| partners(view, id))
+                .unwrap_or_default();
+            // more lines would fill the ring
+            let joined = all.iter().filter(|_| all.len() <= NAMED_NODES_MAX);
+            let pairs = joined.map(|other| (all[0], *other)).collect();
+            (all, pairs)
+        };
+    let arcs = Arcs::new(view, circle, Some(kept), selection.node);
+    let end = |member| circle.point(arcs.middle(member), circle.radius - arcs.thickness - 1.0);
+    let pairs = pairs.into_iter().filter(|(from, to)| from != to);
+    let lines = pairs.map(|(from, to)| (end(from), end(to), view.theme.ink(Tone::Quiet)));
+    render(view, buf, area, &arcs, arcs.bands(), lines.collect(), false);
+}
