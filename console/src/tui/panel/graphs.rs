@@ -126,6 +126,10 @@ pub fn now_s(view: &View) -> u64 {
 
 /// The value now, or at the cursor.
 fn value(view: &View, node: Option<&NodeId>, metric: Metric) -> Option<f64> {
+    // a mean would differ from the count that the other panels show
+    if let (Some(id), Metric::HintsFor, None) = (node, metric, view.ctx.moment) {
+        return Some(view.cluster.hints_for(id) as f64);
+    }
     let (from_s, to_s) = match view.ctx.moment {
         Some(step) => (step * STEP_S, (step + 1) * STEP_S - 1),
         None => (now_s(view).saturating_sub(FIGURE_S - 1), now_s(view)),

@@ -128,8 +128,9 @@ impl Screen for Members {
         let table = MemberTable::new(view);
         match table.selected().filter(|_| self.is_open) {
             Some(row) => {
-                let mut keys = vec![BACK, (Action::Step(1), "↑↓", "node")];
+                let mut keys = vec![BACK];
                 keys.extend(orders(row));
+                keys.push((Action::Step(1), "↑↓", "node"));
                 self.pages
                     .set(node::draw_open(view, buf, area, row, self.page, &keys));
             }
