@@ -3,8 +3,6 @@
 //! The layers, from the bottom: [`context`] and [`view`], the screens, [`app`] and [`frame`], [`runtime`]
 //! and [`viewer`]. No layer imports a higher one.
 
-#![allow(dead_code)]
-
 pub mod action;
 pub mod app;
 pub mod chord;

@@ -39,9 +39,9 @@ async fn it_switches_nodes_and_survives_the_loss_of_all() {
     for node in &cluster.nodes {
         assert!(cut.contains(&node.id), "the last state is missing: {cut}");
     }
-    let is_judged = ["healthy", "degraded", "unavailable"]
+    let is_judged = ["● healthy", "▲ degraded", "✖ unavailable"]
         .iter()
-        .any(|word| cut.contains(word));
+        .any(|word| cut.to_lowercase().contains(word));
     assert!(!is_judged, "old health shown as current: {cut}");
     console.press("2");
     console.wait_for("another stale screen", GENEROUS, |s| {

@@ -13,7 +13,6 @@ use crate::tui::{
     action::ScreenId,
     app::App,
     context::{self, PromptKind},
-    panel::Panel,
     screen::Screens,
     theme::Tone,
     view::{FRAME_ROWS, Size, View},
@@ -55,15 +54,7 @@ pub fn draw_view(
     if screen.needs_cluster() && view.is_empty() {
         waiting::draw(view, buf, body);
     } else {
-        match screen.hints(ctx) {
-            [] => screen.draw(view, buf, body),
-            keys => {
-                let inside = Panel::new(ctx.screen.title())
-                    .keys(keys)
-                    .draw(view, buf, body);
-                screen.draw(view, buf, inside.full);
-            }
-        }
+        screen.draw(view, buf, body);
         if view.standing.level.is_outdated() && screen.is_outdated_with_cluster(ctx) {
             widget::grey(buf, body, theme);
         }

@@ -52,8 +52,10 @@ const QUEUE: usize = 256;
 const BATCH: usize = 64;
 /// From one draw to the next,
 const FRAME: Duration = Duration::from_millis(50);
-/// and if only reports have come. Each node sends some every second.
-const REPORTS_FRAME: Duration = Duration::from_millis(250);
+/// if only the feed or the clock has changed something,
+const FEED_FRAME: Duration = Duration::from_millis(250);
+/// and if only answers to the regular requests have come. Each node sends one every second.
+const POLLS_FRAME: Duration = Duration::from_secs(1);
 /// Time limit for a cancelled restart to start the nodes again.
 const LAST_WAIT: Duration = Duration::from_secs(LEASE_SECONDS);
 /// Queued progress updates of a procedure.
@@ -258,12 +260,13 @@ impl Loop {
     fn take(&mut self, msg: Msg, screen: &mut Screen) -> anyhow::Result<Step> {
         let (now_ms, utc) = self.now();
         self.app.ctx.set_time(now_ms, utc);
-        let can_wait = matches!(msg, Msg::Report(_) | Msg::Second);
-        let is_first = self.app.ctx.cluster.members.is_none();
-        let pause = if can_wait && !is_first {
-            REPORTS_FRAME
-        } else {
-            FRAME
+        let pause = match &msg {
+            _ if self.app.ctx.cluster.members.is_none() => FRAME,
+            Msg::Report(Report::Node(_) | Report::Observations { .. } | Report::Figures { .. }) => {
+                POLLS_FRAME
+            }
+            Msg::Report(_) | Msg::Second => FEED_FRAME,
+            _ => FRAME,
         };
         let draw_at = self.drawn + pause;
         self.draw_at = Some(self.draw_at.map_or(draw_at, |at| at.min(draw_at)));

@@ -1,4 +1,4 @@
-//! The registry of the screens. Each has one module with its state, keys, hints and drawing.
+//! The registry of the screens. Each has one module with its state, keys and drawing.
 //!
 //! A screen imports the context and the view, and never another screen's state.
 //! To add one, write its module, give it a [`ScreenId`], and list it here.

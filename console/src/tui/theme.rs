@@ -8,7 +8,6 @@
 mod palette;
 
 use ratatui::style::{Color, Modifier, Style};
-use ringmaster_ops::cluster::Badge;
 use ringmaster_shared::{
     event::Severity,
     member::{Lifecycle, MemberStatus},
@@ -42,20 +41,15 @@ pub struct Glyphs {
     pub busy: &'static str,
     pub standby: &'static str,
     pub pending: &'static str,
-    pub rule: &'static str,
     pub dot: &'static str,
     pub dash: &'static str,
     pub ellipsis: &'static str,
     pub caret: &'static str,
-    pub caret_up: &'static str,
-    pub arrow: &'static str,
     pub select: &'static str,
     pub sort_up: &'static str,
     pub sort_down: &'static str,
     /// Eight rising steps of a sparkline.
     pub spark: [&'static str; 8],
-    pub bar_full: &'static str,
-    pub bar_empty: &'static str,
 }
 
 pub const UNICODE: Glyphs = Glyphs {
@@ -67,19 +61,14 @@ pub const UNICODE: Glyphs = Glyphs {
     busy: "◐",
     standby: "◌",
     pending: "○",
-    rule: "─",
     dot: "·",
     dash: "–",
     ellipsis: "…",
     caret: "▼",
-    caret_up: "▲",
-    arrow: "→",
     select: "▸",
     sort_up: "↑",
     sort_down: "↓",
     spark: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
-    bar_full: "█",
-    bar_empty: "░",
 };
 
 pub const ASCII: Glyphs = Glyphs {
@@ -91,19 +80,14 @@ pub const ASCII: Glyphs = Glyphs {
     busy: "~",
     standby: "o",
     pending: ".",
-    rule: "-",
     dot: "|",
     dash: "-",
     ellipsis: "~",
     caret: "v",
-    caret_up: "^",
-    arrow: ">",
     select: ">",
     sort_up: "^",
     sort_down: "v",
     spark: ["_", ".", ":", "-", "=", "+", "*", "#"],
-    bar_full: "#",
-    bar_empty: ".",
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -289,16 +273,6 @@ impl Theme {
             None => self.bold(),
         }
     }
-
-    pub fn node_style(&self, badge: Badge) -> Style {
-        self.node(NodeColor(badge.0))
-    }
-}
-
-/// `A`, `B`, … `Z`, `a` … `z`, then `*`: one cell for a node on a strip.
-pub fn node_letter(Badge(index): Badge) -> char {
-    let letters = ('A'..='Z').chain('a'..='z');
-    letters.into_iter().nth(index).unwrap_or('*')
 }
 
 /// The symbol, word and tone of a state.

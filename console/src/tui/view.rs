@@ -10,10 +10,9 @@ use std::{rc::Rc, time::Duration};
 use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Known, Trouble, sees_only_itself},
+    cluster::{Cluster, Trouble, sees_only_itself},
     doctor::{Finding, diagnose},
     format,
-    link::LinkState,
 };
 use ringmaster_shared::{
     event::Severity,
@@ -27,7 +26,7 @@ use crate::tui::{
         rows::{self, MemberRow, RingRole},
     },
     theme::{Mark, NodeColor, Theme, Tone},
-    widget::{self, Freshness},
+    widget,
 };
 use ring_view::RingView;
 use standing::Standing;
@@ -92,19 +91,6 @@ impl<'a> View<'a> {
         };
         view.standing = Standing::of(&view);
         view
-    }
-
-    /// The age of a value. Without a connection every value is stale.
-    pub fn fresh<T>(&self, known: Option<&Known<T>>) -> Freshness {
-        let Some(known) = known else {
-            return Freshness::default();
-        };
-        let age = known.age_ms(self.now_ms);
-        let cut = self.ctx.link.state == LinkState::Disconnected;
-        Freshness {
-            age: Some(Duration::from_millis(age)),
-            stale: cut || known.is_stale(self.now_ms),
-        }
     }
 
     /// Whether no node has answered yet.

@@ -15,12 +15,12 @@ pub mod toast;
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
-    style::{Color, Modifier, Style},
+    style::{Color, Modifier},
     text::{Line, Span},
 };
 use ringmaster_ops::format;
 
-use crate::tui::theme::{Theme, Tone};
+use crate::tui::theme::Theme;
 
 /// Allocates the rows of an area from top to bottom; rows past the end are not drawn.
 pub struct Rows {
@@ -224,59 +224,6 @@ pub fn grey(buf: &mut Buffer, area: Rect, theme: &Theme) {
             cell.set_style(theme.quiet());
         }
     }
-}
-
-pub fn rule(buf: &mut Buffer, area: Rect, theme: &Theme) {
-    let text = theme.glyphs.rule.repeat(usize::from(area.width));
-    draw_line(buf, area, &Line::styled(text, theme.quiet()));
-}
-
-/// The age of a panel's data.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Freshness {
-    /// `None` if no data was received.
-    pub age: Option<std::time::Duration>,
-    pub stale: bool,
-}
-
-/// A panel's heading: its name on the left, its age (or `STALE 12s`) on the right.
-pub fn heading(
-    buf: &mut Buffer,
-    area: Rect,
-    name: impl Into<Line<'static>>,
-    fresh: Freshness,
-    theme: &Theme,
-) {
-    let mut name: Line = name.into();
-    for span in &mut name.spans {
-        if span.style == Style::default() {
-            span.style = theme.bold();
-        }
-    }
-    let mut left = Line::from(" ");
-    left.spans.extend(name.spans);
-    let age = match fresh.age {
-        Some(age) if fresh.stale => Line::from(Span::styled(
-            format!("{} STALE {} ", theme.glyphs.warn, format::age_short(age)),
-            theme.style(Tone::Warn).add_modifier(Modifier::BOLD),
-        )),
-        Some(age) => Line::styled(format!("{} ", format::age(age)), theme.quiet()),
-        None => Line::styled("no data yet ", theme.quiet()),
-    };
-    // a long name is cut to leave room for the age
-    let wide = (age.width() as u16 + 1).min(area.width);
-    let name = Rect {
-        width: area.width - wide,
-        ..area
-    };
-    draw_line(buf, name, &left);
-    draw_right(buf, area, &age, 0);
-}
-
-/// Dims an area to mark stale data.
-pub fn dim(buf: &mut Buffer, area: Rect) {
-    let area = area.intersection(buf.area);
-    buf.set_style(area, Style::new().add_modifier(Modifier::DIM));
 }
 
 /// Replaces all non-ASCII characters, also in text from daemons and in stored values.

@@ -1,4 +1,4 @@
-//! The letter and the colour of each node on the ring.
+//! The colour of each node on the ring.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +6,12 @@ use ringmaster_shared::id::NodeId;
 
 use super::natural;
 
-/// The position of a node in the sequences of letters and colours.
+/// The position of a node in the sequence of colours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Badge(pub usize);
 
 impl Badge {
-    /// A node that the console knows only from a plan. Its letter is `*`.
+    /// A node that the console knows only from a plan.
     pub const UNKNOWN: Self = Self(usize::MAX);
 }
 
@@ -22,10 +22,6 @@ pub struct Badges(BTreeMap<NodeId, Badge>);
 impl Badges {
     pub fn of(&self, id: &NodeId) -> Badge {
         self.0.get(id).copied().unwrap_or(Badge::UNKNOWN)
-    }
-
-    pub fn all(&self, ids: &[NodeId]) -> Vec<Badge> {
-        ids.iter().map(|id| self.of(id)).collect()
     }
 
     /// Releases the badges of nodes that are not in `known`, and gives the first free ones to new nodes,

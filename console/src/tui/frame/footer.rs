@@ -14,7 +14,7 @@ use super::tabs::cluster_name;
 use crate::tui::{
     action::{Action, ScreenId},
     keymap::{COMMAND, Footer},
-    panel::draw_keys,
+    panel::{draw_keys, finding::steps},
     target::Target,
     theme::Tone,
     view::{Size, View},
@@ -156,18 +156,14 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let Some(finding) = view.findings.iter().find(|f| !f.is_passing()) else {
         return widget::draw_right(buf, area, &Line::styled("no problems ", theme.quiet()), 0);
     };
-    let mark = theme.severity(finding.marked_as());
+    let (glyph, tone) = steps::mark(view, finding);
     let why = Line::from(vec![
         Span::styled(format!("  {}", ScreenId::Doctor.key()), theme.key()),
         Span::styled(" why ", theme.quiet()),
     ]);
-    let style = if mark.tone == Tone::Good {
-        theme.quiet()
-    } else {
-        theme.strong(mark.tone)
-    };
     let room = usize::from(area.width).saturating_sub(why.width());
-    let whole = format!("{} {}", mark.glyph, finding.title);
+    let whole = format!("{glyph} {}", finding.title);
+    let style = theme.strong(tone);
     // the first clause of a title stands by itself
     let clause = whole
         .split([';', ':'])

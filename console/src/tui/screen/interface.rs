@@ -18,11 +18,6 @@ pub trait Screen {
     /// Handles one of its keys, or a movement. Returns a command for what lies outside this screen.
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command>;
 
-    /// The keys of a screen that draws no panels.
-    fn hints(&self, _: &Context) -> Footer {
-        &[]
-    }
-
     /// Handles a click on something that it has drawn. A double click is this, and then Enter.
     fn point(&mut self, _: &mut Context, _: &Target) -> Option<Command> {
         None

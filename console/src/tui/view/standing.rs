@@ -75,7 +75,12 @@ impl Level {
         if view.ctx.link.state == LinkState::Disconnected {
             return Self::Disconnected;
         }
-        if view.fresh(view.cluster.members.as_ref()).stale {
+        if view
+            .cluster
+            .members
+            .as_ref()
+            .is_some_and(|known| known.is_stale(view.now_ms))
+        {
             return Self::Stale;
         }
         match Verdict::of(view.cluster, &view.findings, view.now_ms) {

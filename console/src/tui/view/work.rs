@@ -14,6 +14,13 @@ use ringmaster_shared::{api::health::CopyProgress, id::NodeId, member::Lifecycle
 use super::View;
 use crate::tui::context::{Context, rows::MemberRow};
 
+pub const RING_CHANGE_STEPS: [&str; 4] = [
+    "Agree on the plan",
+    "Copy partitions",
+    "Read from old and new",
+    "Drop the old copies",
+];
+
 /// `Rolling restart, node 3 of 5`, of this console or of another.
 pub fn restart(view: &View) -> Option<String> {
     let own = view

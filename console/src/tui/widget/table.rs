@@ -30,8 +30,6 @@ pub struct Column {
     pub max: usize,
     /// Columns with the highest rank are omitted first.
     pub rank: u8,
-    /// It takes the room that is left. Without such a column, the gaps share it.
-    pub grows: bool,
 }
 
 impl Column {
@@ -42,7 +40,6 @@ impl Column {
             min,
             max: 64,
             rank,
-            grows: false,
         }
     }
 
@@ -51,11 +48,6 @@ impl Column {
             align: Align::Right,
             ..Self::left(title, min, rank)
         }
-    }
-
-    pub const fn growing(mut self) -> Self {
-        self.grows = true;
-        self
     }
 
     pub const fn at_most(mut self, max: usize) -> Self {
@@ -163,17 +155,12 @@ impl Table<'_> {
         if let Some((_, widest)) = kept.iter_mut().max_by_key(|(_, width)| *width) {
             *widest = widest.saturating_sub(excess);
         }
-        let growing = kept.iter_mut().find(|(i, _)| self.columns[*i].grows);
-        let shared = growing.map_or(free, |(_, width)| {
-            *width += free;
-            0
-        });
         let gaps = kept.len().saturating_sub(1).max(1);
         let mut x = MARGINS.0;
         let place = |(n, (column, width)): (usize, (usize, usize))| {
             let slot = Slot {
                 column,
-                x: x + shared * n / gaps,
+                x: x + free * n / gaps,
                 width,
             };
             x += width + GAP;

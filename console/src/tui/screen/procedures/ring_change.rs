@@ -29,6 +29,7 @@ use crate::tui::{
     context::{Cause, Confirm, ConfirmAction, Context, Tone},
     message::{ChangeAnswer, ChangeOutcome, ChangeRequest, DataFailure, Effect},
     scroll::Scroll,
+    view::work::RING_CHANGE_STEPS,
 };
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -352,9 +353,7 @@ fn begin(state: &mut Procedures, ctx: &Context, watch: Watch, ours: bool) {
         detail: String::new(),
         elapsed_ms: 0,
     };
-    let mut steps: Vec<StepView> = ["committed", "copy data", "dual reads", "complete"]
-        .map(step)
-        .into();
+    let mut steps: Vec<StepView> = RING_CHANGE_STEPS.map(step).into();
     steps[COMMITTED].state = StepState::Done;
     steps[COMMITTED].detail = format!("epoch {}, by a majority of the voters", watch.epoch());
     state.change.run = Some(Run {

@@ -24,13 +24,6 @@ use crate::tui::{
 
 pub const HEIGHT: u16 = 12;
 
-const STEPS: [&str; 4] = [
-    "Agree on the plan",
-    "Copy partitions",
-    "Read from old and new",
-    "Drop the old copies",
-];
-
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionInfo) {
     let (theme, copying) = (&view.theme, work::of_ring_change(view));
     let title = format!("{} {}", theme.glyphs.busy, words(&seen(transition)));
@@ -56,7 +49,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, transition: &TransitionIn
         Step::Dual => 2,
     };
     rows.skip(u16::from(area.height >= HEIGHT));
-    for (index, step) in STEPS.into_iter().enumerate() {
+    for (index, step) in work::RING_CHANGE_STEPS.into_iter().enumerate() {
         let (glyph, tone, style) = match index.cmp(&current) {
             std::cmp::Ordering::Less => (theme.glyphs.done, Tone::Good, theme.plain()),
             std::cmp::Ordering::Equal => (theme.glyphs.busy, Tone::Busy, theme.bold()),
