@@ -164,15 +164,7 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let room = usize::from(area.width).saturating_sub(why.width());
     let whole = format!("{glyph} {}", finding.title);
     let style = theme.strong(tone);
-    // the first clause of a title stands by itself
-    let clause = whole
-        .split([';', ':'])
-        .next()
-        .filter(|_| format::width(&whole) > room);
-    let mut line = widget::fit(
-        Span::styled(clause.unwrap_or(&whole).to_owned(), style).into(),
-        room,
-    );
+    let mut line = widget::fit(Span::styled(shortened(&whole, room), style).into(), room);
     line.spans.extend(why.spans);
     widget::draw_right(buf, area, &line, 0);
     let width = cells(line.width()).min(area.width);
@@ -184,4 +176,16 @@ fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     view.ctx
         .targets
         .add(place, Target::Key(Action::Open(ScreenId::Doctor)));
+}
+
+/// The whole title, or its first clause, or else whole words of it.
+fn shortened(title: &str, room: usize) -> String {
+    let before = |mark: &str| title.split(mark).next().unwrap_or(title).to_owned();
+    let clauses = [title.to_owned(), before(";"), before(":"), before(" for ")];
+    let words = title
+        .rmatch_indices(' ')
+        .map(|(at, _)| format!("{} …", &title[..at]));
+    let mut all = clauses.into_iter().chain(words);
+    all.find(|text| format::width(text) <= room)
+        .unwrap_or(title.to_owned())
 }

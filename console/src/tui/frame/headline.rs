@@ -11,7 +11,7 @@ use crate::tui::{
     action::{Action, ScreenId},
     target::Target,
     theme::Tone,
-    view::{Size, View, standing::Level, work},
+    view::{Size, View, standing::Level},
     widget,
 };
 
@@ -26,7 +26,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
         _ => level.word().to_uppercase(),
     };
     let word = format!(" {} {word}{GAP}", level.glyph(theme));
-    let is_restarting = work::restart(view).is_some() && tone != Tone::Warn;
+    let is_restarting = standing.is_restart;
     let screen = if is_restarting {
         ScreenId::Procedures
     } else {

@@ -26,6 +26,8 @@ use crate::tui::{
 pub const HEIGHT: u16 = 5;
 pub const FULL_HEIGHT: u16 = 8;
 
+/// In narrower rows, a text stands below its label.
+const STACKED_BELOW: usize = 32;
 const LABEL_WIDTH: usize = 9;
 /// Narrower rows have the share alone.
 const BAR_MIN: usize = 8;
@@ -42,10 +44,22 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
         ("Hints         ", hints(view)),
     ];
     rows.skip(1);
+    let width = usize::from(inside.text.width);
+    if width < STACKED_BELOW {
+        for (label, line) in lines {
+            if rows.left() >= 2 {
+                rows.lines(
+                    buf,
+                    [Line::styled(label, theme.quiet()), widget::fit(line, width)],
+                );
+            }
+        }
+        return;
+    }
     let hidden = lines.len().saturating_sub(usize::from(rows.left()));
     for (label, mut line) in lines.into_iter().skip(hidden) {
         line.spans.insert(0, Span::styled(label, theme.quiet()));
-        rows.line(buf, &widget::fit(line, usize::from(inside.text.width)));
+        rows.line(buf, &widget::fit(line, width));
     }
 }
 
@@ -130,7 +144,7 @@ fn hints(view: &View) -> Line<'static> {
         .map(|row| (&row.id, view.cluster.hints_for(&row.id)));
     let (targets, counts): (Vec<&NodeId>, Vec<u64>) = each.filter(|(_, count)| *count > 0).unzip();
     let whom = match targets.as_slice() {
-        [] => return Line::from("none wait"),
+        [] => return Line::from("none pending"),
         [_] | [_, _] => format::names(&targets),
         _ => format::plural(targets.len(), "node"),
     };

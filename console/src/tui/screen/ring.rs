@@ -205,7 +205,8 @@ impl Ring {
             );
         }
         let wanted = last_height(view);
-        let has_events = rows.left() >= wanted + EVENTS_MIN;
+        // commands may be long
+        let has_events = view.problems().next().is_none() && rows.left() >= wanted + EVENTS_MIN;
         let place = rows.take(if has_events { wanted } else { rows.left() });
         match (view.problems().next(), transition(view.cluster)) {
             (Some(problem), _) => finding::draw(view, buf, place, problem),

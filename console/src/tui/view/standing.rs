@@ -102,6 +102,8 @@ impl Level {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Standing {
     pub level: Level,
+    /// Whether a running restart is the cause.
+    pub is_restart: bool,
     /// What is the matter, without a full stop, in ever shorter words; empty if all is well.
     causes: Vec<String>,
     /// What that means for the keys, as a sentence, and in fewer words.
@@ -111,11 +113,16 @@ pub struct Standing {
 impl Standing {
     pub(super) fn of(view: &View) -> Self {
         let level = Level::of(view);
+        // a restart explains nodes that are stopped or silent, but no dead one
+        let has_dead = view
+            .ring_members()
+            .any(|row| view.mark(row).tone == Tone::Bad);
+        let restart = work::restart(view).filter(|_| !has_dead && level != Level::NeedsAttention);
+        let is_restart = restart.is_some();
         let causes = match level {
+            _ if is_restart => restart.into_iter().collect(),
             Level::Healthy | Level::FewCopies => Vec::new(),
-            Level::Disconnected => {
-                vec![work::restart(view).unwrap_or("No node answers".to_owned())]
-            }
+            Level::Disconnected => vec!["No node answers".to_owned()],
             Level::Stale => vec!["The node sends no data".to_owned()],
             Level::Unknown => vec![match view.cluster.isolated_viewer(view.now_ms) {
                 Some(viewer) => format!("{} does not see the other nodes", viewer.node.id),
@@ -127,6 +134,7 @@ impl Standing {
         let brief = brief_effect(view, level).unwrap_or(effect.clone());
         Self {
             level,
+            is_restart,
             causes,
             effects: [effect, brief],
         }
@@ -166,12 +174,9 @@ fn causes(view: &View, level: Level) -> Vec<String> {
         Level::Settling => about_cluster().find(|f| f.is_passing()),
         _ => about_cluster().next(),
     };
-    let restart =
-        work::restart(view).filter(|_| level == Level::Settling || level.tone() == Tone::Bad);
     let nodes = unwell(view);
-    match (restart, level) {
-        (Some(restart), _) => vec![restart],
-        (None, Level::Settling) => work::copying(view)
+    match level {
+        Level::Settling => work::copying(view)
             .or(finding.map(|f| f.title.clone()))
             .into_iter()
             .collect(),

@@ -82,7 +82,17 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, circle: Circle) {
         brief,
     } = figure(view);
     let is_doubled = circle.radius >= DOUBLED;
-    let digits = digits::large(&text, is_doubled)
+    let rows = match text.strip_suffix('%') {
+        // a large sign would touch the band
+        Some(number) if circle.radius < WORDY => {
+            let rows = digits::large(number, false)
+                .into_iter()
+                .zip(["  ", "  ", " %"]);
+            rows.map(|(row, sign)| format!(" {row}{sign}")).collect()
+        }
+        _ => digits::large(&text, is_doubled),
+    };
+    let digits = rows
         .into_iter()
         .map(|row| Line::styled(row, theme.ink(tone)));
     let words = if tone == Tone::Good {

@@ -161,7 +161,11 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
         let replicas = key_replicas(ctx, &key);
         let title = format!("Delete {}", format::printable(&key));
         let effects = vec![
-            format!("deletes the key with all its siblings on {replicas}"),
+            // in full, because a title may be cut, and hides blanks at the end
+            format!(
+                "deletes \"{}\" with all its siblings on {replicas}",
+                format::printable(&key)
+            ),
             "cannot be undone".to_owned(),
         ];
         let expected = "delete".to_owned();

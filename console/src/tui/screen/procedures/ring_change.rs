@@ -437,7 +437,7 @@ impl Run {
     fn update_step(&mut self, step: Step, moving: usize, now_ms: u64) {
         let moving = format::plural(moving, "partition");
         let (at, detail) = match step {
-            Step::Filling => (COPY, format!("{moving}; writes go to old and new replicas")),
+            Step::Filling => (COPY, format!("{moving}; writes go to old and new")),
             Step::Dual => (
                 DUAL_READS,
                 format!("{moving}; reads need both the old and new quorum"),

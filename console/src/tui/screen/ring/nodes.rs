@@ -68,7 +68,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
             "partitions now → after".to_owned(),
             "now → after".to_owned(),
         ],
-        (true, false) => ["partitions of each".to_owned(), "partitions".to_owned()],
+        (true, false) => ["keys · partitions".to_owned(), "partitions".to_owned()],
         (false, _) => [serving(view), serving(view).replace(" serve", "")],
     };
     let fits =
@@ -124,10 +124,9 @@ fn draw_bars(
                 Span::styled(format!("{:>digits$} ", member.after), theme.bold()),
             ]
         } else {
-            let all = view.ring.parts.len() * view.ring.copies();
             vec![
                 Span::styled(
-                    format!("{} ", format::right(&format::share(now, all), 4)),
+                    format!("{} ", format::right(&view.ring.share(now), 4)),
                     theme.quiet(),
                 ),
                 Span::styled(format!(" {now:>digits$} "), theme.bold()),

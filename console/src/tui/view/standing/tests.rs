@@ -87,3 +87,21 @@ fn a_frozen_picture_keeps_its_verdict() {
     app.toggle_freeze();
     assert!(headline(&app, 100).starts_with("stale: "));
 }
+
+#[test]
+fn a_restart_explains_stopped_nodes_but_no_dead_one() {
+    let mut app = fixture::healthy();
+    app.progress.clone_from(&fixture::clean_restart().progress);
+    fixture::stop_gossip(&mut app.cluster, &[("node-3", Lifecycle::Standby)]);
+    assert!(
+        headline(&app, 100).contains(": Clean restart: "),
+        "{}",
+        headline(&app, 100)
+    );
+    app.cluster = fixture::one_dead().ctx.cluster;
+    assert!(
+        headline(&app, 100).contains(": node-3 is dead."),
+        "{}",
+        headline(&app, 100)
+    );
+}

@@ -191,7 +191,12 @@ impl Text<'_> {
             self.add(theme.plain(), text);
         }
         if let Value::Object(details) = &failure.details {
-            for (name, value) in details.iter().take(8) {
+            // the message names the missing replicas
+            for (name, value) in details
+                .iter()
+                .filter(|(name, _)| *name != "missing")
+                .take(8)
+            {
                 let text = value
                     .as_str()
                     .map_or_else(|| value.to_string(), str::to_owned);

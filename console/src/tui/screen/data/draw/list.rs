@@ -30,7 +30,7 @@ fn keys(view: &View, browser: &Browser, has_tree: bool) -> Vec<KeyHint<'static>>
         (is_search, (Action::Back, "Esc", "end")),
         (has_parent && !has_tree, (Action::Sideways(-1), "←", "up")),
         (true, (Action::Search, "/", "find")),
-        (writes && !is_search, (Action::PutKey, "p", "new")),
+        (writes && !is_search, (Action::PutKey, "p", "put")),
         (writes, (Action::DeleteKey, "x", "delete")),
         (true, (Action::RetryNow, "r", "reload")),
     ];
@@ -197,7 +197,10 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             Some(failure) if failure.is_denied => {
                 quiet("Searched only keys that the token may list.")
             }
-            Some(failure) => Some((Tone::Warn, format!("▲ {}", failure.why))),
+            Some(failure) => Some((
+                Tone::Warn,
+                format!("▲ Some keys may be missing here: {}", failure.why),
+            )),
             None if search.is_cut() => quiet(&format!(
                 "Stopped after {scanned} names. Type more, or open a folder first."
             )),
@@ -214,7 +217,10 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             "{}. Press / and type a prefix that it may read.",
             failure.why
         )),
-        Some(failure) => Some((Tone::Warn, format!("▲ {}", failure.why))),
+        Some(failure) => Some((
+            Tone::Warn,
+            format!("▲ Some keys may be missing here: {}", failure.why),
+        )),
         None if listing.is_cut() && is_near_end => {
             quiet("The list ends early; / finds the other keys.")
         }
