@@ -2,7 +2,10 @@
 
 use ratatui::{Terminal, backend::TestBackend, buffer::Buffer, layout::Rect, style::Color};
 use ringmaster_ops::doctor::{diagnose, verdict::Verdict};
-use ringmaster_shared::{api::health::Problem, event::Severity};
+use ringmaster_shared::{
+    api::health::{CopyProgress, Problem},
+    event::Severity,
+};
 
 use crate::{
     config::{ColorTier, Display},
@@ -311,6 +314,25 @@ fn overview_and_ring_of_other_shapes() {
         snap(&format!("{name}_overview"), &app);
         snap(&format!("{name}_ring"), &on(&app, ScreenId::Ring));
     }
+}
+
+#[test]
+fn the_arc_of_a_joining_node_is_solid_as_far_as_it_has_copied() {
+    let mut changes = fixture::changes::all().into_iter();
+    let (_, joining) = changes
+        .find(|(name, _)| *name == "joining")
+        .expect("a fixture");
+    let mut app = on(&joining, ScreenId::Ring);
+    let node = app.cluster.nodes.get_mut(&fixture::id("node-4"));
+    let status = node
+        .and_then(|node| node.status.as_mut())
+        .expect("it answers");
+    status.value.replication.copying = Some(CopyProgress {
+        partitions: 128,
+        copied: 79,
+        since: fixture::before(31),
+    });
+    snap("joining_ring_copying", &app);
 }
 
 #[test]

@@ -99,7 +99,9 @@ impl<'a> Arcs<'a> {
             .topology
             .as_ref()
             .and_then(|t| t.transition.as_ref());
-        let is_new = row.moves == Some(RingRole::In);
+        // the ring may be complete a moment before the node reports it
+        let is_new = row.moves == Some(RingRole::In)
+            || row.copying().is_some() && row.lifecycle == Some(Lifecycle::Joining);
         match (row.status, row.lifecycle) {
             (None, _) => Look::Hollow(Tone::Quiet),
             (Some(MemberStatus::Dead), _) => Look::Hollow(Tone::Bad),
