@@ -162,11 +162,6 @@ impl History {
     pub fn push(&mut self, sample: Option<Load>) {
         trouble::push(&mut self.samples, sample);
     }
-
-    /// The samples through `read`, oldest first.
-    pub fn series(&self, read: impl Fn(&Load) -> u64) -> Vec<Option<u64>> {
-        self.samples.iter().map(|s| s.as_ref().map(&read)).collect()
-    }
 }
 
 /// Data received from a node.
@@ -295,7 +290,7 @@ impl Cluster {
     }
 
     /// The time of the member list, so that stale data keeps the picture that it had.
-    fn picture_ms(&self) -> u64 {
+    pub fn picture_ms(&self) -> u64 {
         self.members.as_ref().map_or(0, |m| m.received_ms)
     }
 

@@ -97,6 +97,25 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// Before its first step.
+    pub fn new(title: &'static str, nodes: Vec<NodeId>, started_utc: Timestamp) -> Self {
+        Self {
+            title,
+            procedure: None,
+            nodes,
+            started_utc,
+            ended_utc: None,
+            steps: Vec::new(),
+            lanes: None,
+            waiting_for: None,
+            writes_refused_ms: 0,
+            writes_refused_utc: None,
+            outcome: None,
+            log: Vec::new(),
+            log_dropped: 0,
+        }
+    }
+
     pub fn is_running(&self) -> bool {
         self.outcome.is_none()
     }

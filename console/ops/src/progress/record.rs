@@ -23,21 +23,7 @@ pub struct Record {
 
 impl Record {
     pub fn new(title: &'static str, to: mpsc::Sender<Progress>) -> Self {
-        let progress = Progress {
-            title,
-            procedure: None,
-            nodes: Vec::new(),
-            started_utc: Timestamp::now(),
-            ended_utc: None,
-            steps: Vec::new(),
-            lanes: None,
-            waiting_for: None,
-            writes_refused_ms: 0,
-            writes_refused_utc: None,
-            outcome: None,
-            log: Vec::new(),
-            log_dropped: 0,
-        };
+        let progress = Progress::new(title, Vec::new(), Timestamp::now());
         Self {
             progress,
             to,

@@ -32,7 +32,7 @@ pub(super) fn ask(
     } else {
         String::new()
     };
-    let title = format!("{} {names}", capital(order.verb()));
+    let title = format!("{} {names}", format::capitalised(order.verb()));
     let action = ConfirmAction::Order {
         order,
         targets: targets?,
@@ -63,12 +63,6 @@ pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec
 fn words(nodes: &[NodeId]) -> String {
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
     names.join(" ")
-}
-
-fn capital(word: &str) -> String {
-    let mut letters = word.chars();
-    let first = letters.next().map(|c| c.to_ascii_uppercase());
-    first.into_iter().chain(letters).collect()
 }
 
 fn held(ctx: &Context) -> Vec<NodeId> {

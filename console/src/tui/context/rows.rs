@@ -257,8 +257,7 @@ fn row(cluster: &Cluster, id: NodeId) -> MemberRow {
         .or(own.map(|s| &s.node.zone));
     let viewer = members.map(|m| &m.current_node);
     let viewer_lacks_udp = viewer.is_some_and(|v| cluster.own_udp_blocked_since(v).is_some());
-    // as of the member list, so that stale data keeps the picture that it had
-    let figures = cluster.figures(&id, cluster.members.as_ref().map_or(0, |m| m.received_ms));
+    let figures = cluster.figures(&id, cluster.picture_ms());
     let running = figures
         .started
         .zip(figures.as_of)

@@ -1,7 +1,7 @@
 //! Asks the terminal for the colour of its background (OSC 11), without waiting.
 //!
 //! The answer arrives among the operator's keys, as if it were typed. A blocking query would delay the start, lose the
-//! keys that are typed meanwhile, and take a late answer for keys.
+//! keys that are typed while it waits, and take a late answer for keys.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 

@@ -11,7 +11,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    quorum::{LostQuorums, PartitionHealth},
+    quorum::{LostQuorums, PartitionHealth, quorum_size},
     topology::Table,
 };
 
@@ -213,7 +213,7 @@ impl RingView {
     }
 
     pub fn quorum(&self) -> usize {
-        self.copies() / 2 + 1
+        quorum_size(self.copies(), self.members.len())
     }
 
     pub fn index_of(&self, id: &NodeId) -> Option<usize> {

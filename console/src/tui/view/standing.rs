@@ -294,11 +294,7 @@ fn effect(view: &View, level: Level) -> String {
             };
             let what = ring.may_fail();
             let comma = if what.contains(',') { "," } else { "" };
-            format!(
-                "{copies} {}{}{comma} may fail.",
-                what[..1].to_uppercase(),
-                &what[1..]
-            )
+            format!("{copies} {}{comma} may fail.", format::capitalised(&what))
         }
         _ => complete,
     }

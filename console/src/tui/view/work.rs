@@ -31,7 +31,7 @@ pub fn restart(view: &View) -> Option<String> {
     let Some(own) = own else {
         let other = view.ctx.remote_restart()?.procedure;
         let (kind, operator) = (other.kind.to_string(), format::printable(&other.operator));
-        let title = format!("{}{} by {operator}", kind[..1].to_uppercase(), &kind[1..]);
+        let title = format!("{} by {operator}", format::capitalised(&kind));
         return Some(at_step(&title, &other.title, &other.nodes));
     };
     let current = own.steps.iter().find(|step| step.state != StepState::Done);

@@ -100,7 +100,7 @@ pub fn draw(
         return;
     }
     rows.skip(1);
-    let (copies, needed) = (part.copies(), part.replicas.len() / 2 + 1);
+    let (copies, needed) = (part.copies(), ring.quorum());
     let count = if is_wide {
         let live = format::plural_of(part.live, "copy answers", "copies answer");
         format!("{live}, {} needed", format::plural_of(needed, "is", "are"))

@@ -9,7 +9,7 @@ use ringmaster_ops::{change, format, progress::StepState};
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
 use super::{
-    CANCEL, CLOSE, Page, now, restart, step,
+    CANCEL, CLOSE, Page, restart, step,
     text::{self, Lines},
 };
 use crate::tui::{
@@ -63,7 +63,7 @@ fn draw_steps(page: Page, buf: &mut Buffer, run: &Run) -> Rect {
     let mut rows = Rows::new(page.padded(inside));
     let copying = work::of_ring_change(view).filter(|_| run.is_running());
     let current = run.steps.iter().find(|s| s.state != StepState::Done);
-    let work = current.map_or("Copy".to_owned(), |step| now::capitalized(&step.title));
+    let work = current.map_or("Copy".to_owned(), |step| format::capitalised(&step.title));
     let phases = text::phases_of(page, &work, run.outcome.as_ref());
     let times = restart::times(
         page,

@@ -24,12 +24,6 @@ const STALLED: Duration = Duration::from_secs(4);
 /// Rows before the last sentence, so that the panel keeps its height from stage to stage.
 const ROWS: usize = 3;
 
-pub fn capitalized(text: &str) -> String {
-    let mut chars = text.chars();
-    let first = chars.next().into_iter().flat_map(char::to_uppercase);
-    first.chain(chars).collect()
-}
-
 /// The title of the current stage, and its explanation.
 fn words(lanes: &Lanes) -> Option<(String, &'static str)> {
     let (row, stage) = lanes.current()?;
@@ -108,7 +102,7 @@ fn next(lanes: &Lanes) -> Option<String> {
 pub fn panel(view: &View, lanes: Option<&Lanes>, step: &str) -> Panel<'static> {
     let title = lanes
         .and_then(words)
-        .map_or_else(|| capitalized(step), |(title, _)| title);
+        .map_or_else(|| format::capitalised(step), |(title, _)| title);
     Panel::new(format!("{} {title}", view.theme.glyphs.busy)).tone(Tone::Busy)
 }
 

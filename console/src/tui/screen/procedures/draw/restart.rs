@@ -105,7 +105,7 @@ fn work(lanes: Option<&Lanes>, step: &str) -> String {
     let rolling = lanes.filter(|lanes| lanes.kind == ProcedureKind::RollingRestart);
     match rolling.and_then(|lanes| Some((lanes.current()?.0, lanes.rows.len()))) {
         Some((row, rows)) => format!("Node {} of {rows}", row + 1),
-        None => now::capitalized(step),
+        None => format::capitalised(step),
     }
 }
 
