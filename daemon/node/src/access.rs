@@ -179,6 +179,7 @@ impl Access {
                 Some(login) if !tls.is_enforced() => login.refusals.list(),
                 _ => Vec::new(),
             },
+            ..AccessStatus::default()
         };
         snapshot
     }

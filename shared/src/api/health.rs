@@ -42,10 +42,16 @@ pub struct AccessStatus {
     /// Whether connections without TLS and requests without a sufficient token are refused, but for
     /// `/healthz` and `/readyz`.
     pub enforced: bool,
-    /// When the certificate of this node expires. Absent without TLS.
+    /// When the first certificate of `chain` expires. Absent without TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub certificate_expires: Option<Timestamp>,
+    /// The certificate of this node, then each CA above it. Empty without TLS, and from earlier releases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub chain: Vec<ChainCertificate>,
+    /// Tokens that expire within a week, and expired ones that a client sent in the last hour; the first 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expiring_tokens: Vec<ExpiringToken>,
     /// Nodes that this node reaches only without TLS, by address, with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub plain_nodes: BTreeMap<String, String>,
@@ -56,6 +62,31 @@ pub struct AccessStatus {
     /// The name of the token of this request. Absent without a valid one, in `/ws`, and from 0.2.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+}
+
+/// A certificate on which the TLS of a node depends.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChainCertificate {
+    /// E.g. `O=Example, CN=Issuing CA`.
+    pub subject: String,
+    /// False for the certificate of the node.
+    pub ca: bool,
+    /// `tls.crt` or `ca.crt`.
+    pub file: String,
+    #[schema(value_type = String, format = DateTime)]
+    pub expires: Timestamp,
+    /// When the node begins to report `CERTIFICATE_EXPIRES` for it.
+    #[schema(value_type = String, format = DateTime)]
+    pub warning_from: Timestamp,
+}
+
+/// A token that the operator should replace or remove.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ExpiringToken {
+    pub name: String,
+    /// The first moment at which it is not valid.
+    #[schema(value_type = String, format = DateTime)]
+    pub expires: Timestamp,
 }
 
 /// Requests that the token of their client does not allow.
@@ -422,6 +453,7 @@ pub enum ProblemCode {
     /// The node does not use a new certificate or token file.
     FileNotLoaded,
     CertificateExpires,
+    TokenExpires,
 }
 
 impl ProblemCode {

@@ -30,7 +30,7 @@ pub struct CertArgs {
     #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = value_parser!(u32).range(1..))]
     pub days: u32,
     /// A node, and the DNS names and IP addresses at which clients reach it, separated by commas.
-    /// Without =HOST the name is also the host
+    /// A name may be a wildcard, as for the pods of a stateful set. Without =HOST the name is also the host
     #[arg(required = true, value_name = "NAME=HOST", value_parser = node_hosts)]
     pub nodes: Vec<NodeHosts>,
     #[command(flatten)]
@@ -75,7 +75,15 @@ fn host(text: &str) -> Result<Host, String> {
         ));
     }
     let name = text.strip_suffix('.').unwrap_or(text).to_ascii_lowercase();
-    match DnsName::try_from(name.as_str()) {
+    // clients accept no other wildcard
+    let domain = name.strip_prefix("*.").filter(|rest| rest.contains('.'));
+    let domain = domain.unwrap_or(&name);
+    if domain.contains('*') {
+        return Err(format!(
+            "{text}: a wildcard is the whole first label, before at least two more: *.example.net"
+        ));
+    }
+    match DnsName::try_from(domain) {
         Ok(_) => Ok(Host::Name(name)),
         Err(_) => Err(format!("{text:?} is neither a DNS name nor an IP address")),
     }
@@ -98,6 +106,7 @@ mod tests {
             ("a=10.0.0.3,DB3.example.net.", "a 10.0.0.3 db3.example.net"),
             ("a=fd00::1, [fd00::2],", "a fd00::1 fd00::2"),
             ("a_b=node_1", "a_b node_1"),
+            ("a=*.Nodes.default.svc.", "a *.nodes.default.svc"),
         ] {
             assert_eq!(hosts(text), want, "{text}");
         }
@@ -119,7 +128,11 @@ mod tests {
             ("a=[::1]:8081", "leave out the port"),
             ("a=https://db", "neither a DNS name"),
             ("a=10.0.0.300", "neither a DNS name"),
-            ("a=*.example.net", "neither a DNS name"),
+            ("a=*", "whole first label"),
+            ("a=*.net", "whole first label"),
+            ("a=db*.example.net", "whole first label"),
+            ("a=*.*.example.net", "whole first label"),
+            ("a=*.10.0.0", "neither a DNS name"),
             ("a=[10.0.0.1]", "neither a DNS name"),
             ("a=b c", "neither a DNS name"),
             ("a-=", "at least one host"),
