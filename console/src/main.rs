@@ -55,6 +55,8 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
         Some(args::Verb::Demo(demo)) => Box::pin(demo::run(&cli.common, demo)).await,
         Some(args::Verb::Open(args)) => tui::viewer::open(&args.file, &cli.common).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,
+        Some(args::Verb::Init(args)) => end(verbs::init::run(&args), false),
+        Some(args::Verb::Install(args)) => end(verbs::install::run(&args), false),
         Some(args::Verb::Cert(verb)) => end(verbs::cert::run(&verb), false),
         Some(args::Verb::Token(verb)) => end(verbs::token::run(&verb), false),
         Some(args::Verb::Completions { shell }) => verbs::manual::completions(shell),

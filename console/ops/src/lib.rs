@@ -29,6 +29,7 @@ pub mod quorum;
 pub mod reach;
 pub mod repair;
 pub mod reports;
+pub mod setup;
 pub mod snapshot;
 pub mod staged;
 pub mod timeline;

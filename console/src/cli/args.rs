@@ -11,6 +11,7 @@ mod operate;
 #[cfg(test)]
 mod reference;
 mod ring;
+mod setup;
 mod token;
 mod values;
 
@@ -28,10 +29,12 @@ pub use bundle::{BundleArgs, OpenArgs};
 pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
 pub use common::Common;
+use common::Purpose;
 pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
-pub use token::{TokenArgs, TokenVerb};
+pub use setup::{InitArgs, InstallArgs};
+pub use token::TokenVerb;
 pub use values::OutputArgs;
 
 /// Operator's console of a ringd cluster.
@@ -85,8 +88,14 @@ impl Cli {
             (true, false) => cli.common.cluster = None,
             (false, _) => {}
         }
-        let is_dashboard = cli.verb.is_none();
-        let used = cli.common.use_cluster(is_dashboard, is_flag);
+        let purpose = match &cli.verb {
+            None => Purpose::Dashboard,
+            Some(Verb::Batch(_)) => Purpose::Verb,
+            Some(_) => Purpose::Local,
+        };
+        let used = cli
+            .common
+            .use_cluster(purpose, |id| matches.value_source(id));
         used.map_err(refused)?;
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
             let named = cli.common.take_named(&mut args.losing).map_err(refused)?;
@@ -203,6 +212,8 @@ fn with_harmless_tips(mut error: clap::Error) -> clap::Error {
 pub enum Verb {
     #[command(flatten)]
     Batch(BatchVerb),
+    Init(InitArgs),
+    Install(InstallArgs),
     /// Create the certificates with which nodes use TLS
     #[command(subcommand)]
     Cert(CertVerb),
@@ -214,7 +225,9 @@ pub enum Verb {
     /// Show the file of `ringmaster bundle` in the dashboard, without a connection
     Open(OpenArgs),
     /// Print the completions for a shell
-    Completions { shell: Shell },
+    Completions {
+        shell: Shell,
+    },
     /// Print the manual page, or write those of all verbs into a directory
     Man {
         #[arg(value_name = "DIR")]

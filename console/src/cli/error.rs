@@ -3,7 +3,7 @@
 use std::{fmt::Display, io, process::ExitCode};
 
 use ringmaster_client::{Error as ClientError, Outcome};
-use ringmaster_ops::procedure::Refusal;
+use ringmaster_ops::{procedure::Refusal, setup};
 
 use crate::{
     exit::{self, Exit},
@@ -33,6 +33,15 @@ impl CliError {
     /// A precondition does not hold; nothing was done.
     pub fn refused(why: impl Display) -> Self {
         Self::Stopped(exit::REFUSED, format!("refused: {why}"))
+    }
+
+    /// The error of a command that writes the files of nodes.
+    pub fn of_setup(error: anyhow::Error) -> Self {
+        if error.is::<setup::Refused>() {
+            Self::refused(error)
+        } else {
+            Self::Other(error)
+        }
     }
 
     pub fn failed(why: impl Display) -> Self {

@@ -16,6 +16,8 @@ mod events;
 mod export;
 mod get;
 mod import;
+pub mod init;
+pub mod install;
 mod keyring;
 mod list;
 mod lock;
@@ -49,13 +51,17 @@ use crate::{
         one_cluster,
     },
     exit::Exit,
+    output::report,
     signals,
 };
 
 pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
+    if let Some(why) = &common.config_error {
+        report!("{why}; going on without the config file");
+    }
     let access = match verb {
-        // asks no node
-        BatchVerb::Keyring(KeyringVerb::Generate) => &Access::default(),
+        // these ask no node, and must work where the token cannot be read
+        BatchVerb::Keyring(KeyringVerb::Generate) | BatchVerb::Verify(_) => &Access::default(),
         _ => &common.access,
     };
     let client = match connect::client(&common.endpoints, access) {

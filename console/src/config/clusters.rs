@@ -1,4 +1,4 @@
-//! The clusters that the operator has named in the console's config file.
+//! The clusters that the operator has named in the console's config files.
 
 use std::{
     collections::BTreeMap,
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use ringmaster_client::admin::Access;
 use serde::{Deserialize, Deserializer, de::Error};
 
@@ -15,12 +15,22 @@ use crate::source;
 
 /// Largest accepted file, bytes.
 const BYTES_MAX: u64 = 1 << 20;
+/// For all users of the machine; `ringmaster install` writes it.
+const SYSTEM_PATH: &str = "/etc/ringmaster/config.toml";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    default: Option<String>,
     #[serde(default)]
     clusters: BTreeMap<String, Written>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Config {
+    pub clusters: Clusters,
+    /// The cluster for a command that names neither a cluster nor endpoints.
+    pub default: Option<String>,
 }
 
 /// By name.
@@ -101,8 +111,8 @@ fn endpoints<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error
     parsed.collect()
 }
 
-/// The usual place of the config file.
-fn usual_path() -> Option<PathBuf> {
+/// The config file of the user.
+fn user_path() -> Option<PathBuf> {
     let set = |name: &str| env::var_os(name).filter(|value| !value.is_empty());
     let home = || set("HOME").map(|home| Path::new(&home).join(".config"));
     // the specification ignores a relative path
@@ -111,31 +121,51 @@ fn usual_path() -> Option<PathBuf> {
     Some(base.join("ringmaster/config.toml"))
 }
 
-/// The clusters in `file`, or in the usual place if there is a file.
-pub fn load(file: Option<&Path>) -> anyhow::Result<Clusters> {
-    let given = file.filter(|path| !path.as_os_str().is_empty());
-    let usual = || usual_path().filter(|path| path.exists());
-    let Some(path) = given.map(Path::to_owned).or_else(usual) else {
-        return Ok(Clusters::new());
-    };
-    let name = path
-        .to_str()
-        .context("the path of the config file is not UTF-8")?;
-    let text = source::text(name, BYTES_MAX)?;
-    let dir = path.parent().unwrap_or(Path::new(""));
-    parse(&text, dir).with_context(|| format!("config file {name}"))
+/// Reads `file`; without it, those of the machine and of the user that exist.
+pub fn load(file: Option<&Path>) -> anyhow::Result<Config> {
+    if let Some(file) = file.filter(|path| !path.as_os_str().is_empty()) {
+        return read(&[file.to_owned()]);
+    }
+    let usual = [Some(SYSTEM_PATH.into()), user_path()]
+        .into_iter()
+        .flatten();
+    read(&usual.filter(|path| path.exists()).collect::<Vec<_>>())
 }
 
-fn parse(text: &str, dir: &Path) -> anyhow::Result<Clusters> {
-    let file: File = toml::from_str(text)?;
-    for name in file.clusters.keys() {
-        let is_word = !name.is_empty() && !name.contains(char::is_whitespace);
-        ensure!(is_word, "the name of a cluster is one word, not {name:?}");
+/// A later file counts more.
+fn read(paths: &[PathBuf]) -> anyhow::Result<Config> {
+    let mut config = Config::default();
+    for path in paths {
+        let name = path
+            .to_str()
+            .context("the path of the config file is not UTF-8")?;
+        let text = source::text(name, BYTES_MAX)?;
+        let dir = path.parent().unwrap_or(Path::new(""));
+        config
+            .add(&text, dir)
+            .with_context(|| format!("config file {name}"))?;
     }
-    let clusters = file.clusters.into_iter();
-    Ok(clusters
-        .map(|(name, cluster)| (name, cluster.read(dir)))
-        .collect())
+    Ok(config)
+}
+
+impl Config {
+    fn add(&mut self, text: &str, dir: &Path) -> anyhow::Result<()> {
+        let file: File = toml::from_str(text)?;
+        for (name, cluster) in file.clusters {
+            let is_word = !name.is_empty() && !name.contains(char::is_whitespace);
+            ensure!(is_word, "the name of a cluster is one word, not {name:?}");
+            self.clusters.insert(name, cluster.read(dir));
+        }
+        match file.default {
+            Some(name) if name.is_empty() => self.default = None,
+            Some(name) => {
+                find(&self.clusters, &name).map_err(|why| anyhow!("default: {why}"))?;
+                self.default = Some(name);
+            }
+            None => {}
+        }
+        Ok(())
+    }
 }
 
 /// The cluster with this name, or an error that lists the known ones.
@@ -152,6 +182,30 @@ pub fn find<'a>(clusters: &'a Clusters, name: &str) -> Result<&'a NamedCluster, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn parse(text: &str, dir: &Path) -> anyhow::Result<Clusters> {
+        let mut config = Config::default();
+        config.add(text, dir).map(|()| config.clusters)
+    }
+
+    #[test]
+    fn the_file_of_the_user_counts_more_than_that_of_the_machine() {
+        let machine =
+            "default = 'a'\n[clusters.a]\nendpoints = ['a:1']\n[clusters.b]\nendpoints = ['b:1']";
+        for (user, default, endpoint) in [
+            ("", Some("a"), "a:1"),
+            ("default = 'b'", Some("b"), "a:1"),
+            ("default = ''", None, "a:1"),
+            ("[clusters.a]\nendpoints = ['a:2']", Some("a"), "a:2"),
+        ] {
+            let mut config = Config::default();
+            for text in [machine, user] {
+                config.add(text, Path::new("")).expect("valid");
+            }
+            assert_eq!(config.default.as_deref(), default, "{user}");
+            assert_eq!(config.clusters["a"].endpoints, [endpoint], "{user}");
+        }
+    }
 
     #[test]
     fn clusters_are_read_or_the_mistake_is_named() {
@@ -184,6 +238,7 @@ mod tests {
         );
         for (text, why) in [
             ("[clusters.a]\n", "endpoints"),
+            ("default = 'a'", "default: no cluster"),
             ("[clusters.a]\nendpoints = []", "at least one endpoint"),
             ("[clusters.a]\nendpoints = ['a']", "host:port"),
             (

@@ -11,7 +11,7 @@ use flate2::{Compression, bufread::MultiGzDecoder, write::GzEncoder};
 use serde::Deserialize;
 
 use super::{Bundle, FORMAT};
-use crate::staged::staged;
+use crate::staged::{parent, staged};
 
 /// Longest text, bytes. Bounds the memory of a console that opens a file from elsewhere.
 const TEXT_MAX: usize = 256 << 20;
@@ -44,8 +44,7 @@ impl Bundle {
     /// The file is complete or absent, and replaces none. Returns its size.
     pub fn save(&self, path: &Path) -> anyhow::Result<usize> {
         let content = self.encode()?;
-        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
-        let dir = dir.unwrap_or(Path::new("."));
+        let dir = parent(path);
         let file = staged(dir, &content, MODE)?;
         let named = file.persist_noclobber(path).map_err(|failed| failed.error);
         named.with_context(|| format!("cannot write {}", path.display()))?;

@@ -37,7 +37,7 @@ pub struct CertArgs {
     pub output: OutputArgs,
 }
 
-fn node_hosts(text: &str) -> Result<NodeHosts, String> {
+pub(super) fn node_hosts(text: &str) -> Result<NodeHosts, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, text));
     let node = node_id(name)?;
     // some file systems ignore the case

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use clap::{
     Args,
     builder::{FalseyValueParser, OsStringValueParser, TypedValueParser},
+    parser::ValueSource,
 };
 use ringmaster_client::admin::Access;
 use ringmaster_ops::link::ENDPOINTS_DEFAULT;
 
 use crate::config::background::ThemeChoice;
 use crate::config::{
-    clusters::{self, Clusters},
+    clusters::{self, Clusters, NamedCluster},
     color::ColorChoice,
     endpoint::{endpoint_or_nothing, take_https},
 };
@@ -32,7 +33,7 @@ pub struct Common {
         hide_default_value = true,
         long_help = "A node to connect to, host:port; repeat it or separate several by commas. \
             With https:// before it, the console uses TLS with all nodes. \
-            Without it: localhost:8081, localhost:8082 and localhost:8083"
+            Without it: the default cluster of the config file, or else localhost:8081, localhost:8082 and localhost:8083"
     )]
     pub endpoints: Vec<String>,
     /// Use TLS, and trust only nodes with a certificate of the CA in this file
@@ -48,7 +49,7 @@ pub struct Common {
     /// A cluster of the config file, by its name, instead of --endpoint
     #[arg(long, global = true, value_name = "NAME", env = "RINGMASTER_CLUSTER")]
     pub cluster: Option<String>,
-    /// File with named clusters [default: ~/.config/ringmaster/config.toml]
+    /// File with named clusters [default: /etc/ringmaster/config.toml and ~/.config/ringmaster/config.toml]
     #[arg(long, global = true, value_name = "FILE", env = "RINGMASTER_CONFIG")]
     pub config: Option<PathBuf>,
     /// The config file protects the named cluster.
@@ -56,7 +57,7 @@ pub struct Common {
     is_cluster_read_only: bool,
     #[arg(skip)]
     pub clusters: Clusters,
-    /// Why the config file was not read, if the dashboard can do without it.
+    /// Why the config file was not read, if the command can do without it.
     #[arg(skip)]
     pub config_error: Option<String>,
     /// Refuse everything that would change the cluster or its data. In the environment, an empty
@@ -78,13 +79,22 @@ pub struct Common {
     pub no_mouse: bool,
 }
 
+/// What a command needs a cluster for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Dashboard,
+    Verb,
+    /// It works on files, or starts its own cluster.
+    Local,
+}
+
 impl Common {
-    /// Reads the config file, and takes the endpoints of the named cluster. Its CA and token give way to flags, but not
-    /// to the environment, which may be meant for another cluster.
+    /// Reads the config file, and takes the endpoints of the named or the default cluster. `source` says how an option
+    /// was given.
     pub(super) fn use_cluster(
         &mut self,
-        is_dashboard: bool,
-        is_flag: impl Fn(&str) -> bool,
+        purpose: Purpose,
+        source: impl Fn(&str) -> Option<ValueSource>,
     ) -> Result<(), String> {
         self.cluster.take_if(|name| name.is_empty());
         self.access = Access {
@@ -92,29 +102,63 @@ impl Common {
             https: take_https(&mut self.endpoints),
             token_file: given(self.token_file.as_ref()),
         };
-        if self.cluster.is_none() && !is_dashboard {
+        if self.cluster.is_none() && purpose == Purpose::Local {
             return Ok(());
         }
-        let known = clusters::load(self.config.as_deref()).map_err(|e| format!("{e:#}"));
-        match (known, &self.cluster) {
-            (Ok(known), _) => self.clusters = known,
-            (Err(why), Some(_)) => return Err(why),
-            (Err(why), None) => self.config_error = Some(why),
+        let is_flag = |id: &str| source(id) == Some(ValueSource::CommandLine);
+        let is_given = |id: &str| is_flag(id) || source(id) == Some(ValueSource::EnvVariable);
+        let config = match clusters::load(self.config.as_deref()) {
+            Ok(config) => config,
+            Err(error) if self.cluster.is_some() => return Err(format!("{error:#}")),
+            Err(error) => {
+                let matters = purpose == Purpose::Dashboard || !is_given("endpoints");
+                self.config_error = matters.then(|| format!("{error:#}"));
+                return Ok(());
+            }
+        };
+        self.clusters = config.clusters;
+        // the environment may be meant for another cluster than the named one
+        if let Some(name) = self.cluster.clone() {
+            return self.choose(&name, is_flag);
         }
-        if let Some(name) = &self.cluster {
-            let mut cluster = clusters::find(&self.clusters, name)?.clone();
-            if is_flag("ca_file") {
-                cluster.access.ca_file = given(self.ca_file.as_ref());
-            }
-            if is_flag("token_file") {
-                cluster.access.token_file = given(self.token_file.as_ref());
-            }
-            self.access = cluster.access.clone();
-            self.endpoints.clone_from(&cluster.endpoints);
-            self.is_cluster_read_only = cluster.read_only;
-            self.clusters.insert(name.clone(), cluster);
+        let Some(name) = config.default else {
+            return Ok(());
+        };
+        if !is_given("endpoints") {
+            return self.choose(&name, is_given);
+        }
+        // some nodes of the default cluster, as in `ringmaster -e 10.0.0.2:8081 status`
+        let cluster = clusters::find(&self.clusters, &name)?;
+        let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
+        if endpoints.all(|e| cluster.endpoints.contains(e)) {
+            let https = self.access.https;
+            self.access = self.access_to(cluster, is_given);
+            self.access.https |= https;
         }
         Ok(())
+    }
+
+    fn choose(&mut self, name: &str, overrides: impl Fn(&str) -> bool) -> Result<(), String> {
+        let mut cluster = clusters::find(&self.clusters, name)?.clone();
+        cluster.access = self.access_to(&cluster, overrides);
+        self.access = cluster.access.clone();
+        self.endpoints.clone_from(&cluster.endpoints);
+        self.is_cluster_read_only = cluster.read_only;
+        self.clusters.insert(name.to_owned(), cluster);
+        self.cluster = Some(name.to_owned());
+        Ok(())
+    }
+
+    /// The CA and the token of a cluster, but for the options that override them.
+    fn access_to(&self, cluster: &NamedCluster, overrides: impl Fn(&str) -> bool) -> Access {
+        let mut access = cluster.access.clone();
+        if overrides("ca_file") {
+            access.ca_file = given(self.ca_file.as_ref());
+        }
+        if overrides("token_file") {
+            access.token_file = given(self.token_file.as_ref());
+        }
+        access
     }
 
     /// Replaces the name of a configured cluster by its endpoints, and returns how it is reached. Without a
@@ -132,8 +176,8 @@ impl Common {
                 "give either the name {name:?} or the nodes of the cluster, not both"
             ));
         }
-        let clusters = clusters::load(self.config.as_deref()).map_err(|e| format!("{e:#}"))?;
-        let found = clusters::find(&clusters, name)?;
+        let config = clusters::load(self.config.as_deref()).map_err(|e| format!("{e:#}"))?;
+        let found = clusters::find(&config.clusters, name)?;
         self.is_cluster_read_only |= found.read_only;
         cluster.clone_from(&found.endpoints);
         Ok(Some(found.access.clone()))
@@ -163,7 +207,7 @@ mod tests {
     use super::*;
     use crate::{cli::args::Cli, config::Settings};
 
-    /// The environment is given as a flag that `is_flag` denies.
+    /// The environment is given as a flag whose source is the environment.
     #[test]
     fn flags_count_more_than_the_cluster_and_that_more_than_the_environment() {
         let config = tempfile::NamedTempFile::new().expect("a file");
@@ -175,8 +219,14 @@ mod tests {
             let words = ["ringmaster", "--config", config];
             let words = words.into_iter().chain(line.split_whitespace());
             let mut common = Cli::try_parse_from(words).expect(line).common;
+            let source = if is_flag {
+                ValueSource::CommandLine
+            } else {
+                ValueSource::EnvVariable
+            };
+            let source = |id: &str| line.contains(&id.replace('_', "-")).then_some(source);
             common
-                .use_cluster(true, |id| is_flag && line.contains(&id.replace('_', "-")))
+                .use_cluster(Purpose::Dashboard, source)
                 .expect("known");
             let shown = Settings::new(&common, vec![]).access;
             assert_eq!(shown, common.access);
@@ -206,6 +256,42 @@ mod tests {
             ("--cluster b --token-file /y", false, (None, false, None)),
         ] {
             assert_eq!(access(line, is_flag), want, "{line} {is_flag}");
+        }
+    }
+
+    #[test]
+    fn the_default_cluster_gives_way_to_all_that_is_given_and_keeps_its_token_from_other_nodes() {
+        let config = tempfile::NamedTempFile::new().expect("a file");
+        let text = "default = 'a'\n[clusters.a]\nendpoints = ['a:1', 'a:2']\nca_file = '/a'\ntoken_file = '/t'\n\
+                    [clusters.b]\nendpoints = ['b:1']\n";
+        std::fs::write(config.path(), text).expect("written");
+        let config = config.path().to_str().expect("UTF-8");
+        for (line, purpose, want) in [
+            ("", Purpose::Verb, "a:1,a:2 /t"),
+            ("", Purpose::Dashboard, "a:1,a:2 /t"),
+            (
+                "",
+                Purpose::Local,
+                "localhost:8081,localhost:8082,localhost:8083 ",
+            ),
+            ("--token-file /y", Purpose::Verb, "a:1,a:2 /y"),
+            ("--cluster b", Purpose::Verb, "b:1 "),
+            ("--endpoint a:2", Purpose::Verb, "a:2 /t"),
+            ("--endpoint a:2,b:1", Purpose::Verb, "a:2,b:1 "),
+        ] {
+            let words = ["ringmaster", "--config", config].into_iter();
+            let mut common = Cli::try_parse_from(words.chain(line.split_whitespace()))
+                .expect(line)
+                .common;
+            let flag = |id: &str| id.trim_end_matches('s').replace('_', "-");
+            let source = |id: &str| line.contains(&flag(id)).then_some(ValueSource::EnvVariable);
+            common.use_cluster(purpose, source).expect("known");
+            let token = common.access.token_file.unwrap_or_default();
+            assert_eq!(
+                format!("{} {}", common.endpoints.join(","), token.display()),
+                want,
+                "{line}"
+            );
         }
     }
 

@@ -122,7 +122,7 @@ fn ask<T>(question: impl AsyncFnOnce(&Client) -> Result<T, ClientError>) -> Opti
 }
 
 fn named_clusters() -> Clusters {
-    clusters::load(None).unwrap_or_default()
+    clusters::load(None).unwrap_or_default().clusters
 }
 
 /// The endpoints that the unfinished command line names, else those of the environment, and how they are reached.

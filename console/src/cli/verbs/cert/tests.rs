@@ -1,7 +1,8 @@
-use std::{collections::BTreeMap, os::unix::fs::MetadataExt, process::Command};
+use std::{collections::BTreeMap, os::unix::fs::MetadataExt, path::Path, process::Command};
 
 use clap::Parser;
 use jiff::ToSpan;
+use ringmaster_ops::setup::Refused;
 use tokio_rustls::rustls::{
     RootCertStore,
     client::{WebPkiServerVerifier, danger::ServerCertVerifier},
@@ -95,8 +96,8 @@ fn files_are_private_complete_and_renewed_by_the_same_ca() {
     }
 
     // an interrupted run left a directory, and the operator a file
-    fs::create_dir(dir.join("node-1~")).expect("created");
-    fs::write(dir.join("node-1~/tls.key"), "half").expect("written");
+    fs::create_dir(dir.join(".node-1~ringmaster")).expect("created");
+    fs::write(dir.join(".node-1~ringmaster/tls.key"), "half").expect("written");
     fs::write(dir.join("node-1/README"), "mine").expect("written");
     let written = run_in(&dir, "node-1=10.0.0.9").expect("renewed");
     assert!(!written.ca.created);

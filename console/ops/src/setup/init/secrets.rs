@@ -1,0 +1,161 @@
+//! The secrets at the top of the directory of `init`. One that exists is used, and never replaced.
+
+use std::{fs, io::ErrorKind, path::Path};
+
+use anyhow::Context;
+use jiff::Timestamp;
+use ringmaster_shared::text;
+
+use crate::{
+    keyring,
+    setup::{
+        certificates::{self, CA, CA_KEY},
+        layout::{BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, PRIVATE, TOKENS},
+        read, refuse,
+        tokens::{self, Grant},
+    },
+    staged::{self, cannot},
+};
+
+pub const ADMIN_TOKEN: &str = "admin.token";
+const METRICS_TOKEN: &str = "metrics.token";
+/// What a directory may hold before its first run: the secrets of a company, or of a cluster that exists.
+const BROUGHT: [&str; 8] = [
+    CA,
+    CA_KEY,
+    KEYRING,
+    TOKENS,
+    ADMIN_TOKEN,
+    CONSOLE_TOKEN,
+    BACKUP_TOKEN,
+    METRICS_TOKEN,
+];
+
+/// What the machines get copies of.
+pub struct Secrets {
+    pub ca: Vec<u8>,
+    pub keyring: Vec<u8>,
+    pub tokens: Vec<u8>,
+    pub console_token: Vec<u8>,
+    pub backup_token: Vec<u8>,
+}
+
+impl Secrets {
+    /// A missing one is not created again: the running nodes would refuse it.
+    pub fn read(dir: &Path) -> anyhow::Result<Self> {
+        let file = |name: &str| {
+            let path = dir.join(name);
+            match read(&path)? {
+                Some(content) if !content.is_empty() => Ok(content),
+                _ => refuse(format!(
+                    "{} is missing or empty. Copy it back from any node, where it has the same name",
+                    path.display()
+                )),
+            }
+        };
+        let secrets = Self {
+            ca: file(CA)?,
+            keyring: file(KEYRING)?,
+            tokens: file(TOKENS)?,
+            console_token: file(CONSOLE_TOKEN)?,
+            backup_token: file(BACKUP_TOKEN)?,
+        };
+        for (name, token) in [
+            (CONSOLE_TOKEN, &secrets.console_token),
+            (BACKUP_TOKEN, &secrets.backup_token),
+        ] {
+            let (path, list) = (dir.join(name), dir.join(TOKENS));
+            let token = text::decode(token).with_context(|| cannot("read", &path))?;
+            if !tokens::accepts(&secrets.tokens, token.trim())
+                .with_context(|| cannot("read", &list))?
+            {
+                return refuse(format!(
+                    "the nodes would refuse {}, because {} does not have its hash. Write a token of `ringmaster \
+                     token create` into it",
+                    path.display(),
+                    list.display()
+                ));
+            }
+        }
+        Ok(secrets)
+    }
+}
+
+/// A directory with other files is probably not meant.
+pub fn ensure_nothing_else(dir: &Path) -> anyhow::Result<()> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        entries => entries.with_context(|| cannot("read", dir))?,
+    };
+    for entry in entries {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        if !name.starts_with('.') && name != "lost+found" && !BROUGHT.contains(&name.as_ref()) {
+            return refuse(format!(
+                "{} has no cluster, but other files, such as {name}; name a new directory with --dir",
+                dir.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+pub fn create_missing(dir: &Path, now: Timestamp) -> anyhow::Result<()> {
+    certificates::authority(dir, now)?;
+    if read(&dir.join(KEYRING))?.is_none() {
+        staged::replace(
+            &dir.join(KEYRING),
+            format!("{}\n", keyring::generate()).as_bytes(),
+            PRIVATE,
+        )?;
+    }
+    let grant = |name: &str, operate, read: &[&str]| Grant {
+        name: name.to_owned(),
+        operate,
+        read: read.iter().map(|prefix| (*prefix).to_owned()).collect(),
+        ..Grant::default()
+    };
+    for (file, grant) in [
+        (ADMIN_TOKEN, grant("admin", true, &[])),
+        (CONSOLE_TOKEN, grant("console", true, &[])),
+        (BACKUP_TOKEN, grant("backup", false, &[""])),
+        (METRICS_TOKEN, grant("metrics", false, &[])),
+    ] {
+        create_token(dir, file, &grant)?;
+    }
+    Ok(())
+}
+
+/// The token is written before its hash, so that an interruption leaves no hash without a token.
+fn create_token(dir: &Path, file: &str, grant: &Grant) -> anyhow::Result<()> {
+    let (path, list) = (dir.join(file), dir.join(TOKENS));
+    let known = read(&list)?.unwrap_or_default();
+    let has_name = tokens::has(&known, &grant.name).with_context(|| cannot("read", &list))?;
+    let token = match read(&path)? {
+        Some(token) => text::decode(&token)
+            .with_context(|| cannot("read", &path))?
+            .trim()
+            .to_owned(),
+        None if has_name => {
+            return refuse(format!(
+                "{} has a token {}; put that token into {}",
+                list.display(),
+                grant.name,
+                path.display()
+            ));
+        }
+        None => {
+            let token = tokens::generate();
+            staged::replace(&path, format!("{token}\n").as_bytes(), PRIVATE)?;
+            token
+        }
+    };
+    if !has_name && !tokens::accepts(&known, &token)? {
+        staged::replace(
+            &list,
+            &tokens::with_entry(&known, &token, grant)?,
+            tokens::RIGHTS,
+        )?;
+    }
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! `ringmaster init`: writes the files of a cluster, and prints what to copy where.
+
+use std::path::Path;
+
+use jiff::Timestamp;
+use ringmaster_ops::{
+    format::{plural, shell_word},
+    setup::{
+        cluster_file::Change,
+        init::{self, NodeReport, Report, Request, State},
+    },
+};
+
+use crate::{
+    cli::{
+        args::InitArgs,
+        error::{CliError, Result},
+        table::{Align, Table},
+    },
+    exit::{self, Exit},
+    output::report,
+};
+
+pub fn run(args: &InitArgs) -> Result<Exit> {
+    let request = Request {
+        dir: args.dir.clone(),
+        change: Change {
+            nodes: args.nodes.clone(),
+            remove: args.remove.clone(),
+            replication_factor: args.replication_factor,
+        },
+        single: args.single,
+        renew: args.renew,
+        days: args.days,
+    };
+    let done = init::run(&request, Timestamp::now()).map_err(CliError::of_setup)?;
+    for path in &done.kept {
+        report!(
+            "kept {}, which differs from its original in {}",
+            path.display(),
+            done.dir.display()
+        );
+    }
+    args.output.output.print(&done, lines(&done))?;
+    Ok(exit::OK)
+}
+
+fn lines(done: &Report) -> Vec<String> {
+    let dir = done.dir.join("");
+    let dir = dir.display();
+    let size = plural(done.nodes.len(), "node");
+    let mut lines = vec![if done.created {
+        format!(
+            "wrote a new cluster of {size} to {dir}, with certificates, tokens and a gossip key"
+        )
+    } else {
+        format!("the cluster in {dir} has {size}, and keeps its secrets")
+    }];
+    lines.extend(nodes(done));
+    for node in &done.removed {
+        lines.push(format!(
+            "removed {}; its files are in {}",
+            node.node_id,
+            node.directory.display()
+        ));
+    }
+    let with = |states: &[State]| -> Vec<&NodeReport> {
+        done.nodes
+            .iter()
+            .filter(|node| states.contains(&node.state))
+            .collect()
+    };
+    let (new, updated) = (with(&[State::New, State::Moved]), with(&[State::Updated]));
+    let mut step = |title: &str, commands: Vec<String>| {
+        if !commands.is_empty() {
+            lines.extend([String::new(), title.to_owned()]);
+            lines.extend(commands.iter().map(|command| format!("  {command}")));
+        }
+    };
+    step(
+        "Copy each directory to its machine:",
+        new.iter().chain(&updated).copied().map(copy).collect(),
+    );
+    if !new.is_empty() {
+        let commands = [
+            "apt install ./ringd_*.deb ./ringmaster_*.deb",
+            &install(&new),
+            "systemctl enable --now ringd",
+        ];
+        step(
+            &format!(
+                "On {}, as root, with the two packages:",
+                machines(&new, "each new machine")
+            ),
+            commands.map(str::to_owned).into(),
+        );
+    }
+    if !updated.is_empty() {
+        let title = format!(
+            "On {}, as root; no restart is needed:",
+            machines(&updated, "each other machine")
+        );
+        step(&title, vec![install(&updated)]);
+    }
+    if !new.is_empty() {
+        let config = std::path::absolute(&done.config).unwrap_or_else(|_| done.config.clone());
+        let wait = format!(
+            "ringmaster wait --members {} && ringmaster check",
+            done.nodes.len()
+        );
+        step(
+            "Then, here:",
+            vec![format!("export RINGMASTER_CONFIG={}", word(&config)), wait],
+        );
+    }
+    if done.created {
+        lines.push(String::new());
+        lines.push(format!("Keep a copy of {dir} in a safe place: it has all secrets, and every new machine needs it."));
+    }
+    lines
+}
+
+fn nodes(done: &Report) -> Vec<String> {
+    let mut table =
+        Table::new(&["NODE", "ADDRESS", "DIRECTORY", "FILES"].map(|name| (name, Align::Left)));
+    for node in &done.nodes {
+        table.row([
+            node.node_id.to_string(),
+            node.machine.address(),
+            node.directory.display().to_string(),
+            ringmaster_ops::format::word(&node.state),
+        ]);
+    }
+    table.lines()
+}
+
+fn copy(node: &NodeReport) -> String {
+    let address = node.machine.address();
+    // with the brackets of an IPv6 address
+    let host = address.trim_end_matches(|c: char| c.is_ascii_digit());
+    format!("scp -r {} {}", word(&node.directory), shell_word(host))
+}
+
+fn install(nodes: &[&NodeReport]) -> String {
+    let first = word(Path::new(nodes[0].node_id.as_str()));
+    let note = if nodes.len() > 1 {
+        "     # the directory of that machine"
+    } else {
+        ""
+    };
+    format!("ringmaster install {first}{note}")
+}
+
+fn machines(nodes: &[&NodeReport], several: &str) -> String {
+    match nodes {
+        [node] => node.machine.host.clone(),
+        _ => several.to_owned(),
+    }
+}
+
+/// A relative path that begins with a dash would be an option, and one with a colon a host for `scp`.
+fn word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let is_ambiguous = path.is_relative() && (text.starts_with('-') || text.contains(':'));
+    shell_word(&format!("{}{text}", if is_ambiguous { "./" } else { "" }))
+}
