@@ -71,6 +71,14 @@ impl Case<'_> {
         let plan = "(shows the plan; --yes applies it):";
         let waiting = candidates(self.cluster).into_iter().next();
         let with = waiting.clone().unwrap_or_else(|| self.unused_id());
+        if waiting.is_none() && self.is_packaged(id) {
+            return vec![
+                Fix::LastResort(format!("{opening}{when}.")),
+                new_machines(&[id]),
+                Fix::Advice(removal(ring, id)),
+                self.run(Operation::Remove(id.clone())),
+            ];
+        }
         let mut steps = if waiting.is_some() {
             let advice = format!("{opening}{when}. {with} waits as a candidate {plan}");
             vec![Fix::LastResort(advice)]
@@ -104,8 +112,10 @@ impl Case<'_> {
              lost:",
             self.needs()
         ))];
-        for id in down {
-            steps.push(self.new_node_command(id, id));
+        if down.iter().all(|id| self.is_packaged(id)) {
+            steps.push(new_machines(down));
+        } else {
+            steps.extend(down.iter().map(|id| self.new_node_command(id, id)));
         }
         steps.push(Fix::advice(
             "Then ask the doctor again: recovery may wait until you accept that loss.",
@@ -115,12 +125,22 @@ impl Case<'_> {
 
     /// What a new node needs beside its flags.
     fn needs(&self) -> &'static str {
-        let mut access = self.answering().filter_map(|(_, s)| s.access.as_ref());
-        if access.any(|access| access.tls) {
+        if self.uses_tls() {
             ", with a certificate, the tokens and the keyring"
         } else {
             ""
         }
+    }
+
+    fn uses_tls(&self) -> bool {
+        let mut access = self.answering().filter_map(|(_, s)| s.access.as_ref());
+        access.any(|access| access.tls)
+    }
+
+    /// Whether the node ran as `init` sets it up. A command line would start its successor outside the service.
+    fn is_packaged(&self, id: &NodeId) -> bool {
+        let unit = self.process_of(id).and_then(|process| process.unit);
+        unit.as_deref() == Some("ringd.service") && self.uses_tls()
     }
 
     /// The first of `node-4`, `node-5`, .. that the cluster does not know.
@@ -132,6 +152,16 @@ impl Case<'_> {
         let unused = ids.find(|id| !used.contains(id));
         unused.expect("there are more numbers than nodes")
     }
+}
+
+/// Not a step to run: it needs an address, and the directory of `init`, which is on another machine.
+fn new_machines(ids: &[&NodeId]) -> Fix {
+    let nodes: Vec<String> = ids.iter().map(|id| format!("{id}=<address>")).collect();
+    Fix::Advice(format!(
+        "A new machine takes over the name, with the same settings and an empty data directory. For a cluster of \
+         `init`, run `ringmaster init {}` beside its directory, and follow what it prints.",
+        nodes.join(" ")
+    ))
 }
 
 /// The advice before `remove`, with its cost.

@@ -19,8 +19,7 @@ use super::{
 };
 use crate::staged::{self, Rights};
 
-const OVERWRITE: &str =
-    "--overwrite replaces the files of this machine, and saves them as NAME.old";
+const OVERWRITE: &str = "use --overwrite, which saves each file that it replaces as NAME.old";
 
 #[derive(Debug, Clone)]
 pub struct Request {
@@ -28,7 +27,7 @@ pub struct Request {
     pub source: PathBuf,
     /// `/`, or the root of an image.
     pub root: PathBuf,
-    /// Make the machine's files equal to the source, and save those that differ.
+    /// Replace what would be refused or kept, and save it. The settings stay unless they are those of another node.
     pub overwrite: bool,
 }
 
@@ -79,24 +78,18 @@ impl Install<'_> {
         let Some(id) = wanted.node_id() else {
             return self.not_of_init(&format!("{RINGD}/{SETTINGS} has no node_id"));
         };
-        match settings.node_id() {
-            None => {
-                settings.fill_in(&wanted);
-                report.is_first = true;
-            }
-            Some(other) if other != id => {
-                return refuse(format!(
-                    "this machine has the settings of {other}, and {} is for {id}. Check the directory and the \
-                     machine; or {OVERWRITE}",
-                    self.request.source.display()
-                ));
-            }
-            Some(_) => report.is_first = !dir.join(SETTINGS).exists(),
+        let other = settings.node_id().filter(|other| *other != id);
+        if let Some(other) = other.filter(|_| !self.request.overwrite) {
+            return refuse(format!(
+                "this machine has the settings of {other}, and {} is for {id}. Check the directory and the machine; \
+                 or {OVERWRITE}",
+                self.request.source.display()
+            ));
         }
+        let is_other = other.is_some();
         self.ensure_same_cluster(RINGD, TLS_CA)?;
-        settings.set_seeds(&wanted.seeds());
         report.node_id = Some(id.to_owned());
-        report.kept_settings = settings.differences(&wanted);
+        report.is_first = settings.node_id() != Some(id);
 
         let group = Some(self.group_of_ringd()?);
         let readable = |mode| Rights::Exactly { mode, group };
@@ -105,6 +98,15 @@ impl Install<'_> {
             update.copy(name, &self.source(RINGD, name)?, readable(0o640))?;
         }
         // last: with its settings, the node can start
+        if is_other {
+            update.overwrite(SETTINGS, &wanted.bytes(), readable(0o640))?;
+            return Ok(update);
+        }
+        if report.is_first {
+            settings.fill_in(&wanted);
+        }
+        settings.set_seeds(&wanted.seeds());
+        report.kept_settings = settings.differences(&wanted);
         update.edit(SETTINGS, &settings.bytes(), readable(0o640))?;
         Ok(update)
     }
@@ -117,13 +119,14 @@ impl Install<'_> {
         self.ensure_same_cluster(RINGMASTER, CA)?;
         if !config.set_endpoints(name, &wanted.endpoints(name)) {
             config.fill_in(&wanted);
+            // the files of an earlier default are replaced
+            if self.request.overwrite {
+                config.set_default_cluster(name);
+            }
         }
         let mode = |mode| Rights::Exactly { mode, group: None };
-        let mut update = Update::of(
-            &self.etc.join(RINGMASTER),
-            mode(0o755),
-            self.request.overwrite,
-        )?;
+        let dir = self.etc.join(RINGMASTER);
+        let mut update = Update::of(&dir, mode(0o755), self.request.overwrite)?;
         for (name, rights) in [(CA, 0o644), (CONSOLE_TOKEN, 0o600), (BACKUP_TOKEN, 0o600)] {
             update.copy(name, &self.source(RINGMASTER, name)?, mode(rights))?;
         }
@@ -131,15 +134,13 @@ impl Install<'_> {
         Ok(update)
     }
 
-    /// The file to start from, and that of the source. They are the same if the machine has none, or is overwritten.
+    /// The file of the machine, which is empty if there is none, and that of the source.
     fn settings(&self, dir: &str, name: &str) -> anyhow::Result<(Settings, Settings)> {
         let within = |base: &Path| base.join(dir).join(name);
-        let source = self.source(dir, name)?;
-        let wanted = Settings::parse(&source, &within(&self.request.source))?;
-        let own = read(&within(&self.etc))?.filter(|_| !self.request.overwrite);
+        let own = read(&within(&self.etc))?.unwrap_or_default();
         Ok((
-            Settings::parse(&own.unwrap_or(source), &within(&self.etc))?,
-            wanted,
+            Settings::parse(&own, &within(&self.etc))?,
+            Settings::parse(&self.source(dir, name)?, &within(&self.request.source))?,
         ))
     }
 

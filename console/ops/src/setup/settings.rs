@@ -125,6 +125,10 @@ impl Settings {
 
     /// Takes the settings of `other` that this file lacks or leaves blank.
     pub fn fill_in(&mut self, other: &Self) {
+        if self.document.to_string().is_empty() {
+            // with its comments
+            self.document = other.document.clone();
+        }
         fill_in(self.document.as_table_mut(), other.document.as_table());
     }
 
@@ -137,7 +141,7 @@ impl Settings {
     /// A config file of the console whose default is this cluster. The paths start at its directory.
     pub fn new_console(cluster: &str, ca_file: &str, token_file: &str) -> Self {
         let mut new = Self::of(&format!("{CONSOLE}default = ''\n"));
-        new.set("default", cluster);
+        new.set_default_cluster(cluster);
         let mut table = toml_edit::Table::new();
         set(&mut table, "endpoints", Array::new().into());
         set(&mut table, "ca_file", ca_file.into());
@@ -151,6 +155,10 @@ impl Settings {
 
     pub fn default_cluster(&self) -> Option<&str> {
         self.document.get("default")?.as_str()
+    }
+
+    pub fn set_default_cluster(&mut self, cluster: &str) {
+        self.set("default", cluster);
     }
 
     pub fn endpoints(&self, cluster: &str) -> Vec<String> {

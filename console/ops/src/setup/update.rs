@@ -100,12 +100,16 @@ impl Update {
         let action = match read(&path)? {
             None => Action::Created,
             Some(old) if ringmaster_shared::text::strip_bom(&old) == content => return Ok(()),
-            Some(_) if self.overwrite => Action::Overwritten {
-                saved_as: unused_name(&path),
-            },
             Some(_) => Action::Updated,
         };
         self.plan(path, action, content, rights)
+    }
+
+    /// Plans a file that takes the place of another one, which is saved.
+    pub fn overwrite(&mut self, name: &str, content: &[u8], rights: Rights) -> anyhow::Result<()> {
+        let path = self.dir.join(name);
+        let saved_as = unused_name(&path);
+        self.plan(path, Action::Overwritten { saved_as }, content, rights)
     }
 
     fn plan(

@@ -59,7 +59,7 @@ pub struct InstallArgs {
     /// The directory of this machine's node, or `console` for a machine without a node
     #[arg(value_name = "DIR")]
     pub source: PathBuf,
-    /// Also replace the settings, and files that were changed on this machine; each is saved as NAME.old
+    /// Also replace files that were changed on this machine, or are of another node or cluster; each is saved as NAME.old
     #[arg(long)]
     pub overwrite: bool,
     /// Install below this directory, for example into the image of a machine

@@ -90,7 +90,7 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
     let watch = Watch::new(applied.change.clone(), applied.epoch);
     let outcome = follow(client, watch, timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
-    Ok(ended(&outcome, output))
+    Ok(ended(&outcome, &applied.change, output))
 }
 
 /// The short forms: plan, show, and with `--yes` apply and wait.
@@ -131,12 +131,21 @@ pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result
         applied: &applied,
         outcome: &outcome,
     })?;
-    Ok(ended(&outcome, output))
+    Ok(ended(&outcome, &applied.change, output))
 }
 
-fn ended(outcome: &Outcome, output: Output) -> Exit {
+fn ended(outcome: &Outcome, change: &Change, output: Output) -> Exit {
     if outcome.ok {
         output.lines([outcome.message.clone()]);
+        if let Change::Leave { node }
+        | Change::Remove { node }
+        | Change::Replace { dead: node, .. } = change
+        {
+            report!(
+                "if {node} is a seed, take it out of the settings of all nodes; for a cluster of `init`: \
+                 ringmaster init --remove {node}"
+            );
+        }
     } else {
         report!("{}", outcome.message);
     }

@@ -98,7 +98,14 @@ fn lines(done: &Report) -> Vec<String> {
     if !updated.is_empty() {
         let title = format!(
             "On {}, as root; no restart is needed:",
-            machines(&updated, "each other machine")
+            machines(
+                &updated,
+                if new.is_empty() {
+                    "each machine"
+                } else {
+                    "each other machine"
+                }
+            )
         );
         step(&title, vec![install(&updated)]);
     }

@@ -62,6 +62,8 @@ fn lines(done: &Report, args: &InstallArgs) -> Vec<String> {
             "{id} loads certificates and tokens within 20 s, and the other files at its next start"
         ),
     });
-    lines.push(format!("{source} has secrets; you can delete it"));
+    lines.push(format!(
+        "the directory {source} has secrets, and is not needed any more: delete it"
+    ));
     lines
 }

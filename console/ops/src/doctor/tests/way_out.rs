@@ -67,6 +67,27 @@ fn a_new_node_gets_the_settings_of_the_lost_one_but_not_its_identity() {
 }
 
 #[test]
+fn a_service_with_tls_gets_a_new_machine_from_init() {
+    let mut scene = fixture::one_dead();
+    change_status(&mut scene, "node-3", |s| {
+        s.node.unit = Some("ringd.service".to_owned());
+    });
+    assert!(way_out(&scene, Code::MemberDead)[1].starts_with("$ ringd "));
+    change_status(&mut scene, "node-1", |s| {
+        s.access.get_or_insert_default().tls = true;
+    });
+    let steps = way_out(&scene, Code::MemberDead);
+    assert!(
+        steps[1].contains("`ringmaster init node-3=<address>`"),
+        "{steps:?}"
+    );
+    assert!(
+        steps[3].starts_with("$ ringmaster remove node-3"),
+        "{steps:?}"
+    );
+}
+
+#[test]
 fn without_a_quorum_no_ring_change_is_suggested() {
     let of = |nodes: usize, dead: &[&str]| {
         let mut scene = fixture::scene(fixture::healthy().link, fixture::cluster(nodes));

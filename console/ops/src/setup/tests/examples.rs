@@ -222,12 +222,23 @@ fn install_refuses_another_node_or_cluster_and_a_file_that_was_changed_on_both_s
     add_token(&site, "ring/tokens.toml", "there");
     site.init(&[], &[]).expect("copied");
     site.refuses("changed on this machine", || site.install(NODE_1, false));
+    site.append(SETTINGS, "fanout = 4\n");
+    let tuned = site.read(SETTINGS);
     site.install(NODE_1, true).expect("overwritten");
+    assert_eq!(site.read(SETTINGS), tuned);
     assert_eq!(site.read(tokens), site.read("ring/tokens.toml"));
     assert_eq!(site.read("root/etc/ringd/tokens.toml.old"), changed);
 
+    site.install("ring/nodes/node-2", true)
+        .expect("overwritten");
+    assert_eq!(
+        site.read(SETTINGS),
+        site.read("ring/nodes/node-2/ringd/ringd.toml")
+    );
+    assert_eq!(site.read("root/etc/ringd/ringd.toml.old"), tuned);
+
     site.write("root/etc/group", "");
-    site.refuses("install the package", || site.install(NODE_1, false));
+    site.refuses("install the package", || site.install(NODE_1, true));
 }
 
 #[test]
