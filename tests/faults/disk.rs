@@ -1,14 +1,16 @@
-//! Full disks: writes are rejected with a clear message, reads continue, nodes start on a full
+//! Full disks: writes are rejected with a clear message, reads and deletes continue, nodes start on a full
 //! disk, and writes resume when space is free. Each node has its own small file system; skipped if
 //! mounting is not permitted.
 
 use std::collections::BTreeMap;
 
+use reqwest::Method;
 use ringmaster_shared::{error::ErrorCode, event::EventCode};
 use serde_json::{Value, json};
 use test_support::{
     client::Api,
     cluster::Cluster,
+    command::{endpoints, succeeds},
     disk::{MIB, SmallDisk},
     wait::{GENEROUS, eventually, holds, same},
 };
@@ -33,8 +35,8 @@ async fn all_read(api: &Api, written: &BTreeMap<String, Value>) {
     }
 }
 
-#[tokio::test]
-async fn full_disks_stop_only_writes() {
+/// Three nodes, each on a disk of 32 MiB that is read-only below 6.
+async fn on_small_disks() -> Option<(Cluster, Vec<SmallDisk>)> {
     let mut cluster = Cluster::empty().await;
     for (name, bytes) in [
         ("RINGD_STORAGE_SEGMENT_BYTES", MIB / 4),
@@ -44,16 +46,124 @@ async fn full_disks_stop_only_writes() {
     ] {
         cluster.set_env(name, &bytes.to_string());
     }
+    cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "1s");
     let mut disks = Vec::new();
     for i in 0..3 {
-        let Some(disk) = SmallDisk::mount(cluster.data_dir(i), 32) else {
-            return;
-        };
-        disks.push(disk);
+        disks.push(SmallDisk::mount(cluster.data_dir(i), 32)?);
         let seeds = cluster.first_seed();
         cluster.add(&seeds).await;
     }
     cluster.agree().await;
+    Some((cluster, disks))
+}
+
+#[tokio::test]
+async fn two_full_disks_refuse_values_without_effect_and_take_deletes() {
+    let Some((cluster, disks)) = on_small_disks().await else {
+        return;
+    };
+    let (apis, all) = (cluster.apis(), endpoints(&cluster));
+    let keys = ["plain", "conditional", "kept"].map(str::to_owned);
+    for key in &keys {
+        cluster.write(0, key, &json!(1), GENEROUS).await;
+    }
+    cluster.replicas_converge(0, &keys).await;
+    for i in 0..2 {
+        disks[i].fill(3 * MIB);
+        sees_read_only(&apis[i], true).await;
+    }
+    // the first write of each coordinator, which has had no refusal yet
+    let body = json!({"value": 2});
+    let create = [("if-none-match", "*")];
+    let writes = [("kept", &[][..]), ("new", &create), ("kept", &[])];
+    for (api, (key, headers)) in apis.iter().zip(writes) {
+        let path = format!("/api/v1/data/{key}");
+        let reply = api.send_with(Method::PUT, &path, headers, Some(&body));
+        let error = reply.await.expect("response").error();
+        assert_eq!(error.code, ErrorCode::ReadOnly, "{error:?}");
+    }
+    for api in &apis {
+        let found = api.value("kept?consistency=all").await.expect("readable");
+        assert_eq!(found, Some(json!(1)));
+        assert_eq!(api.value("new").await.expect("readable"), None);
+    }
+
+    succeeds(&all, &["del", "plain"]).await;
+    let read = apis[0].read("conditional").await.expect("response");
+    let tag = [("if-match", read.headers["etag"].to_str().expect("text"))];
+    let reply = apis[0].send_with(Method::DELETE, "/api/v1/data/conditional", &tag, None);
+    let reply = reply.await.expect("response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    for api in &apis {
+        eventually("the tombstones are collected", GENEROUS, async || {
+            let storage = api.status().await?.storage;
+            same(
+                "keys and tombstones",
+                &(storage.key_count, storage.tombstones),
+                &(1, 0),
+            )
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_gets_the_deletes_that_it_missed() {
+    let Some((mut cluster, disks)) = on_small_disks().await else {
+        return;
+    };
+    cluster.write(1, "deleted", &json!(1), GENEROUS).await;
+    cluster.replicas_converge(1, &["deleted".to_owned()]).await;
+    disks[0].fill(3 * MIB);
+    assert!(cluster.nodes[0].stop().await.success());
+    // its hint comes first, and is refused
+    cluster.write(1, "added", &json!(1), GENEROUS).await;
+    succeeds(&endpoints(&cluster)[1..2], &["del", "deleted"]).await;
+    cluster.run(0, &[]).await;
+    cluster.agree().await;
+    // tombstone GC waits for the hint of the delete
+    eventually("the key is gone", GENEROUS, async || {
+        let storage = cluster.api(0).status().await?.storage;
+        let found = (storage.key_count, storage.tombstones);
+        same("keys and tombstones", &found, &(0, 0))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn deleting_large_values_makes_full_disks_writable() {
+    let Some((cluster, _disks)) = on_small_disks().await else {
+        return;
+    };
+    let (apis, value) = (cluster.apis(), json!("x".repeat(500_000)));
+    let mut keys = Vec::new();
+    eventually("the disks stay full", GENEROUS, async || {
+        loop {
+            keys.push(format!("k{}", keys.len()));
+            if apis[0].put(&keys[keys.len() - 1], &value).await?.status != 200 {
+                break;
+            }
+        }
+        for api in &apis {
+            holds(api.status().await?.storage.read_only, "writable")?;
+        }
+        Ok(())
+    })
+    .await;
+    let mut del = vec!["del"];
+    del.extend(keys.iter().map(String::as_str));
+    succeeds(&endpoints(&cluster), &del).await;
+    for api in &apis {
+        sees_read_only(api, false).await;
+    }
+    cluster.write(0, "again", &value, GENEROUS).await;
+}
+
+#[tokio::test]
+async fn full_disks_stop_only_writes() {
+    let Some((mut cluster, disks)) = on_small_disks().await else {
+        return;
+    };
     let apis = cluster.apis();
     let mut written = BTreeMap::new();
     for n in 0..60 {
@@ -95,12 +205,7 @@ async fn full_disks_stop_only_writes() {
         sees_read_only(api, true).await;
     }
     let (create, body) = ([("if-none-match", "*")], json!({ "value": 1 }));
-    let reply = apis[0].send_with(
-        reqwest::Method::PUT,
-        "/api/v1/data/new",
-        &create,
-        Some(&body),
-    );
+    let reply = apis[0].send_with(Method::PUT, "/api/v1/data/new", &create, Some(&body));
     let error = reply.await.expect("response").error();
     assert_eq!(error.code, ErrorCode::ReadOnly, "{error:?}");
     for api in &apis {

@@ -68,6 +68,10 @@ mod active {
         "actor-after-crash",
         // a write with a context and `consistency=one` queries one replica
         "quorum-query",
+        // a write counts on replicas that have reported a full disk
+        "read-only-query",
+        // a read fails although the replicas that refused its write-back are a quorum
+        "read-only-quorum",
         // a tombstone is removed while a member is writing its key
         "gc-despite-write",
         // or while a proposal of its key is open

@@ -74,6 +74,8 @@ struct HintRefused {
     why: Option<String>,
     /// Set when the replay stopped at [`REFUSED_MAX`].
     last: Option<Key>,
+    /// The target's disk is nearly full, so it gets only the deletes.
+    read_only: bool,
 }
 
 /// An incomplete replay.
@@ -86,6 +88,7 @@ struct Stopped {
 struct SendError {
     /// The target's store failed, perhaps on a single damaged record.
     store_failed: bool,
+    read_only: bool,
     why: String,
 }
 
@@ -93,6 +96,7 @@ impl From<String> for SendError {
     fn from(why: String) -> Self {
         Self {
             store_failed: false,
+            read_only: false,
             why,
         }
     }
@@ -434,10 +438,17 @@ impl Hints {
         refused: &mut HintRefused,
         sent: &mut usize,
     ) -> Result<(), String> {
+        if refused.read_only {
+            return self.send_deletes(target, part, sent).await;
+        }
         match self.send(target, part).await {
             Ok(()) => {
                 *sent += part.len();
                 return Ok(());
+            }
+            Err(error) if error.read_only => {
+                (refused.read_only, refused.why) = (true, Some(error.why));
+                return self.send_deletes(target, part, sent).await;
             }
             Err(error) if error.store_failed => {}
             Err(error) => return Err(error.why),
@@ -459,6 +470,22 @@ impl Hints {
         Ok(())
     }
 
+    /// Values that a full target refuses must not block the deletes, which free its space.
+    async fn send_deletes(
+        &self,
+        target: &NodeId,
+        part: &[(Key, Record)],
+        sent: &mut usize,
+    ) -> Result<(), String> {
+        let deletes = part.iter().filter(|(_, record)| record.is_deleted());
+        let deletes: Vec<_> = deletes.cloned().collect();
+        if !deletes.is_empty() {
+            self.send(target, &deletes).await.map_err(|e| e.why)?;
+            *sent += deletes.len();
+        }
+        Ok(())
+    }
+
     async fn send(&self, target: &NodeId, part: &[(Key, Record)]) -> Result<(), SendError> {
         let request = Request::Merge {
             entries: part.to_vec(),
@@ -473,6 +500,7 @@ impl Hints {
             Ok(()) => self.delete(target, part).await.map_err(SendError::from),
             Err(error) => Err(SendError {
                 store_failed: error.is_storage_error(),
+                read_only: error.is_read_only(),
                 why: error.why(),
             }),
         }

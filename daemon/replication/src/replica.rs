@@ -11,7 +11,7 @@ mod votes;
 use std::{collections::BTreeMap, sync::Arc};
 
 use ringd_base::{identity::IdentityStore, lifecycle::LifecycleHandle, time::unix_ms};
-use ringd_rpc::frames::{FRAME_BYTES_MAX, RefusalCode, Request, Response};
+use ringd_rpc::frames::{FRAME_BYTES_MAX, Held, KeyAnswer, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
 use ringd_topology::{EpochGuard, EpochMismatch, TopologyHandle};
 use ringmaster_shared::{
@@ -133,14 +133,24 @@ impl LocalReplica {
         self.must_replicate()?;
         let _guard = self.guard_read(epoch, key)?;
         let version = self.store.version(key)?;
-        Ok(Response::Version { version })
+        Ok(self.respond(KeyAnswer::Read(Held::Version(version))))
     }
 
     fn record(&self, epoch: Epoch, key: &Key) -> Result<Response, ReplicaRefusal> {
         self.must_replicate()?;
         let _guard = self.guard_read(epoch, key)?;
         let record = self.store.get(key)?;
-        Ok(Response::Record { record })
+        Ok(self.respond(KeyAnswer::Read(Held::Record(record))))
+    }
+
+    fn respond(&self, answer: KeyAnswer) -> Response {
+        if !self.store.is_read_only() {
+            return answer.into();
+        }
+        Response::ReadOnly {
+            takes_deletes: self.store.takes_deletes(),
+            answer: Box::new(answer),
+        }
     }
 
     async fn answer(&self, epoch: Epoch, request: Request) -> Result<Response, ReplicaRefusal> {

@@ -32,7 +32,7 @@ use super::{
 /// Attempts per request, after a lost connection or a stale topology.
 const TRIES: u32 = 3;
 const BACKOFF: Backoff = Backoff::from_millis(30, 1_920);
-/// How long writes avoid a replica that refused one because its disk is nearly full.
+/// How long writes avoid a replica that reported that its disk is nearly full.
 const READ_ONLY_FOR: Duration = Duration::from_secs(1);
 
 pub struct ReplicaClient {
@@ -41,7 +41,7 @@ pub struct ReplicaClient {
     pub network: Arc<dyn Network>,
     /// The traffic of repair.
     pub meter: RepairTraffic,
-    /// Replicas that refused a write because their disk is nearly full, and when.
+    /// Replicas that reported that their disk is nearly full, and when.
     read_only: Mutex<HashMap<NodeId, Instant>>,
 }
 
@@ -67,6 +67,11 @@ impl AskError {
     /// The replica's store failed, perhaps on a single damaged record of many.
     pub fn is_storage_error(&self) -> bool {
         matches!(self, Self::Failed(failure) if failure.kind == FailureKind::Storage)
+    }
+
+    /// The replica's disk is nearly full. Of many records it has stored the deletes, if there was space.
+    pub fn is_read_only(&self) -> bool {
+        matches!(self, Self::Failed(failure) if failure.kind == FailureKind::ReadOnly)
     }
 
     pub fn why(&self) -> String {
@@ -268,13 +273,13 @@ impl ReplicaClient {
             .is_some_and(|m| super::reach::is_reachable(&m))
     }
 
-    /// Records that this replica refused a write because its disk is nearly full.
+    /// Records that this replica reported that its disk is nearly full.
     pub fn note_read_only(&self, id: &NodeId) {
         let mut refused = self.read_only.lock();
         refused.insert(id.clone(), Instant::now());
     }
 
-    /// Replicas that refused a write as read-only within `READ_ONLY_FOR`. A write that counts on
+    /// Replicas that were read-only within `READ_ONLY_FOR`. A write that counts on
     /// them would reach only the other replicas and end with an unknown outcome.
     pub fn recently_read_only(&self) -> Vec<NodeId> {
         let mut refused = self.read_only.lock();

@@ -329,6 +329,43 @@ pub enum Response {
         /// The keys with a value in each partition.
         keys: Vec<u64>,
     },
+    /// An answer about one key from a replica whose disk is nearly full. So a coordinator learns of that before it
+    /// stores anything. Only for callers whose handshake accepts it.
+    ReadOnly {
+        takes_deletes: bool,
+        answer: Box<KeyAnswer>,
+    },
+}
+
+/// The responses that [`Response::ReadOnly`] can carry. Not a [`Response`], whose depth would have no limit.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub enum KeyAnswer {
+    Read(Held),
+    Promised {
+        held: Held,
+        proposal: Option<Proposal>,
+    },
+}
+
+impl From<KeyAnswer> for Response {
+    fn from(answer: KeyAnswer) -> Self {
+        match answer {
+            KeyAnswer::Read(Held::Version(version)) => Self::Version { version },
+            KeyAnswer::Read(Held::Record(record)) => Self::Record { record },
+            KeyAnswer::Promised { held, proposal } => Self::Promised { held, proposal },
+        }
+    }
+}
+
+impl Response {
+    /// The response as a writable replica gives it.
+    #[must_use]
+    pub fn without_read_only(self) -> Self {
+        match self {
+            Self::ReadOnly { answer, .. } => (*answer).into(),
+            other => other,
+        }
+    }
 }
 
 /// What a replica holds of a key, with or without values.

@@ -13,7 +13,7 @@ pub enum StorageError {
     Poisoned(String),
     #[error("the storage engine is closing")]
     Closed,
-    /// The disk is nearly full: nothing is stored until space is freed.
+    /// The disk is nearly full: no value is stored until space is freed.
     #[error("read-only: {0}")]
     ReadOnly(String),
     /// Issued at or before the partition's tombstone GC watermark: it could resurrect deleted keys.

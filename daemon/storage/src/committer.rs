@@ -34,7 +34,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use self::{
     applier::{Applier, Sealed, Work},
-    batch::Batch,
+    batch::{Batch, ReadOnly},
     checkpointer::Checkpointer,
     commit_queue::CommitQueue,
     group_commit_delay::{DelayLimits, GroupCommitDelay},
@@ -335,11 +335,14 @@ impl Committer {
 
     /// Why the store is read-only, if it is. If it has just become read-only, requests a checkpoint to
     /// free log space.
-    fn look(&self) -> Option<String> {
+    fn look(&self) -> Option<ReadOnly> {
         if self.parts.guard.look_if_needed() == Some(Change::BecameReadOnly) {
             self.parts.checkpointer.ask();
         }
-        self.parts.guard.reason()
+        Some(ReadOnly {
+            why: self.parts.guard.reason()?,
+            takes_deletes: self.parts.guard.takes_deletes(),
+        })
     }
 
     /// Handles an append that found no space, and returns the error for its requests.

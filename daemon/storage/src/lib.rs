@@ -284,7 +284,7 @@ impl Store {
     /// After an error any part of the entries may have been stored.
     ///
     /// A read-only store accepts entries that change nothing: reads must be able to confirm what is
-    /// stored on a full disk.
+    /// stored on a full disk. It also accepts entries that add no value, such as tombstones.
     pub async fn merge_many_issued(
         &self,
         entries: Vec<(Key, Record)>,
@@ -382,6 +382,16 @@ impl Store {
     /// Why the store is read-only, if it is.
     pub fn read_only(&self) -> Option<String> {
         self.inner.guard.reason()
+    }
+
+    /// [`Self::read_only`] without the reason. Lock-free.
+    pub fn is_read_only(&self) -> bool {
+        self.inner.guard.is_read_only()
+    }
+
+    /// Whether there is space for deletes while the store is read-only. Lock-free.
+    pub fn takes_deletes(&self) -> bool {
+        self.inner.guard.takes_deletes()
     }
 
     /// How often the store became read-only since it was opened.

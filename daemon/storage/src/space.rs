@@ -82,6 +82,11 @@ impl SpaceLimits {
         (disk.free + disk.ballast).saturating_sub(self.reserve)
     }
 
+    /// Whether a read-only store takes deletes. They use the space that writes had to leave, but not the ballast.
+    pub fn takes_deletes(self, disk: Disk) -> bool {
+        self.spare(disk) > self.critical()
+    }
+
     pub fn mode(self, now: Mode, disk: Disk) -> Mode {
         let spare = self.spare(disk);
         match now {
@@ -145,6 +150,21 @@ mod tests {
         for (now, free, ballast, then) in cases {
             let mode = LIMITS.mode(now, disk(free, ballast));
             assert_eq!(mode, then, "{now:?} with {free} free and {ballast} kept");
+        }
+    }
+
+    #[test]
+    fn deletes_stop_before_the_ballast_is_needed() {
+        let cases = [
+            (255, 64, true),
+            (9, 64, true),
+            (8, 64, false),
+            (72, 0, false),
+        ];
+        for (free, ballast, takes) in cases {
+            let disk = disk(free, ballast);
+            assert_eq!(LIMITS.takes_deletes(disk), takes, "{disk:?}");
+            assert!(!takes || LIMITS.ballast(disk) != Ballast::Release);
         }
     }
 

@@ -70,14 +70,18 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
     let title = format!("{id} takes no writes: its disk is nearly full");
     Finding::error(Code::StorageReadOnly, title)
         .explain(
-            "It still serves reads, and keeps a reserve to start and to compact. Writes need a \
-             quorum of the other replicas; if two of three are full, they are refused. It takes \
-             writes again as soon as there is space.",
+            "It still serves reads, and takes deletes until the disk is all but full. Other writes \
+             need a quorum of the other replicas; if two of three are full, they are refused. It \
+             takes them again as soon as there is space.",
         )
         .evidence(storage.read_only_reason.clone())
         .evidence([format!("this node uses {used}{free}")])
         .step(case.on_machine(id, ", free some space:"))
         .step(case.disk_command(id))
+        .advise(
+            "Or delete keys. Values under 64 KiB free their space only when the node re-replicates: \
+             see Disk full in the runbook.",
+        )
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }
 

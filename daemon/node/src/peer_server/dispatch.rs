@@ -103,7 +103,7 @@ impl Handler for Dispatch {
             Request::Observe { marks } => self.node.observe(&marks),
             Request::Figures => self.node.figures(),
             Request::Formation(request) => self.node.formation(request).await,
-            request => self.replica.serve(epoch, request).await,
+            request => for_caller(caller, self.replica.serve(epoch, request).await),
         }
     }
 
@@ -129,6 +129,15 @@ impl Handler for Dispatch {
         }
         self.refusal(caller, request)
             .or_else(|| self.replica.read_now(epoch, request))
+            .map(|response| for_caller(caller, response))
+    }
+}
+
+fn for_caller(caller: &Caller, response: Response) -> Response {
+    if caller.accepts_read_only {
+        response
+    } else {
+        response.without_read_only()
     }
 }
 
@@ -460,6 +469,7 @@ mod tests {
             cluster: cluster(theirs),
             directory: None,
             written: None,
+            accepts_read_only: true,
         };
         match refusal(lifecycle, cluster(ours).as_ref(), &caller, request)? {
             Response::Refused { code, reason } => {

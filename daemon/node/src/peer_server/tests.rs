@@ -76,6 +76,7 @@ impl TestServer {
             cluster: None,
             directory: None,
             written: None,
+            accepts_read_only: true,
         };
         let request = Request::Join {
             member,
@@ -166,6 +167,7 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
         cluster,
         directory: None,
         written: None,
+        accepts_read_only: true,
     };
     let proof = Vec::new();
     let member = joiner("h:1");
@@ -212,6 +214,7 @@ async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
         cluster: Some(cluster.clone()),
         directory: None,
         written: None,
+        accepts_read_only: true,
     };
     let member = RingMember {
         id: server.node.node_id.clone(),

@@ -33,7 +33,8 @@ use super::{
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
     round::{
-        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
+        FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaRequest,
+        ReplicaResponse,
     },
     write::Needs,
 };
@@ -173,11 +174,15 @@ impl ClientOperation {
         self.silent.remove(&replica);
         self.has_hedged = false;
         match outcome {
-            Ok(response) => Ok(Input::Response(replica, response)),
+            Ok(response) => {
+                if matches!(response, ReplicaResponse::ReadOnly { .. }) {
+                    self.note_read_only(&replica);
+                }
+                Ok(Input::Response(replica, response))
+            }
             Err(AskError::Failed(failure)) => {
                 if failure.kind == FailureKind::ReadOnly {
-                    self.inner.ctx.client.note_read_only(&replica);
-                    self.read_only.insert(replica.clone());
+                    self.note_read_only(&replica);
                 }
                 Ok(Input::Failed(replica, failure))
             }
@@ -238,10 +243,18 @@ impl ClientOperation {
         self.issued = self.inner.ctx.issued();
     }
 
-    /// For writes: excludes replicas that refused one as read-only a moment ago.
-    fn avoid_read_only(&mut self) {
+    fn note_read_only(&mut self, replica: &NodeId) {
+        self.inner.ctx.client.note_read_only(replica);
+        self.read_only.insert(replica.clone());
+    }
+
+    /// For writes of a value: excludes replicas that were read-only a moment ago.
+    fn avoid_read_only(&mut self, is_delete: bool) {
+        if is_delete {
+            return;
+        }
         for id in self.inner.ctx.client.recently_read_only() {
-            let why = "read-only: its disk is nearly full".to_owned();
+            let why = READ_ONLY.to_owned();
             self.view.reach.unreachable.entry(id.clone()).or_insert(why);
             self.read_only.insert(id);
         }

@@ -6,6 +6,8 @@
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
+//! - A replica that reports a full disk in the version query or with its promise does not count for the write.
+//!   So a write that too few replicas would take is stored on none.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,8 +26,8 @@ use super::{
     election::{Ballot, Decision, Election, Fate},
     read::{ReadDone, ReadMachine},
     round::{
-        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
-        Round, RoundStep,
+        FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaRequest,
+        ReplicaResponse, Round, RoundStep,
     },
     write::{AGAIN_MAX, Condition, Needs, WriteMachine, Written},
 };
@@ -362,7 +364,32 @@ impl WriteOperation {
         }
     }
 
+    /// Whether a replica that answers so would refuse the record which this write is about to make.
+    fn foretells_refusal(&self, response: &ReplicaResponse) -> bool {
+        let ReplicaResponse::ReadOnly { takes_deletes, .. } = response else {
+            return false;
+        };
+        let precedes_record = match &self.phase {
+            Phase::Write(machine) => machine.record().is_none(),
+            Phase::Ballot(_) => true,
+            _ => false,
+        };
+        precedes_record && !(*takes_deletes && self.is_delete()) && !broken("read-only-query")
+    }
+
+    /// Whether it stores no value of its own.
+    pub fn is_delete(&self) -> bool {
+        self.request.value.is_none()
+    }
+
     pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {
+        if self.foretells_refusal(&response) {
+            let (kind, why) = (FailureKind::ReadOnly, READ_ONLY.to_owned());
+            let unreachable = &mut self.replicas.reach.unreachable;
+            unreachable.insert(replica.clone(), why.clone());
+            return self.on_failure(replica, ReplicaFailure { kind, why });
+        }
+        let response = response.without_read_only();
         match (&mut self.phase, &mut self.election) {
             (Phase::Look(_), _) => match response {
                 ReplicaResponse::Version(version) => self.after_look(&version.unwrap_or_default()),

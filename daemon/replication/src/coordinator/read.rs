@@ -17,13 +17,18 @@
 //! grow), or it acknowledged the write-back. A response after the decision can only trigger a
 //! repair of its replica.
 //!
+//! **Full disks.** Replicas that refuse the write-back may be a read quorum themselves. Then the read begins again with
+//! only their records, as if the others had been slow.
+//!
 //! Every replica sends its whole record, never just a fingerprint: usually one of them is the local
 //! store, and a mismatch needs no second round.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use ringd_base::failpoints::broken;
-use ringmaster_shared::{api::data::Consistency, id::NodeId, version::Record};
+use ringmaster_shared::{
+    api::data::Consistency, id::NodeId, quorum::QuorumRequirement, version::Record,
+};
 
 use super::{
     round::{
@@ -56,7 +61,7 @@ enum ReadPhase {
 pub struct ReadMachine {
     consistency: Consistency,
     /// The requirement of a quorum read, whatever consistency the client asked for.
-    quorum: ringmaster_shared::quorum::QuorumRequirement,
+    quorum: QuorumRequirement,
     phase: ReadPhase,
     query: Round,
     /// Replicas that hold `merged`, once that is final.
@@ -71,6 +76,9 @@ pub struct ReadMachine {
     sent: BTreeSet<NodeId>,
     responded: Vec<NodeId>,
     repaired: Vec<NodeId>,
+    /// Replicas that refused the write-back because their disks are nearly full.
+    read_only: BTreeSet<NodeId>,
+    is_second_attempt: bool,
 }
 
 impl ReadMachine {
@@ -112,7 +120,42 @@ impl ReadMachine {
         } else {
             RoundStep::Failed(query.quorum_unmet())
         };
+        (Self::new(consistency, quorum, query, holding), step)
+    }
+
+    /// After a failure: the read among the replicas that refused the write-back, if they are a quorum.
+    /// The driver must drop the pending requests.
+    pub fn among_read_only(
+        &self,
+        needs: Needs,
+        reach: &Reach,
+    ) -> Option<(Self, RoundStep<ReadDone>)> {
+        let asked: Vec<NodeId> = self.read_only.iter().cloned().collect();
+        let query = Round::open(needs.read.clone(), &asked, reach);
+        let may_repeat = self.consistency == Consistency::Quorum && !self.is_second_attempt;
+        if !may_repeat || !query.can_be_met() || broken("read-only-quorum") {
+            return None;
+        }
+        let replicas = needs.write.replicas();
+        let mut holding = Round::reserved(needs.write, replicas, reach);
+        for id in query.waiting() {
+            holding.asked(id);
+        }
+        let step = records(query.waiting().to_vec());
         let machine = Self {
+            is_second_attempt: true,
+            ..Self::new(self.consistency, needs.read, query, holding)
+        };
+        Some((machine, step))
+    }
+
+    fn new(
+        consistency: Consistency,
+        quorum: QuorumRequirement,
+        query: Round,
+        holding: Round,
+    ) -> Self {
+        Self {
             consistency,
             quorum,
             phase: ReadPhase::Query,
@@ -124,8 +167,9 @@ impl ReadMachine {
             sent: BTreeSet::new(),
             responded: Vec::new(),
             repaired: Vec::new(),
-        };
-        (machine, step)
+            read_only: BTreeSet::new(),
+            is_second_attempt: false,
+        }
     }
 
     pub fn on_response(
@@ -133,7 +177,7 @@ impl ReadMachine {
         replica: &NodeId,
         response: ReplicaResponse,
     ) -> RoundStep<ReadDone> {
-        match (&self.phase, response) {
+        match (&self.phase, response.without_read_only()) {
             (ReadPhase::Query, ReplicaResponse::Record(record)) => {
                 self.merge_response(replica, record.unwrap_or_default());
                 self.responded.push(replica.clone());
@@ -180,6 +224,9 @@ impl ReadMachine {
 
     pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> RoundStep<ReadDone> {
         let takes_writes = failure.kind == FailureKind::Recovering;
+        if failure.kind == FailureKind::ReadOnly {
+            self.read_only.insert(replica.clone());
+        }
         match self.phase {
             ReadPhase::Query => {
                 if takes_writes {

@@ -70,7 +70,26 @@ pub enum ReplicaResponse {
     Promised(Promise),
     /// The replica has promised this later ballot.
     Outbid(WriteBallot),
+    /// A version, record or promise of a replica whose disk is nearly full.
+    ReadOnly {
+        takes_deletes: bool,
+        answer: Box<Self>,
+    },
 }
+
+impl ReplicaResponse {
+    /// The response as a writable replica gives it.
+    #[must_use]
+    pub fn without_read_only(self) -> Self {
+        match self {
+            Self::ReadOnly { answer, .. } => *answer,
+            other => other,
+        }
+    }
+}
+
+/// Why a read-only replica is missing for a write.
+pub const READ_ONLY: &str = "read-only: its disk is nearly full";
 
 /// What a replica holds of the key, and the open proposal that it has accepted.
 #[derive(Debug, Clone, PartialEq)]

@@ -40,6 +40,13 @@ impl ReplicaResponse {
             Response::Done => Self::Stored,
             Response::Outbid { promised } => Self::Outbid(promised),
             Response::Promised { held, proposal } => Self::Promised(Promise { held, proposal }),
+            Response::ReadOnly {
+                takes_deletes,
+                answer,
+            } => Self::ReadOnly {
+                takes_deletes,
+                answer: Box::new(Self::from_wire((*answer).into())?),
+            },
             _ => return None,
         })
     }
@@ -57,6 +64,7 @@ impl ReplicaResponse {
                 held: Held::Record(record),
                 ..
             }) => record.as_ref().map(Record::max_hlc),
+            Self::ReadOnly { answer, .. } => answer.hlc(),
             Self::Stored | Self::Outbid(_) => None,
         }
     }

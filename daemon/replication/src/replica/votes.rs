@@ -1,7 +1,7 @@
 //! The part of a replica in the elections of conditional writes: promises and open proposals.
 
 use ringd_base::identity::IdentityError;
-use ringd_rpc::frames::{Held, RefusalCode, Response};
+use ringd_rpc::frames::{Held, KeyAnswer, RefusalCode, Response};
 use ringd_storage::ProposalPage;
 use ringmaster_shared::{
     clock::{Hlc, MAX_DRIFT_MS},
@@ -40,7 +40,7 @@ impl LocalReplica {
         } else {
             Held::Version(self.store.version(key)?)
         };
-        Ok(Response::Promised { held, proposal })
+        Ok(self.respond(KeyAnswer::Promised { held, proposal }))
     }
 
     /// Accepts a conditional write, unless it was outbid.

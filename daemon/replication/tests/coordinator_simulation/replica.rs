@@ -64,6 +64,8 @@ pub struct Replica {
     pub watermark: u64,
     /// Replicas that it has to copy the key from before it answers reads.
     pub recovers_from: Vec<usize>,
+    /// Its disk is nearly full: it takes only deletes.
+    pub is_read_only: bool,
 }
 
 impl Replica {
@@ -86,12 +88,16 @@ impl Replica {
         let stale = Err(Refusal::Failed(fails(FailureKind::Stale)));
         let record = (!self.stored.clock.is_empty()).then(|| self.stored.clone());
         let version = record.as_ref().map(Record::version);
-        Ok(match request {
+        let read_only = Err(Refusal::Failed(fails(FailureKind::ReadOnly)));
+        let answer = match request {
             ReplicaRequest::Version => ReplicaResponse::Version(version),
             ReplicaRequest::Record => ReplicaResponse::Record(record),
             ReplicaRequest::Store(record) => {
                 if is_stale && self.stored.merge(&record) != self.stored {
                     return stale;
+                }
+                if self.is_read_only && self.gains_value(&record) {
+                    return read_only;
                 }
                 self.merge(&record);
                 ReplicaResponse::Stored
@@ -114,13 +120,31 @@ impl Replica {
                 match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
                     Ok(()) if is_stale => return stale,
+                    Ok(()) if self.is_read_only && !proposal.record.is_deleted() => {
+                        return read_only;
+                    }
                     Ok(()) => {
                         self.proposal = Some(proposal);
                         ReplicaResponse::Stored
                     }
                 }
             }
+        };
+        let is_query = !matches!(answer, ReplicaResponse::Stored | ReplicaResponse::Outbid(_));
+        Ok(if self.is_read_only && is_query {
+            ReplicaResponse::ReadOnly {
+                takes_deletes: true,
+                answer: Box::new(answer),
+            }
+        } else {
+            answer
         })
+    }
+
+    fn gains_value(&self, record: &Record) -> bool {
+        let merged = self.stored.merge(record);
+        let mut values = merged.siblings.iter().filter(|s| s.value.is_some());
+        values.any(|value| !self.stored.siblings.contains(value))
     }
 
     fn merge(&mut self, record: &Record) {

@@ -21,8 +21,9 @@ use serde_json::{Value, json};
 use crate::{
     frames::PROTOCOL,
     peers::handshake::{
-        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_SET_BACK,
-        HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_process_header, add_state_headers,
+        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_READ_ONLY,
+        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_process_header,
+        add_state_headers,
     },
     written::{Written, WrittenMarks},
 };
@@ -37,6 +38,8 @@ pub struct Caller {
     /// `None`: 0.1.0, which knows no directory IDs.
     pub directory: Option<DirectoryId>,
     pub written: Option<Written>,
+    /// Whether it can decode `Response::ReadOnly`.
+    pub accepts_read_only: bool,
 }
 
 /// Checks handshakes for this node.
@@ -219,6 +222,7 @@ fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
         ),
     };
     Ok(Caller {
+        accepts_read_only: headers.contains_key(HEADER_READ_ONLY),
         node_id: node_id.ok_or_else(|| bad(HEADER_NODE))?,
         generation: generation.ok_or_else(|| bad(HEADER_GENERATION))?,
         cluster,

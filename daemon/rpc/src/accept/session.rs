@@ -356,6 +356,7 @@ mod tests {
             cluster: None,
             directory: None,
             written: None,
+            accepts_read_only: true,
         };
         let session = run(there, caller, Arc::clone(handler), CancellationToken::new());
         tokio::spawn(session);

@@ -380,6 +380,10 @@ fn responses() -> Vec<Response> {
         json: "{}".to_owned(),
         keys: vec![1],
     });
+    all.push(Response::ReadOnly {
+        takes_deletes: true,
+        answer: Box::new(super::KeyAnswer::Read(super::Held::Record(None))),
+    });
     all
 }
 

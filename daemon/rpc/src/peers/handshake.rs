@@ -55,6 +55,8 @@ pub const HEADER_PROCESS: &str = "x-ring-process";
 pub const HEADER_ECHO: &str = "x-ring-echo";
 /// The responder answers `Request::Figures`; 0.2.0 and earlier would close the connection.
 pub const HEADER_FIGURES: &str = "x-ring-figures";
+/// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
+pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -240,6 +242,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, PROTOCOL)
         .header(HEADER_NODE, hello.local.node_id.as_str())
+        .header(HEADER_READ_ONLY, "1")
         .header(HEADER_GENERATION, hello.local.generation);
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());

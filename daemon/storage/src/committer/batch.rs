@@ -35,6 +35,12 @@ pub(super) enum Place {
     Forgotten,
 }
 
+/// The state of a store whose disk is nearly full.
+pub(super) struct ReadOnly {
+    pub why: String,
+    pub takes_deletes: bool,
+}
+
 pub(super) struct Batch {
     core: Arc<Core>,
     /// The previous batch, while it may not be applied.
@@ -47,8 +53,7 @@ pub(super) struct Batch {
     /// Dirty marks that this batch sets or clears.
     dirty: HashMap<(NodeId, PartitionId), bool>,
     waiters: Vec<Waiter>,
-    /// Why the store is read-only, if it is.
-    read_only: Option<String>,
+    read_only: Option<ReadOnly>,
     /// The request being staged depends on a change in this batch.
     is_dependent: bool,
     /// The entries that the request being staged wrote or depends on.
@@ -66,8 +71,8 @@ fn unreadable(key: &Key, e: &TableError) -> StorageError {
 }
 
 impl Batch {
-    /// With a reason in `read_only`, only requests that remove something or change nothing are accepted.
-    pub fn new(core: Arc<Core>, before: Option<Arc<Sealed>>, read_only: Option<String>) -> Self {
+    /// With `read_only`, only requests that delete, remove something or change nothing are accepted.
+    pub fn new(core: Arc<Core>, before: Option<Arc<Sealed>>, read_only: Option<ReadOnly>) -> Self {
         Self {
             core,
             before,
@@ -219,9 +224,26 @@ impl Batch {
         }
     }
 
-    fn may_add(&self) -> Result<(), StorageError> {
-        let why = self.read_only.clone();
-        why.map_or(Ok(()), |why| Err(StorageError::ReadOnly(why)))
+    /// A read-only store refuses all but deletes, which are the operator's way to free its space.
+    fn may_store(&self, is_delete: impl FnOnce() -> bool) -> Result<(), StorageError> {
+        match &self.read_only {
+            Some(full) if !(full.takes_deletes && is_delete()) => {
+                Err(StorageError::ReadOnly(full.why.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether all values of `record` are stored already. A delete with a context keeps the siblings that it has not seen.
+    fn adds_no_value(&self, key: &Key, place: Option<Place>, record: &Record) -> bool {
+        let has_all_values = |current: Record| {
+            let mut values = record.siblings.iter().filter(|s| s.value.is_some());
+            values.all(|value| current.siblings.iter().any(|s| s.dot == value.dot))
+        };
+        // a single value is a plain write, which is refused without a read
+        let keeps_siblings = record.siblings.len() > 1;
+        let current = || self.current(key, place).ok().flatten();
+        record.is_deleted() || (keeps_siblings && current().is_some_and(has_all_values))
     }
 
     fn merge_all(
@@ -230,15 +252,17 @@ impl Batch {
         issued: Hlc,
     ) -> Result<Merged, StorageError> {
         let mut merged = Merged::default();
-        let mut unreadable = None;
+        let mut refused = None;
         for (key, incoming) in entries {
             match self.merge(key, incoming, issued, &mut merged) {
                 // one unreadable record must not keep the others from being stored
-                Err(error @ StorageError::Read { .. }) => drop(unreadable.get_or_insert(error)),
+                Err(error @ StorageError::Read { .. }) => drop(refused.get_or_insert(error)),
+                // nor a value the deletes
+                Err(error @ StorageError::ReadOnly(_)) => refused = Some(error),
                 other => other?,
             }
         }
-        unreadable.map_or(Ok(merged), Err)
+        refused.map_or(Ok(merged), Err)
     }
 
     fn merge(
@@ -271,7 +295,7 @@ impl Batch {
             merged.watermark = merged.watermark.max(watermark);
             return Ok(());
         }
-        self.may_add()?;
+        self.may_store(|| self.adds_no_value(&key, place, &record))?;
         merged.changed += 1;
         if let Some(Place::Put(at)) = place {
             // the entry still replaces what it replaced before
@@ -292,7 +316,7 @@ impl Batch {
         if watermark > Hlc::default() && issued <= watermark {
             return Err(StorageError::Stale { watermark });
         }
-        self.may_add()?;
+        self.may_store(|| proposal.record.is_deleted())?;
         self.ops.push(LogOp::Propose { key, proposal });
         Ok(())
     }

@@ -55,6 +55,7 @@ pub(crate) struct Guard {
     state: Mutex<SpaceState>,
     /// Copies of the state, for reads without a lock.
     read_only: AtomicBool,
+    takes_deletes: AtomicBool,
     /// How often it became read-only, including starts on a full disk.
     times_read_only: AtomicU64,
     free: AtomicU64,
@@ -110,6 +111,7 @@ impl Guard {
                 unreported: false,
             }),
             read_only: AtomicBool::new(false),
+            takes_deletes: AtomicBool::new(true),
             times_read_only: AtomicU64::new(0),
             free: AtomicU64::new(u64::MAX),
             roomy: AtomicBool::new(false),
@@ -158,6 +160,8 @@ impl Guard {
         self.written.store(0, Ordering::Relaxed);
         self.roomy
             .store(self.limits.is_roomy(disk), Ordering::Relaxed);
+        self.takes_deletes
+            .store(self.limits.takes_deletes(disk), Ordering::Release);
         let before = state.mode;
         self.set_mode(&mut state, self.limits.mode(before, disk));
         match self.limits.ballast(disk) {
@@ -234,6 +238,7 @@ impl Guard {
     pub fn out_of_space(&self) {
         let mut state = self.state();
         self.roomy.store(false, Ordering::Relaxed);
+        self.takes_deletes.store(false, Ordering::Release);
         state.unreported |= state.mode == Mode::Writable;
         self.set_mode(&mut state, Mode::ReadOnly);
         self.release(&mut state);
@@ -264,6 +269,11 @@ impl Guard {
         self.read_only.load(Ordering::Acquire)
     }
 
+    /// Whether there is space for deletes while the store is read-only.
+    pub fn takes_deletes(&self) -> bool {
+        self.takes_deletes.load(Ordering::Acquire)
+    }
+
     /// How often it became read-only since it was opened. Occasional checks of [`Self::is_read_only`]
     /// would miss short periods.
     pub fn times_read_only(&self) -> u64 {
@@ -287,8 +297,13 @@ impl Guard {
         }
         let free = self.free.load(Ordering::Relaxed);
         let needed = self.limits.resume_at() + self.limits.reserve.saturating_sub(state.ballast);
+        let remedy = if self.takes_deletes() {
+            "free some space, or delete keys"
+        } else {
+            "deletes are refused too, so free some space"
+        };
         Some(format!(
-            "the disk of {} is nearly full: {} MiB free, writes resume at {} MiB (storage.min_free_bytes); free some space",
+            "the disk of {} is nearly full: {} MiB free, writes resume at {} MiB (storage.min_free_bytes); {remedy}",
             self.dir.display(),
             free / MIB,
             needed.div_ceil(MIB)

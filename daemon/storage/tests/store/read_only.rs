@@ -1,4 +1,4 @@
-//! A read-only store acknowledges what it has already, and refuses the rest without a write to the log.
+//! A read-only store acknowledges what it has already, takes deletes, and refuses the rest without a write to the log.
 
 use ringmaster_shared::clock::Hlc;
 
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     Merged, StorageError, Store, StoreConfig,
-    testing::{key, node, record},
+    testing::{key, node, record, tombstone},
 };
 
 /// Waits until this many requests are queued.
@@ -86,6 +86,36 @@ async fn a_read_only_store_acknowledges_what_it_has_without_a_log_write() {
         ..Merged::default()
     };
     assert_eq!(late.await, Ok(stale));
+}
+
+#[tokio::test]
+async fn a_read_only_store_takes_what_adds_no_value() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    let (value, sibling) = (record("a", 1, 1, 10), record("b", 1, 1, 10));
+    let stored = ["plain", "behind a value", "siblings"].map(|k| (key(k), value.merge(&sibling)));
+    store.merge_many(stored.to_vec()).await.expect("stored");
+    store.close().await.expect("closed");
+    drop(store);
+    let full = StoreConfig {
+        min_free_bytes: u64::MAX / 4,
+        ..config(dir.path())
+    };
+    let (store, _) = Store::open(full).expect("opens");
+
+    let of_one = tombstone("a", 2, 2);
+    let of_both = of_one.merge(&tombstone("b", 2, 2));
+    assert_eq!(store.merge(key("plain"), of_both.clone()).await, Ok(true));
+    assert_eq!(store.merge(key("missed"), of_both.clone()).await, Ok(true));
+    let keeps_sibling = of_one.merge(&sibling);
+    assert!(refused(
+        &store.merge(key("new"), keeps_sibling.clone()).await
+    ));
+    assert_eq!(store.merge(key("siblings"), keeps_sibling).await, Ok(true));
+    let mixed = vec![(key("new"), value), (key("behind a value"), of_both)];
+    assert!(refused(&store.merge_many(mixed).await));
+    let stats = store.stats();
+    assert_eq!((stats.keys, stats.tombstones), (1, 3));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -60,6 +60,12 @@ impl ClientOperation {
                 }
                 RoundStep::Done(done) => return (machine, Ok(done)),
                 RoundStep::Failed(unmet) => {
+                    let view = &self.view;
+                    if let Some(second) = machine.among_read_only(view.needs(), &view.reach) {
+                        self.begin_again();
+                        (machine, step) = second;
+                        continue;
+                    }
                     let mut error = self.error(unmet);
                     if let ReplicationError::ReadOnly { is_read, .. } = &mut error {
                         *is_read = true;

@@ -66,7 +66,8 @@ pub async fn write(inner: Arc<Inner>, request: WriteRequest, reply: Reply) {
     }
     let context = request.context.clone();
     let me = drive.inner.ctx.me().clone();
-    let mut operation = WriteOperation::new(request, drive.replicas_for_write(), me);
+    let replicas = drive.replicas_for_write(request.value.is_none());
+    let mut operation = WriteOperation::new(request, replicas, me);
     let result = drive.run_write(&mut operation).await;
     drive.note_outcome(&operation);
     // acknowledged or failed: the next write of the key may issue its dot
@@ -99,13 +100,13 @@ pub async fn finish_proposal(
     };
     let me = inner.ctx.me().clone();
     let mut drive = ClientOperation::new(inner, key.clone(), timeout)?;
-    let mut operation = WriteOperation::finishing(key, drive.replicas_for_write(), me);
+    let mut operation = WriteOperation::finishing(key, drive.replicas_for_write(true), me);
     drive.run_write(&mut operation).await.map(drop)
 }
 
 impl ClientOperation {
-    fn replicas_for_write(&mut self) -> Replicas {
-        self.avoid_read_only();
+    fn replicas_for_write(&mut self, is_delete: bool) -> Replicas {
+        self.avoid_read_only(is_delete);
         Replicas {
             needs: self.view.needs(),
             reach: self.view.reach.clone(),
@@ -164,7 +165,7 @@ impl ClientOperation {
                     if attempt_began >= self.deadline {
                         return Err(self.error(operation.on_deadline()));
                     }
-                    self.avoid_read_only();
+                    self.avoid_read_only(operation.is_delete());
                     operation.avoid(&self.view.reach);
                     step = operation.attempt(self.least_ballot());
                     continue;
@@ -176,7 +177,8 @@ impl ClientOperation {
                 Input::Response(replica, response) => operation.on_response(&replica, response),
                 Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
                 Input::TopologyChanged(refuser) => {
-                    operation.on_topology_change(refuser.as_ref(), self.replicas_for_write())
+                    let replicas = self.replicas_for_write(operation.is_delete());
+                    operation.on_topology_change(refuser.as_ref(), replicas)
                 }
                 Input::Late => operation.on_late(),
                 Input::Deadline => Step::Failed(operation.on_deadline()),

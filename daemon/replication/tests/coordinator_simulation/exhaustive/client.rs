@@ -292,7 +292,14 @@ impl Turn<'_> {
                 self.client.last = (*done.record).clone();
                 return self.end(Outcome::Found(visible(&done.record)));
             }
-            RoundStep::Failed(_) => return self.end(Outcome::NoEffect),
+            RoundStep::Failed(_) => {
+                let Some((second, step)) = machine.among_read_only(needs(), &Reach::default())
+                else {
+                    return self.end(Outcome::NoEffect);
+                };
+                self.drop_pending();
+                return self.read(Box::new(second), step);
+            }
             RoundStep::Ask(requests) => self.send(requests),
             RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
         }

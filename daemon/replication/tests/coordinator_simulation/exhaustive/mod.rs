@@ -26,6 +26,7 @@ use self::{
     verdict::{
         Outcome,
         Promise::{Mixed, Register, Set},
+        WriteId,
     },
 };
 use super::replica::REPLICAS;
@@ -244,6 +245,62 @@ fn an_acknowledged_element_outlasts_a_write_to_one_replica() {
             .client(0, &[Read, Add(Last, Quorum)])
             .in_every_order(),
     );
+}
+
+/// How the operation with this number can end, in runs that all keep the promise.
+fn outcomes(scenario: &Scenario, id: WriteId) -> Vec<Outcome> {
+    let searched = search(scenario.clone());
+    eprintln!("{} states", searched.states);
+    assert_eq!(searched.counterexample, None);
+    let own = searched.outcomes.into_iter().filter(|(of, _)| *of == id);
+    own.map(|(_, outcome)| outcome).collect()
+}
+
+fn with_two_full_disks(op: Op) -> Scenario {
+    Scenario {
+        read_only: 2,
+        ..Scenario::present(Mixed).client(1, &[op]).client(0, &[Read])
+    }
+}
+
+#[test]
+fn two_read_only_replicas_refuse_a_value_without_effect() {
+    for op in [Put(Always), REPLACE] {
+        let scenario = with_two_full_disks(op).in_every_order();
+        let broken = while_broken("read-only-query", || outcomes(&scenario, 1));
+        assert!(broken.contains(&Outcome::Unknown), "{op:?}: {broken:?}");
+        assert_eq!(outcomes(&scenario, 1), [Outcome::NoEffect], "{op:?}");
+        assert_eq!(outcomes(&scenario, 2), [Outcome::Found(Some(0))], "{op:?}");
+    }
+}
+
+#[test]
+fn read_only_replicas_take_deletes() {
+    for op in [Delete(Always), RELEASE] {
+        let scenario = with_two_full_disks(op).in_every_order();
+        assert_eq!(outcomes(&scenario, 1), [Outcome::Acknowledged], "{op:?}");
+    }
+}
+
+#[test]
+fn reads_go_on_when_disks_fill_up_during_a_write() {
+    let scenario = Scenario::present(Mixed)
+        .client(0, &[Put(Always)])
+        .client(0, &[Read, Read])
+        .with(|faults| faults.full_disks = 2)
+        .in_every_order();
+    let broken = while_broken("read-only-quorum", || outcomes(&scenario, 2));
+    assert!(broken.contains(&Outcome::NoEffect), "{broken:?}");
+    let found = [0, 1].map(|write| Outcome::Found(Some(write)));
+    assert_eq!(outcomes(&scenario, 2), found);
+}
+
+#[test]
+fn a_version_is_replaced_once_although_disks_fill_up() {
+    let scenario = Scenario::present(Register)
+        .client(1, &[REPLACE])
+        .client(1, &[RELEASE]);
+    holds(scenario.with(|faults| faults.full_disks = 2));
 }
 
 /// The same scenarios with more ballots, clients and interruptions.

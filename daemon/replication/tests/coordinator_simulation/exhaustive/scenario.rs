@@ -66,6 +66,8 @@ pub struct Faults {
     pub wipes: u8,
     /// Of a tombstone.
     pub collections: u8,
+    /// The disk of a replica fills up.
+    pub full_disks: u8,
 }
 
 #[derive(Debug, Clone)]
@@ -74,6 +76,8 @@ pub struct Scenario {
     pub initial: Record,
     pub programs: Vec<Program>,
     pub faults: Faults,
+    /// So many replicas are read-only from the start.
+    pub read_only: usize,
 }
 
 impl Scenario {
@@ -83,6 +87,7 @@ impl Scenario {
             initial: Record::default(),
             programs: Vec::new(),
             faults: Faults::default(),
+            read_only: 0,
         }
     }
 

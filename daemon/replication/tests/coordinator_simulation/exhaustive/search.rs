@@ -107,9 +107,10 @@ impl Search {
             broken_connections,
             wipes,
             collections,
+            full_disks,
             ..
         } = self.faults;
-        is_store && broken_connections + wipes + collections == 0
+        is_store && broken_connections + wipes + collections + full_disks == 0
     }
 
     /// The different results of `act` on a replica that may first serve requests without an answer. A result
@@ -278,6 +279,13 @@ impl Search {
                 }
             }
             let replica = self.steps.replicas.get(state.replicas[at]).clone();
+            if state.faults_left.full_disks > 0 && !replica.is_read_only {
+                let fill = |replica: &mut Replica| replica.is_read_only = true;
+                for mut state in self.changed(state, at, &silent[at], fill) {
+                    state.faults_left.full_disks -= 1;
+                    next.push((Event::Fault("a disk fills up"), state));
+                }
+            }
             // it does not matter which one
             if state.faults_left.wipes > 0 && at == 0 {
                 let mut state = state.clone();
@@ -499,12 +507,17 @@ pub fn search(scenario: Scenario) -> Searched {
         initial,
         programs,
         faults,
+        read_only,
     } = scenario;
     let is_symmetric = faults.wipes == 0 && programs.iter().all(|p| p.node >= REPLICAS);
     let mut steps = Steps::new(programs);
     let first = State {
         clients: std::array::from_fn(|n| steps.clients.id((n, Client::new(&initial)))),
-        replicas: [steps.replicas.id(Replica::holding(initial.clone())); REPLICAS],
+        replicas: std::array::from_fn(|at| {
+            let mut replica = Replica::holding(initial.clone());
+            replica.is_read_only = at < read_only;
+            steps.replicas.id(replica)
+        }),
         history: steps.histories.id(History::new(promise, &initial)),
         messages: Vec::new(),
         faults_left: faults,

@@ -112,7 +112,7 @@ impl RecordPusher {
             let call = self
                 .peers
                 .call(&id, Class::Bulk, topology.epoch, request, CALL_TIMEOUT);
-            match call.await {
+            match call.await.map(Response::without_read_only) {
                 Ok(Response::Version { version }) if has_seen(version.as_ref(), seen) => {
                     holding.insert(id);
                 }
