@@ -37,6 +37,14 @@ async fn every_route_requires_the_right_that_it_documents() {
     let routes = routes(&document);
     assert!(routes.len() > 30, "{routes:?}");
 
+    let api = Api::secure(files.client(None), cluster.nodes[0].port);
+    let unknown = [("authorization", "Bearer unknown")];
+    let reply = api.send_with(Method::GET, "/api/v1/status", &unknown, None);
+    assert_eq!(
+        reply.await.expect("response").headers["www-authenticate"],
+        r#"Bearer realm="ringd", error="invalid_token""#
+    );
+
     let tokens = [None, Some("observer"), Some("reader"), Some("writer")];
     let rights = [
         &[][..],
@@ -58,6 +66,16 @@ async fn every_route_requires_the_right_that_it_documents() {
                 Some(_) => Some(403),
             };
             let status = Some(reply.status).filter(|status| matches!(status, 401 | 403));
+            let challenge = status.map(|status| match status {
+                401 => r#"Bearer realm="ringd""#,
+                _ => r#"Bearer realm="ringd", error="insufficient_scope""#,
+            });
+            let given = reply.headers.get("www-authenticate");
+            assert_eq!(
+                given.and_then(|value| value.to_str().ok()),
+                challenge,
+                "{method} {path}"
+            );
             // of several keys in one request, each counts
             let by_key = ["/api/v1/data", "/api/v1/records"].contains(&path.as_str())
                 || path.starts_with("/api/v1/batch");

@@ -27,6 +27,11 @@ use super::{data::key, error::ApiError, server::ClientConnection};
 /// Name of the security scheme in the `OpenAPI` document.
 pub const SCHEME: &str = "token";
 
+// The challenges of RFC 6750, section 3. A request without a token gets no error code.
+const NO_TOKEN: &str = r#"Bearer realm="ringd""#;
+const INVALID_TOKEN: &str = r#"Bearer realm="ringd", error="invalid_token""#;
+const NO_RIGHT: &str = r#"Bearer realm="ringd", error="insufficient_scope""#;
+
 tokio::task_local! {
     /// The client whose order is carried out.
     static CLIENT: Permit;
@@ -65,7 +70,7 @@ pub struct Permit {
     node: SharedNode,
     /// `None` without a login, and for a client without a valid token while it is not enforced.
     token: Option<Arc<Token>>,
-    /// The client gave some token.
+    /// The client gave some bearer token.
     has_token: bool,
     connection: Option<ClientConnection>,
     /// Its orders are logged with its name.
@@ -90,7 +95,7 @@ impl Login {
         let permit = Permit {
             node: self.node.clone(),
             token: self.token(request),
-            has_token: request.headers().contains_key(header::AUTHORIZATION),
+            has_token: bearer(request).is_some(),
             connection: request.extensions().get().copied(),
             operates: right == Right::Operate,
         };
@@ -123,17 +128,14 @@ impl Login {
     }
 
     fn token(&self, request: &Request) -> Option<Arc<Token>> {
-        let given = request
-            .headers()
-            .get(header::AUTHORIZATION)?
-            .to_str()
-            .ok()?;
-        let (scheme, secret) = given.split_once(' ')?;
-        if !scheme.eq_ignore_ascii_case("bearer") {
-            return None;
-        }
-        self.node.access.token(secret.trim(), Timestamp::now())
+        self.node.access.token(bearer(request)?, Timestamp::now())
     }
+}
+
+fn bearer(request: &Request) -> Option<&str> {
+    let given = request.headers().get(header::AUTHORIZATION)?;
+    let (scheme, secret) = given.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
 }
 
 impl Permit {
@@ -171,8 +173,13 @@ impl Permit {
             } else {
                 "this node requires a valid token: Authorization: Bearer TOKEN"
             };
+            let challenge = if self.has_token {
+                INVALID_TOKEN
+            } else {
+                NO_TOKEN
+            };
             return Err(ApiError::new(ErrorCode::NotAuthenticated, why)
-                .header(header::WWW_AUTHENTICATE, "Bearer"));
+                .header(header::WWW_AUTHENTICATE, challenge));
         };
         let missing = match need {
             Need::Observe | Need::Operate => "operate = true".to_owned(),
@@ -182,7 +189,7 @@ impl Permit {
             Need::List(prefix) => format!("read access to all keys that begin with {prefix:?}"),
         };
         let why = format!("the token of {name} lacks {missing}");
-        Err(ApiError::new(ErrorCode::NotAllowed, why))
+        Err(ApiError::new(ErrorCode::NotAllowed, why).header(header::WWW_AUTHENTICATE, NO_RIGHT))
     }
 
     /// Carries out a request in the name of this client.
