@@ -169,6 +169,11 @@ async fn connections_over_the_limit_are_rejected() {
         rejected >= 40,
         "the limit is 20, but only {rejected} of 60 were rejected"
     );
+    for order in ["drain", "resume"] {
+        let path = format!("/api/v1/admin/{order}");
+        let reply = raw::request(port, "POST", &path, "", b"").await;
+        assert_eq!(reply.status, 200, "{order}: {}", reply.text());
+    }
     drop(clients);
     serves_without_keys(&mut cluster).await;
 }

@@ -1,4 +1,5 @@
 //! Clients that do not read their responses cost other clients their reads, but never the answer to a stored write.
+//! Clients that do not send their bodies block no order.
 
 use reqwest::Method;
 use ringmaster_shared::member::Lifecycle;
@@ -23,6 +24,35 @@ async fn leave_unread(address: &str) -> TcpStream {
     stream.read_exact(&mut status).await.expect("a response");
     assert_eq!(&status, b"HTTP/1.1 200");
     stream
+}
+
+#[tokio::test]
+async fn an_order_passes_while_clients_fill_the_memory_for_bodies() {
+    let settings = [
+        ("RINGD_LIMITS_BODY_BYTES_TOTAL", "32MiB"),
+        ("RINGD_LIMITS_BODY_TIMEOUT", "600s"),
+    ];
+    let cluster = Cluster::start_with(1, &settings).await;
+    let head = format!(
+        "POST /api/v1/batch/put HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
+         content-length: {}\r\nexpect: 100-continue\r\n\r\n",
+        1 << 20
+    );
+    let mut unsent = Vec::new();
+    for _ in 0..32 {
+        let stream = TcpStream::connect(cluster.nodes[0].address()).await;
+        let mut stream = stream.expect("the node listens");
+        stream.write_all(head.as_bytes()).await.expect("sent");
+        // the node asks for the body once it has reserved its memory
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.expect("a response");
+        assert_eq!(&status, b"HTTP/1.1 100");
+        unsent.push(stream);
+    }
+    let api = cluster.api(0);
+    let write = api.put("k", &json!(1)).await.expect("a response");
+    assert_eq!(write.status, 429);
+    api.order("drain", Lifecycle::Draining).await;
 }
 
 #[tokio::test]

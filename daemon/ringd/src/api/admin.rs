@@ -47,7 +47,7 @@ pub async fn drain(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: DrainOrder = api.bodies.optional_json(&h, b).await?;
+    let order: DrainOrder = api.orders.optional_json(&h, b).await?;
     let reason = reason(order.reason.as_deref());
     running_only(&node, "drained")?;
     log_request(&node, &format!("drain ({reason})"));
@@ -68,7 +68,7 @@ pub async fn resume(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: DrainOrder = api.bodies.optional_json(&h, b).await?;
+    let order: DrainOrder = api.orders.optional_json(&h, b).await?;
     running_only(&node, "resumed")?;
     log_request(
         &node,
@@ -90,7 +90,7 @@ pub async fn restart(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: RestartOrder = api.bodies.optional_json(&h, b).await?;
+    let order: RestartOrder = api.orders.optional_json(&h, b).await?;
     procedure::admit(&node, &h)?;
     starts_again(&node, &api).await?;
     if order.check_only {
@@ -117,7 +117,7 @@ pub async fn standby(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: StandbyOrder = api.bodies.optional_json(&h, b).await?;
+    let order: StandbyOrder = api.orders.optional_json(&h, b).await?;
     if order.hold_seconds.is_some_and(|s| s > STANDBY_SECONDS_MAX) {
         return Err(ApiError::bad_request(format!(
             "hold_seconds: at most {STANDBY_SECONDS_MAX}, because a node in standby does not serve"
@@ -155,7 +155,7 @@ pub async fn start(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: StartOrder = api.bodies.optional_json(&h, b).await?;
+    let order: StartOrder = api.orders.optional_json(&h, b).await?;
     for seed in order.seeds.iter().flatten() {
         ringd_base::address::check_address(seed)
             .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
@@ -183,7 +183,7 @@ pub async fn adopt(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: AdoptOrder = api.bodies.json(&h, b).await?;
+    let order: AdoptOrder = api.orders.json(&h, b).await?;
     for seed in &order.seeds {
         ringd_base::address::check_address(seed)
             .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
@@ -275,7 +275,7 @@ pub async fn refill(
     h: HeaderMap,
     b: Body,
 ) -> Accepted {
-    let order: RefillOrder = api.bodies.json(&h, b).await?;
+    let order: RefillOrder = api.orders.json(&h, b).await?;
     if !order.accept_loss {
         return Err(ApiError::bad_request(
             "accept_loss: must be true; this request does nothing else",

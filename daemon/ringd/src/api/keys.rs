@@ -66,7 +66,7 @@ pub async fn change(
     h: HeaderMap,
     b: Body,
 ) -> ApiResult<Json<KeysChanged>> {
-    let order: KeysOrder = api.bodies.json(&h, b).await?;
+    let order: KeysOrder = api.orders.json(&h, b).await?;
     let operation = order.operation;
     let change = parse(order)?;
     running_only(&node, "asked to change keys")?;

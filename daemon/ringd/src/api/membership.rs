@@ -82,7 +82,7 @@ pub async fn join(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<JoinResponse>> {
-    let order: JoinRequest = api.bodies.json(&headers, body).await?;
+    let order: JoinRequest = api.orders.json(&headers, body).await?;
     let address = ringd_base::address::check_address(&order.address)
         .map_err(|why| ApiError::bad_request(format!("address: {why}")))?;
     let gossip = &running(&node)?.gossip;

@@ -33,7 +33,7 @@ pub async fn lease(
     h: HeaderMap,
     b: Body,
 ) -> ApiResult<Json<LeaseResponse>> {
-    let order: LeaseOrder = api.bodies.json(&h, b).await?;
+    let order: LeaseOrder = api.orders.json(&h, b).await?;
     let id = &order.procedure.id;
     if id.is_empty() || id.len() > ID_MAX || !id.bytes().all(|b| b.is_ascii_graphic()) {
         return Err(ApiError::bad_request(format!(

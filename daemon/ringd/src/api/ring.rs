@@ -103,7 +103,7 @@ pub async fn plan(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Json<PlanResponse>> {
-    let order: PlanRequest = api.bodies.json(&headers, body).await?;
+    let order: PlanRequest = api.orders.json(&headers, body).await?;
     let snapshot = RingSnapshot::of(&node)?;
     Ok(Json(
         plan::plan(&snapshot.plan_input(), &order.change).response,
@@ -122,7 +122,7 @@ pub async fn apply(
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<(StatusCode, Json<ApplyResponse>)> {
-    let order: ApplyRequest = api.bodies.json(&headers, body).await?;
+    let order: ApplyRequest = api.orders.json(&headers, body).await?;
     let snapshot = RingSnapshot::of(&node)?;
     let resumed = plan::resume(&snapshot.plan_input(), &order.plan_id);
     let (plan, next) = resumed.map_err(refusal)?;

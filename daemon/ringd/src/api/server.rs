@@ -312,8 +312,10 @@ async fn answer(
     client: &SendingHalf,
     mut request: hyper::Request<Incoming>,
 ) -> io::Result<Response> {
+    let mut is_over_limit = false;
     if request.uri().path() != PEER_PATH {
-        if !place.admit_client() {
+        is_over_limit = !place.admit_client();
+        if is_over_limit && !is_for_operators(request.uri().path()) {
             return Ok(too_many_connections());
         }
         // a live feed keeps both after the upgrade
@@ -324,11 +326,21 @@ async fn answer(
     }
     let answer: Result<_, Infallible> = router.oneshot(request.map(Body::new)).await;
     let Ok(mut answer) = answer;
+    if is_over_limit {
+        let close = HeaderValue::from_static("close");
+        answer.headers_mut().insert(header::CONNECTION, close);
+    }
     if answer.status() == StatusCode::NOT_MODIFIED {
         // it is 0, and a cache would take it for the length of the value (RFC 9110, 8.6)
         answer.headers_mut().remove(header::CONTENT_LENGTH);
     }
     Ok(answer)
+}
+
+/// These are answered in the slot of a newcomer, so that an operator can see, drain and restart a node whose clients
+/// hold all connections.
+fn is_for_operators(path: &str) -> bool {
+    path == "/api/v1/status" || path.starts_with("/api/v1/admin/")
 }
 
 /// A proxy and this node could read two `Host` headers differently (RFC 9112, 3.2). Nodes of released versions send

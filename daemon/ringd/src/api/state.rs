@@ -7,11 +7,17 @@ use ringd_node::{SharedNode, backup_pace::BackupPace, keys::MemberKeyring};
 use ringmaster_shared::api::figures::FiguresResponse;
 use tokio::sync::Semaphore;
 
-use super::{body::BodyBudget, observations::assemble::Round, rounds::Rounds};
+use super::{
+    body::{BodyBudget, ORDER_BYTES_MAX},
+    observations::assemble::Round,
+    rounds::Rounds,
+};
 use crate::exec::Program;
 
 /// How long the result of a round of observations or figures is reused.
 const ROUND_MAX_AGE: Duration = Duration::from_millis(500);
+/// Memory for the bodies of orders.
+const ORDERS_BYTES_TOTAL: usize = 64 * ORDER_BYTES_MAX;
 
 /// The state of the router. Handlers extract the part that they need.
 #[derive(Clone)]
@@ -24,6 +30,8 @@ pub type SharedApi = Arc<Api>;
 
 pub struct Api {
     pub bodies: BodyBudget,
+    /// Apart from the bodies of clients, so that an operator can drain a node whose memory they have filled.
+    pub orders: BodyBudget,
     /// Of values on their way to clients.
     pub answers: BodyBudget,
     pub backup: BackupPace,
@@ -41,6 +49,7 @@ impl ApiState {
         let bodies = || BodyBudget::new(limits.body_bytes_total, limits.body_timeout);
         let shared = Arc::new(Api {
             bodies: bodies(),
+            orders: BodyBudget::new(ORDERS_BYTES_TOTAL, limits.body_timeout),
             answers: bodies(),
             backup: BackupPace::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
