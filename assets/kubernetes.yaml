@@ -90,6 +90,8 @@ spec:
             - --seed-node=ringd-1.ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --seed-node=ringd-2.ringd-nodes.$(POD_NAMESPACE).svc.cluster.local:8081
             - --data-dir=/var/lib/ringd
+            # Kubernetes would restart a node that has left for ever.
+            - --wait-after-leave
             - --tls-dir=/etc/ringd
             - --tokens-file=/etc/ringd/tokens.toml
             - --gossip-keyring-file=/etc/ringd/keyring

@@ -12,6 +12,7 @@ mod figures;
 mod folders;
 mod history;
 mod log;
+mod ownership;
 mod released_data;
 mod representations;
 mod texts;

@@ -93,7 +93,8 @@ async fn only_running_nodes_remain(cluster: &mut Cluster) {
 async fn cannot_start_again(cluster: &mut Cluster, index: usize) {
     let seed = cluster.seed(0);
     cluster.nodes[index].start(&seed);
-    cluster.nodes[index].exits_with(1).await;
+    // after which systemd does not start it again
+    cluster.nodes[index].exits_with(2).await;
     let log = cluster.nodes[index].log();
     let last = log.lines().last().unwrap_or_default();
     assert!(

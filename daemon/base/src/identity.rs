@@ -41,7 +41,7 @@ use dots::{DOT_LEASE, Dots};
 use file::{IdentityFile, Persisted};
 
 pub use cluster_merge::{ClusterMerge, MergeRoute};
-pub use data_dir::{LOAD_HISTORY_NAME, LOAD_HISTORY_TEMP_NAME};
+pub use data_dir::{LOAD_HISTORY_NAME, LOAD_HISTORY_TEMP_NAME, Owner, last_process};
 pub use directory::Successor;
 pub use error::IdentityError;
 pub use file::format_of;
@@ -123,6 +123,8 @@ pub struct Departure {
 pub struct Recorded {
     /// Another directory has taken the place of this one.
     pub successor: Option<Successor>,
+    /// The node is out of the ring, and is not merging into a cluster.
+    pub departure: Option<Departure>,
     pub access_enforced: bool,
 }
 
@@ -175,6 +177,7 @@ impl IdentityStore {
         data_dir::check(data_dir)?;
         let found = read_own(&IdentityFile::in_dir(data_dir), data_dir, node_id)?;
         Ok(found.map_or_else(Recorded::default, |found| Recorded {
+            departure: found.departure().filter(|_| found.adopting.is_none()),
             successor: found.successor,
             access_enforced: found.access_enforced,
         }))
@@ -294,14 +297,7 @@ impl IdentityStore {
 
     /// `Some` if this node was a member and the current topology does not contain it.
     pub fn departure(&self) -> Option<Departure> {
-        let state = self.state();
-        let ring = state.topology.as_ref()?;
-        let gone = state.was_member && !ring.contains(&state.node_id);
-        gone.then(|| Departure {
-            cluster_id: ring.cluster_id.clone(),
-            epoch: ring.epoch,
-            as_asked: state.was_leaving,
-        })
+        self.state().departure()
     }
 
     pub fn acceptor(&self) -> Option<AcceptorState> {

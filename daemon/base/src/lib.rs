@@ -11,6 +11,7 @@ pub mod identity;
 pub mod large;
 pub mod lifecycle;
 pub mod list;
+pub mod permissions;
 pub mod plural;
 pub mod secret;
 #[cfg(any(test, feature = "testing"))]

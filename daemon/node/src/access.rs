@@ -201,7 +201,10 @@ impl Access {
     fn look_at_tokens(&self, at_once: bool) {
         let Some(login) = &self.login else { return };
         login.tokens.load().revoke_expired(Timestamp::now());
-        let read = std::fs::read(&login.file.path).map_err(|e| login.file.error(&e));
+        let read = ringd_base::permissions::read(&login.file.path).map_err(|e| {
+            let why = login.file.error(&e);
+            format!("{why}; removed tokens stay valid, and the next start will fail")
+        });
         let load = |bytes: &Vec<u8>| login.file.parse(bytes);
         let new = login
             .file
@@ -220,7 +223,7 @@ impl Login {
     fn open(path: &Path) -> Result<Self, Failure> {
         let watched = Watched::new(path, Vec::new());
         let unusable = |why: String| Failure::Usage(format!("--tokens-file: {why}"));
-        let bytes = std::fs::read(path).map_err(|e| unusable(watched.error(&e)))?;
+        let bytes = ringd_base::permissions::read(path).map_err(|e| unusable(watched.error(&e)))?;
         let tokens = watched.parse(&bytes).map_err(unusable)?;
         Ok(Self {
             tokens: ArcSwap::from_pointee(tokens),

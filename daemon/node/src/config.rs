@@ -53,6 +53,8 @@ pub struct Config {
     pub copy: Option<String>,
     pub replication_factor: u8,
     pub join: JoinMode,
+    /// A start of a node that is out of the ring waits, and does not fail.
+    pub wait_after_leave: bool,
     pub gossip: GossipConfig,
     pub encryption: SecrecyConfig,
     pub access: AccessConfig,
@@ -183,6 +185,7 @@ impl Config {
             discovery,
             copy,
             adopt: layers.required("adopt", boolean)?,
+            wait_after_leave: layers.required("wait_after_leave", boolean)?,
             replication_factor: layers.required("replication_factor", |t| whole(t, 1, 9))? as u8,
             join: layers.required("join", |t| match t.to_ascii_lowercase().as_str() {
                 "auto" => Ok(JoinMode::Auto),

@@ -4,7 +4,7 @@
 
 pub(crate) mod address_book;
 pub(crate) mod auto_merge;
-pub(crate) mod departure;
+pub mod departure;
 pub mod duplicates;
 pub mod entry;
 pub mod formation;

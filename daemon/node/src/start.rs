@@ -156,6 +156,9 @@ async fn prepare(node: &SharedNode, seeds: Vec<String>) -> Result<Prepared, Fail
                 None => stays = true,
             },
             Step::Wipe(route) => merge::wipe(node, &route).await?,
+            Step::Refuse(StartRefusal::Departed(departure)) if node.config.wait_after_leave => {
+                return departure::wait(node, &departure).await;
+            }
             Step::Refuse(refusal) => {
                 let id = &node.facts.id;
                 return Err(match refusal {

@@ -4,14 +4,8 @@
 //! and from `docker exec`, or from an entry point that ran `something &` before it `exec`ed `ringd`.
 
 use rustix::process::{WaitOptions, wait};
-use tokio::signal::unix::Signal;
 
-/// `ended` is SIGCHLD.
-pub async fn collect(mut ended: Signal) {
-    loop {
-        while matches!(wait(WaitOptions::NOHANG), Ok(Some(_))) {}
-        if ended.recv().await.is_none() {
-            return;
-        }
-    }
+/// Reaps those that have ended.
+pub fn collect() {
+    while matches!(wait(WaitOptions::NOHANG), Ok(Some(_))) {}
 }

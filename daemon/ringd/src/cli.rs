@@ -8,7 +8,7 @@
 mod arguments;
 mod check;
 
-use std::{io::Write, process::ExitCode};
+use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
@@ -17,7 +17,12 @@ use ringd_node::{
     restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
 
-use crate::{exec::Program, logging, parent_watch, run, signals::Signals};
+use crate::{
+    exec::Program,
+    logging, parent_watch, run,
+    signals::{self, Signals},
+    user,
+};
 use arguments::{Flags, Invocation};
 
 pub fn main() -> ExitCode {
@@ -33,20 +38,29 @@ pub fn main() -> ExitCode {
 fn run() -> Result<ExitCode, Failure> {
     let program = Program::of_this_process();
     match arguments::parse(std::env::args_os())? {
-        Invocation::Print(text) => Ok(print(&text)),
+        Invocation::Print(text) => {
+            signals::unblock();
+            Ok(print(&text))
+        }
         Invocation::Check(flags) => {
+            signals::unblock();
             let settings = Settings::load(flags)?;
-            Ok(print(&check::check(&settings.node)?))
+            Ok(print(&check::check(
+                &settings.node,
+                settings.file.as_deref(),
+            )?))
         }
         Invocation::Run(flags) => {
+            let signals = Signals::listen().map_err(|e| cannot_listen(&e))?;
             if flags.exit_with_parent {
                 parent_watch::start()
                     .map_err(|e| Failure::Failed(format!("cannot watch standard input: {e}")))?;
             }
             let settings = Settings::load(flags)?;
+            user::refuse_root(&settings.node.data_dir)?;
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
-            keep_running(&settings.node, &program)
+            keep_running(&settings.node, &program, signals)
         }
     }
 }
@@ -62,6 +76,7 @@ struct Settings {
     environment: Environment,
     log: LogConfig,
     node: Config,
+    file: Option<PathBuf>,
 }
 
 impl Settings {
@@ -71,33 +86,45 @@ impl Settings {
         Ok(Self {
             log: LogConfig::resolve(&layers)?,
             node: Config::resolve(&layers)?,
+            file: layers.file,
             environment,
         })
     }
 }
 
-fn keep_running(config: &Config, program: &Program) -> Result<ExitCode, Failure> {
-    let signals = Signals::listen()
-        .map_err(|e| Failure::Failed(format!("cannot listen for signals: {e}")))?;
+fn cannot_listen(error: &std::io::Error) -> Failure {
+    Failure::Failed(format!("cannot listen for signals: {error}"))
+}
+
+fn keep_running(
+    config: &Config,
+    program: &Program,
+    mut signals: Signals,
+) -> Result<ExitCode, Failure> {
     let mut ticket = StandbyTicket::from_environment();
     loop {
-        match run::run(config, program, ticket.take(), &signals)? {
-            End::Stopped => return Ok(ExitCode::SUCCESS),
-            End::Replace { standby, adopts } => {
-                // a signal may have come after the node last checked
-                if let Some(why) = signals.asked() {
-                    tracing::info!("does not start again: {why}");
-                    if adopts {
-                        merge::cancel_after_exit(&config.data_dir, &config.node_id);
-                    }
-                    return Ok(ExitCode::SUCCESS);
-                }
-                logging::flush();
-                let why = program.replace(&config.data_dir, standby.as_ref());
-                logging::begin_generation();
-                tracing::error!("cannot start again ({why}); restarting inside the old process");
-                ticket = standby;
+        let End::Replace { standby, adopts } = run::run(config, program, ticket.take(), &signals)?
+        else {
+            return Ok(ExitCode::SUCCESS);
+        };
+        let checked = program.check_blocking(&config.data_dir);
+        logging::flush();
+        // a later signal is for the next program
+        signals.pause();
+        if let Some(why) = signals.asked() {
+            tracing::info!("does not start again: {why}");
+            if adopts {
+                merge::cancel_after_exit(&config.data_dir, &config.node_id);
             }
+            return Ok(ExitCode::SUCCESS);
         }
+        let why = match checked {
+            Ok(checked) => program.replace(checked, standby.as_ref(), &signals),
+            Err(why) => why,
+        };
+        signals.resume().map_err(|e| cannot_listen(&e))?;
+        logging::begin_generation();
+        tracing::error!("cannot start again ({why}); restarting inside the old process");
+        ticket = standby;
     }
 }

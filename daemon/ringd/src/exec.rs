@@ -19,10 +19,14 @@ use ringd_base::identity;
 use ringd_node::restart::ticket::{self, StandbyTicket};
 use tokio::{io::AsyncReadExt, time::timeout};
 
+use crate::signals::{self, HANDOVER, Signals};
+
 /// The flag by which a running node tests the program on disk.
 pub const CHECK: &str = "check";
 /// The sentence of a successful check contains it. Nodes look for it, so it must stay.
 pub const CAN_START: &str = "can start";
+/// A check that a node has asked for also prints this line. Earlier versions do not, and never unblock a signal.
+pub const UNBLOCKS_SIGNALS: &str = "unblocks its signals";
 /// Reading the settings takes milliseconds, but the machine may be busy.
 const CHECK_LIMIT: Duration = Duration::from_secs(10);
 /// This version reads data directories of format 1 only.
@@ -36,6 +40,12 @@ pub struct Program {
     path: PathBuf,
     arg0: OsString,
     args: Vec<OsString>,
+}
+
+/// A program that has passed its check.
+#[derive(Debug, Clone, Copy)]
+pub struct Checked {
+    unblocks_signals: bool,
 }
 
 impl Program {
@@ -60,38 +70,51 @@ impl Program {
         command
     }
 
-    /// Returns only on failure, with the reason.
-    pub fn replace(&self, data_dir: &Path, standby: Option<&StandbyTicket>) -> String {
+    /// [`Self::check`] outside a runtime.
+    pub fn check_blocking(&self, data_dir: &Path) -> Result<Checked, String> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build();
-        let checked = match runtime {
-            Ok(runtime) => runtime.block_on(self.check(data_dir)),
-            Err(error) => Err(error.to_string()),
-        };
-        if let Err(why) = checked {
-            return why;
-        }
+        runtime
+            .map_err(|error| error.to_string())?
+            .block_on(self.check(data_dir))
+    }
+
+    /// Returns only on failure, with the reason. `signals` are paused.
+    pub fn replace(
+        &self,
+        checked: Checked,
+        standby: Option<&StandbyTicket>,
+        signals: &Signals,
+    ) -> String {
         let mut command = self.command();
-        command.args(&self.args);
+        command.args(&self.args).env(HANDOVER, signals.handover());
         if let Some(ticket) = standby {
             command.env(ticket::VARIABLE, ticket.to_text());
         }
+        if !checked.unblocks_signals {
+            signals::unblock();
+        }
         let error = command.exec();
+        signals::block();
         format!("{} cannot be executed: {error}", self.path.display())
     }
 
     /// Fails with the reason why this program, started again as it was, would end at once.
-    pub async fn check(&self, data_dir: &Path) -> Result<(), String> {
+    pub async fn check(&self, data_dir: &Path) -> Result<Checked, String> {
         let program = self.path.display();
         is_executable_format(&self.path)
             .map_err(|why| format!("{program} cannot be executed: {why}"))?;
         let mut command = self.command();
         command.arg(format!("--{CHECK}")).args(&self.args);
+        command.env(HANDOVER, CHECK);
         let (printed, complaint) = self.output(command).await?;
+        let checked = Checked {
+            unblocks_signals: printed.lines().any(|line| line == UNBLOCKS_SIGNALS),
+        };
         match verdict(&printed, &complaint) {
-            Verdict::Passes => Ok(()),
-            Verdict::HasNoCheck => self.reads(data_dir).await,
+            Verdict::Passes => Ok(checked),
+            Verdict::HasNoCheck => self.reads(data_dir).await.map(|()| checked),
             Verdict::Fails("") => Err(format!("{program} ends without a message")),
             Verdict::Fails(why) => Err(why.to_owned()),
         }

@@ -11,12 +11,14 @@ mod logging;
 mod parent_watch;
 mod run;
 mod signals;
+mod user;
 
 /// Requests and the table allocate much on several threads.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
+    signals::block();
     // Where the system uses huge pages for everything, small allocations would take several times their memory.
     // Old systems do not know the setting.
     let _ = rustix::thread::disable_transparent_huge_pages(true);

@@ -94,6 +94,8 @@ async fn run_node(
     signals: &Signals,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
+    // before the files are read, so that no reload falls in between
+    let reloads = signals.reloads();
     let sockets = bind::bind(config.bind, config.port).await?;
     // first, because opening the identity writes to disk
     Store::make_room(
@@ -154,7 +156,7 @@ async fn run_node(
         node.stop_serving.clone(),
     );
     tell_supervisor(NotifyState::Ready);
-    start::spawn_watchers(&node, signals.reloads());
+    start::spawn_watchers(&node, reloads);
     let cause = start_and_wait(&node, sockets.udp, ticket, &mut received).await;
     if !matches!(cause, Cause::Replace(_)) {
         tell_supervisor(NotifyState::Stopping);

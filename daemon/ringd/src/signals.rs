@@ -2,151 +2,182 @@
 //!
 //! SIGHUP stops the node only if the process has a controlling terminal and does not ignore the signal
 //! (`nohup`). Without a terminal a supervisor sends it to request a reload, which must not stop the node.
+//! Signals without a meaning here, such as SIGUSR1, are logged and end nothing.
 //!
-//! A separate thread listens until the process ends, so that no signal is lost when the node restarts
-//! within the process.
+//! All threads block these signals, except the one that listens. While none listens, the kernel keeps them
+//! pending, also across `exec` and for PID 1. So none is lost, and none finds the process without a handler.
+
+mod mask;
 
 use std::{
+    env,
     fs::{self, File},
-    io, thread,
+    io,
+    thread::{self, JoinHandle},
     time::Instant,
 };
 
 use ringd_node::restart::orders::{Order, OrderSender};
 use ringmaster_shared::signals::{is_ignored, is_new_request};
-use tokio::{
-    signal::unix::{Signal, SignalKind, signal},
-    sync::watch,
+use signal_hook::{
+    consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM},
+    iterator::{self, Handle},
+    low_level::signal_name,
 };
+use tokio::sync::watch;
 
 use super::child_reaper;
 
-struct Caught {
-    interrupt: Signal,
-    terminate: Signal,
-    /// `None` if the process was started with SIGHUP ignored, which is kept.
-    hangup: Option<Signal>,
+pub use mask::{block, unblock};
+
+/// A node sets it for its next program, to [`Signals::handover`]. Earlier versions would report an unknown `RINGD_`
+/// variable.
+pub const HANDOVER: &str = "_RINGD_HANDOVER";
+const WITH_TERMINAL: &str = "terminal";
+
+/// The first signal that asked the process to stop.
+#[derive(Clone, Copy)]
+struct Stop {
+    why: &'static str,
+    at: Instant,
+}
+
+/// What the signals do.
+#[derive(Clone)]
+struct Actions {
     has_terminal: bool,
+    stop: watch::Sender<Option<Stop>>,
     reloads: watch::Sender<()>,
 }
 
-impl Caught {
-    fn new(reloads: watch::Sender<()>) -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: if ignores_hangup() {
-                None
-            } else {
-                Some(signal(SignalKind::hangup())?)
-            },
-            has_terminal: has_terminal(),
-            reloads,
-        })
-    }
-
-    /// Waits for the signal that stops the node; returns its name for the log.
-    async fn first(&mut self) -> &'static str {
-        loop {
-            let hangup = async {
-                match &mut self.hangup {
-                    Some(hangup) => hangup.recv().await,
-                    None => std::future::pending().await,
-                }
-            };
-            tokio::select! {
-                _ = self.interrupt.recv() => return "Ctrl+C",
-                _ = self.terminate.recv() => return "SIGTERM",
-                _ = hangup => {}
+impl Actions {
+    fn take(&self, signal: i32) {
+        match signal {
+            SIGINT => self.stop(signal, "Ctrl+C"),
+            SIGTERM => self.stop(signal, "SIGTERM"),
+            SIGHUP if self.has_terminal => self.stop(signal, "the terminal was closed"),
+            SIGHUP => {
+                tracing::info!(
+                    "SIGHUP: certificates are read again; settings are read when the node starts"
+                );
+                self.reloads.send_replace(());
             }
-            if self.has_terminal {
-                return "the terminal was closed";
+            SIGCHLD => child_reaper::collect(),
+            _ => {
+                let name =
+                    signal_name(signal).map_or_else(|| format!("signal {signal}"), Into::into);
+                tracing::info!("{name} is ignored; SIGTERM stops the node");
             }
-            tracing::info!(
-                "SIGHUP: certificates are read again; settings are read when the node starts"
-            );
-            self.reloads.send_replace(());
         }
     }
 
-    /// Waits for the signal that exits immediately; never SIGHUP ([`is_new_request`]).
-    async fn second(&mut self) -> (SignalKind, &'static str) {
-        let began = Instant::now();
-        loop {
-            let caught = tokio::select! {
-                _ = self.interrupt.recv() => (SignalKind::interrupt(), "Ctrl+C"),
-                _ = self.terminate.recv() => (SignalKind::terminate(), "SIGTERM"),
-            };
-            if is_new_request(false, began.elapsed()) {
-                return caught;
+    fn stop(&self, signal: i32, why: &'static str) {
+        let first = *self.stop.borrow();
+        match first {
+            None => {
+                let at = Instant::now();
+                self.stop.send_replace(Some(Stop { why, at }));
             }
+            Some(first) if is_new_request(signal == SIGHUP, first.at.elapsed()) => {
+                tracing::warn!(
+                    "stopping at once (a second signal: {why}); acknowledged data is safe"
+                );
+                crate::logging::flush();
+                // the exit code that shells use for a process killed by this signal
+                std::process::exit(128 + signal);
+            }
+            Some(_) => {}
         }
     }
 }
 
 /// Must be called at the start: a closed terminal is detached before its processes receive SIGHUP.
 fn has_terminal() -> bool {
-    File::open("/dev/tty").is_ok()
+    env::var(HANDOVER).is_ok_and(|before| before == WITH_TERMINAL) || File::open("/dev/tty").is_ok()
 }
 
-/// Must be called before the handler is installed. Ignored signals stay ignored across `exec`.
+/// Ignored signals stay ignored across `exec`, as long as they get no handler.
 fn ignores_hangup() -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    is_ignored(&status, SignalKind::hangup().as_raw_value())
+    is_ignored(&status, SIGHUP)
 }
 
 /// Lives as long as the process, across restarts of the node within it.
 pub struct Signals {
-    first: watch::Receiver<Option<&'static str>>,
-    reloads: watch::Receiver<()>,
+    actions: Actions,
+    listener: Option<(Handle, JoinHandle<()>)>,
 }
 
 impl Signals {
+    /// The caller has called [`block`] before it started any thread.
     pub fn listen() -> io::Result<Self> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_io()
-            .build()?;
-        let (reload, reloads) = watch::channel(());
-        let mut caught = {
-            let _inside = runtime.enter();
-            tokio::spawn(child_reaper::collect(signal(SignalKind::child())?));
-            Caught::new(reload)?
+        let actions = Actions {
+            has_terminal: has_terminal(),
+            stop: watch::Sender::new(None),
+            reloads: watch::Sender::new(()),
         };
-        let (sender, first) = watch::channel(None);
-        let listen = async move {
-            sender.send_replace(Some(caught.first().await));
-            let (signal, name) = caught.second().await;
-            tracing::warn!("stopping at once (a second signal: {name}); acknowledged data is safe");
-            crate::logging::flush();
-            // the exit code that shells use for a process killed by this signal
-            std::process::exit(128 + signal.as_raw_value());
+        let mut signals = Self {
+            actions,
+            listener: None,
         };
-        thread::Builder::new()
-            .name("signals".to_owned())
-            .spawn(move || runtime.block_on(listen))?;
-        Ok(Self { first, reloads })
+        signals.resume()?;
+        Ok(signals)
+    }
+
+    /// Listens again after [`Self::pause`].
+    pub fn resume(&mut self) -> io::Result<()> {
+        let ignores_hangup = ignores_hangup();
+        let wanted = mask::signals().filter(|signal| *signal != SIGHUP || !ignores_hangup);
+        let mut caught = iterator::Signals::new(wanted.chain([SIGCHLD]))?;
+        let (handle, actions) = (caught.handle(), self.actions.clone());
+        let listen = move || {
+            child_reaper::collect();
+            unblock();
+            caught.forever().for_each(|signal| actions.take(signal));
+            block();
+            caught.pending().for_each(|signal| actions.take(signal));
+        };
+        let thread = thread::Builder::new().name("signals".to_owned());
+        self.listener = Some((handle, thread.spawn(listen)?));
+        Ok(())
+    }
+
+    /// Stops listening. Each signal has then either taken effect, or stays pending.
+    pub fn pause(&mut self) {
+        if let Some((handle, thread)) = self.listener.take() {
+            handle.close();
+            // a panic has been logged
+            let _ = thread.join();
+        }
+    }
+
+    /// What the next program has to know about a pending SIGHUP: its terminal may be gone by then.
+    pub fn handover(&self) -> &'static str {
+        if self.actions.has_terminal {
+            WITH_TERMINAL
+        } else {
+            "service"
+        }
     }
 
     /// Changes when the operator asks to read files again.
     pub fn reloads(&self) -> watch::Receiver<()> {
-        let mut reloads = self.reloads.clone();
-        reloads.mark_unchanged();
-        reloads
+        self.actions.reloads.subscribe()
     }
 
     /// The signal that asked this process to stop, if any.
     pub fn asked(&self) -> Option<&'static str> {
-        *self.first.borrow()
+        self.actions.stop.borrow().map(|stop| stop.why)
     }
 
     /// Sends a stop order when the first signal arrives, or at once if it has.
     pub fn stop(&self, orders: OrderSender) {
-        let mut first = self.first.clone();
+        let mut first = self.actions.stop.subscribe();
         tokio::spawn(async move {
             let asked = first.wait_for(Option::is_some).await;
-            let why = asked.ok().and_then(|why| *why);
-            if let Some(why) = why {
-                let why = why.to_owned();
+            let stop = asked.ok().and_then(|stop| *stop);
+            if let Some(stop) = stop {
+                let why = stop.why.to_owned();
                 // fails if the node has ended; `asked` is checked before it would start again
                 let _ = orders.send(Order::Stop { why }).await;
             }

@@ -19,6 +19,7 @@ mod dirty;
 mod gc_watermarks;
 mod hinting;
 mod hints;
+mod own_files;
 mod proposals;
 mod reading;
 mod record;
@@ -66,6 +67,7 @@ use self::{
         request::{Reply, Request, Ticket},
     },
     core::Core,
+    own_files::Directory,
     space::guard::Guard,
     table::TableError,
 };
@@ -422,6 +424,20 @@ impl Store {
     /// it is. Blocking.
     pub fn set_aside(dir: &std::path::Path) -> Result<std::path::PathBuf, StorageError> {
         recovery::set_all_aside(dir)
+    }
+
+    /// Deletes the data of a store that is not open. Foreign files and what was set aside stay. Blocking.
+    pub fn wipe(dir: &std::path::Path) -> io::Result<()> {
+        Directory::Store.wipe(dir)
+    }
+
+    /// Fails if this process lacks the rights to open the store in `dir`. Changes nothing. Blocking.
+    pub fn check_permissions(dir: &std::path::Path) -> Result<(), StorageError> {
+        let checked = Directory::Store.check_permissions(dir);
+        checked.map_err(|e| StorageError::Open {
+            path: dir.display().to_string(),
+            why: e.to_string(),
+        })
     }
 
     /// Releases the ballast of the store in `dir` if the disk has less than `reserve_bytes` free, so

@@ -18,7 +18,6 @@
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
     io,
-    os::unix::fs::MetadataExt,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     thread,
@@ -37,6 +36,7 @@ use super::{
         frame::{Broken, SEGMENT_HEADER, scan},
     },
     core::{Core, counting::Changes},
+    own_files::{Directory, Own},
     space::{SpaceLimits, guard::Guard},
     summary,
     table::{Table, TableError, set_aside_unfinished_snapshots},
@@ -125,31 +125,14 @@ impl Layout {
         let mut why = why.into();
         // neither the system nor sled says which file
         if why.to_ascii_lowercase().contains("permission denied")
-            && let Some((path, owner)) = inaccessible(&self.dir)
+            && let Err(named) = Directory::Store.check_permissions(&self.dir)
         {
-            why = format!("{why}: {} belongs to user {owner}", path.display());
+            why = named.to_string();
         }
         StorageError::Open {
             path: self.dir.display().to_string(),
             why,
         }
-    }
-}
-
-/// The first file or directory that this user may not read and write, and its owner.
-fn inaccessible(path: &Path) -> Option<(PathBuf, u32)> {
-    let denied = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
-    let meta = fs::symlink_metadata(path).ok()?;
-    let found = Some((path.to_owned(), meta.uid()));
-    if !meta.is_dir() {
-        let opened = OpenOptions::new().read(true).write(true).open(path);
-        return found.filter(|_| opened.is_err_and(denied));
-    }
-    match fs::read_dir(path) {
-        Err(error) => found.filter(|_| denied(error)),
-        Ok(entries) => entries
-            .flatten()
-            .find_map(|entry| inaccessible(&entry.path())),
     }
 }
 
@@ -283,7 +266,11 @@ fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathBuf>> {
     for name in names {
         let from = layout.dir.join(name);
         if from.exists() {
-            moved.push(move_out(&from, &to.join(name))?);
+            let to = to.join(name);
+            moved.push(match Directory::Store.own(name) {
+                Some(Own::Directory(directory)) => move_directory(directory, &from, &to)?,
+                _ => fs::rename(&from, &to).map(|()| to)?,
+            });
             sync_dir(&layout.dir)?;
         }
     }
@@ -291,13 +278,20 @@ fn set_aside(layout: &Layout, names: &[&str]) -> io::Result<Vec<PathBuf>> {
     Ok(moved)
 }
 
-/// Moves a file or directory; returns where it is now. What a link or a mount point holds stays in its
-/// file system, in a directory `set-aside` that the store ignores.
-fn move_out(from: &Path, to: &Path) -> io::Result<PathBuf> {
+/// Moves a directory without the foreign files at its top; returns where it is now. What a link or a mount point holds
+/// stays in its file system, in a directory `set-aside` that the store ignores.
+fn move_directory(directory: Directory, from: &Path, to: &Path) -> io::Result<PathBuf> {
     if !from.is_symlink() {
+        // as a whole, so that a crash leaves no part of it
         match fs::rename(from, to) {
             Err(e) if e.kind() == io::ErrorKind::ResourceBusy => {}
-            moved => return moved.map(|()| to.to_owned()),
+            Err(e) => return Err(e),
+            Ok(()) => {
+                if let Err(e) = move_entries(directory, to, from, |own| own.is_none()) {
+                    tracing::warn!("foreign files were set aside too, in {}: {e}", to.display());
+                }
+                return Ok(to.to_owned());
+            }
         }
     }
     let aside = from.join("set-aside");
@@ -306,16 +300,25 @@ fn move_out(from: &Path, to: &Path) -> io::Result<PathBuf> {
         .find(|path| !path.exists())
         .ok_or_else(|| io::Error::other(format!("{} is full", aside.display())))?;
     fs::create_dir_all(&inside)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if name != "set-aside" && name != "lost+found" {
-            fs::rename(entry.path(), inside.join(name))?;
-        }
-    }
+    move_entries(directory, from, &inside, |own| own.is_some())?;
     sync_dir(&inside)?;
     sync_dir(from)?;
     Ok(inside)
+}
+
+fn move_entries(
+    directory: Directory,
+    from: &Path,
+    to: &Path,
+    moves: impl Fn(Option<Own>) -> bool,
+) -> io::Result<()> {
+    for (path, own) in directory.entries(from)? {
+        if let Some(name) = path.file_name().filter(|_| moves(own)) {
+            fs::create_dir_all(to)?;
+            fs::rename(&path, to.join(name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether the log still has every entry ever written.

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File, TryLockError},
     io::{self, Read, Seek, Write},
+    os::unix::fs::MetadataExt,
     path::Path,
     thread,
     time::{Duration, Instant},
@@ -14,6 +15,7 @@ use super::{
 };
 use crate::durable::sync_dir;
 use crate::events::history;
+use crate::permissions::{self, Need};
 
 const LOCK_NAME: &str = "lock";
 pub const LOAD_HISTORY_NAME: &str = "load-history.json";
@@ -39,37 +41,85 @@ fn is_allowed_name(name: &str) -> bool {
     ) || name.starts_with("store")
 }
 
+/// `file`: the one that could not be used.
+fn unusable(dir: &Path, file: &Path, why: io::Error) -> IdentityError {
+    IdentityError::Unusable {
+        dir: dir.to_owned(),
+        why: permissions::explained(file, why),
+    }
+}
+
+/// The user and group of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Owner {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+impl Owner {
+    fn of(path: &Path) -> Option<Self> {
+        let found = fs::metadata(path).ok()?;
+        Some(Self {
+            uid: found.uid(),
+            gid: found.gid(),
+        })
+    }
+
+    pub fn is_root(self) -> bool {
+        self.uid == 0
+    }
+
+    pub fn of_directory(dir: &Path) -> Option<Self> {
+        Self::of(dir)
+    }
+
+    /// The user that has run a node in this directory, or else the one that it was made for.
+    pub fn of_node(dir: &Path) -> Option<Self> {
+        Self::of(&dir.join(FILE_NAME)).or_else(|| Self::of(dir))
+    }
+}
+
+/// The ID of the process that has locked the directory last.
+pub fn last_process(dir: &Path) -> Option<u32> {
+    process_in(File::open(dir.join(LOCK_NAME)).ok()?)
+}
+
+fn process_in(lock: File) -> Option<u32> {
+    let mut text = String::new();
+    lock.take(32).read_to_string(&mut text).ok()?;
+    text.trim().parse().ok()
+}
+
 /// Creates the directory if it is missing, and refuses one with foreign files.
 pub(super) fn prepare(dir: &Path) -> Result<(), IdentityError> {
-    let unusable = |why: io::Error| IdentityError::Unusable {
-        dir: dir.to_owned(),
-        why,
-    };
+    let unusable = |why| unusable(dir, dir, why);
     create_durably(dir).map_err(unusable)?;
     refuse_foreign_files(dir)
 }
 
 /// Fails if [`prepare`] or [`lock`] would, as far as that shows without changing anything.
 pub(super) fn check(dir: &Path) -> Result<(), IdentityError> {
-    let unusable = |why: io::Error| IdentityError::Unusable {
-        dir: dir.to_owned(),
-        why,
+    let unusable = |why| unusable(dir, dir, why);
+    let may_write = |path: &Path| {
+        permissions::check(path, Need::Write).map_err(|why| IdentityError::Unusable {
+            dir: dir.to_owned(),
+            why,
+        })
     };
     if !dir.try_exists().map_err(unusable)? {
-        return Ok(());
+        let dir = std::path::absolute(dir).map_err(unusable)?;
+        return dir
+            .ancestors()
+            .find(|above| above.exists())
+            .map_or(Ok(()), may_write);
     }
+    may_write(dir)?;
     refuse_foreign_files(dir)?;
-    match File::options().write(true).open(dir.join(LOCK_NAME)) {
-        Err(why) if why.kind() != io::ErrorKind::NotFound => Err(unusable(why)),
-        _ => Ok(()),
-    }
+    may_write(&dir.join(LOCK_NAME))
 }
 
 fn refuse_foreign_files(dir: &Path) -> Result<(), IdentityError> {
-    let unusable = |why: io::Error| IdentityError::Unusable {
-        dir: dir.to_owned(),
-        why,
-    };
+    let unusable = |why| unusable(dir, dir, why);
     if dir.join(FILE_NAME).exists() {
         return Ok(());
     }
@@ -108,16 +158,14 @@ fn create_durably(dir: &Path) -> io::Result<()> {
 /// Locks the data directory for as long as the returned file is open. The kernel releases the lock
 /// however the process ends. The process ID is written into the file, for error messages.
 pub(super) fn lock(dir: &Path) -> Result<File, IdentityError> {
-    let unusable = |why: io::Error| IdentityError::Unusable {
-        dir: dir.to_owned(),
-        why,
-    };
+    let path = dir.join(LOCK_NAME);
+    let unusable = |why| unusable(dir, &path, why);
     let mut file = File::options()
         .read(true)
         .write(true)
         .create(true)
         .truncate(false)
-        .open(dir.join(LOCK_NAME))
+        .open(&path)
         .map_err(unusable)?;
     let until = Instant::now() + LOCK_PATIENCE;
     let mut locked = file.try_lock();
@@ -128,12 +176,9 @@ pub(super) fn lock(dir: &Path) -> Result<File, IdentityError> {
     match locked {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            let mut text = String::new();
-            // the message does without the process ID if need be
-            let _ = file.take(32).read_to_string(&mut text);
             return Err(IdentityError::Locked {
                 dir: dir.to_owned(),
-                pid: text.trim().parse().ok(),
+                pid: process_in(file),
             });
         }
         Err(TryLockError::Error(why)) => return Err(unusable(why)),

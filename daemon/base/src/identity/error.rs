@@ -11,7 +11,7 @@ use crate::failure::Failure;
 pub enum IdentityError {
     /// It cannot be created or written to.
     #[error(
-        "cannot use the data directory {}: {why}; choose one that this user can write to with --data-dir",
+        "cannot use the data directory {}: {why}; correct its owner or mode, or choose one that this user can write to with --data-dir",
         .dir.display()
     )]
     Unusable { dir: PathBuf, why: io::Error },

@@ -18,11 +18,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{
-    AcceptorState, ClusterMerge, FoundingClaim, IdentityError, REMEMBERED_MAX, RememberedMember,
-    Successor,
+    AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, REMEMBERED_MAX,
+    RememberedMember, Successor,
 };
 use crate::durable;
 use crate::failpoints::broken;
+use crate::permissions;
 
 pub(super) const FILE_NAME: &str = "identity.json";
 pub(super) const TEMP_NAME: &str = "identity.json.tmp";
@@ -180,6 +181,16 @@ impl Persisted {
         }
     }
 
+    pub(super) fn departure(&self) -> Option<Departure> {
+        let ring = self.topology.as_ref()?;
+        let gone = self.was_member && !ring.contains(&self.node_id);
+        gone.then(|| Departure {
+            cluster_id: ring.cluster_id.clone(),
+            epoch: ring.epoch,
+            as_asked: self.was_leaving,
+        })
+    }
+
     /// Why the fields are inconsistent, if they are.
     fn contradiction(&self) -> Option<String> {
         let accepted = self.acceptor.as_ref().and_then(|a| a.accepted.as_ref());
@@ -259,7 +270,7 @@ impl IdentityFile {
             Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(why) => Err(IdentityError::Read {
                 file: self.path.clone(),
-                why,
+                why: permissions::explained(&self.path, why),
             }),
         }
     }
@@ -297,7 +308,7 @@ impl IdentityFile {
     pub(super) fn write(&self, persisted: &Persisted) -> Result<(), IdentityError> {
         let failed = |why: io::Error| IdentityError::Write {
             file: self.path.clone(),
-            why,
+            why: permissions::explained(&self.dir, why),
         };
         let text = encode(persisted).map_err(|why| failed(why.into()))?;
         durable::replace(&self.dir, FILE_NAME, TEMP_NAME, text.as_bytes()).map_err(failed)

@@ -7,13 +7,13 @@
 
 use std::{
     fmt::Write as _,
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io::{self, Read},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
-use ringd_base::{durable, secret};
+use ringd_base::{durable, permissions, secret};
 use ringd_rpc::frames::Fingerprint;
 use thiserror::Error;
 use zeroize::Zeroizing;
@@ -28,7 +28,6 @@ const SAVED_TEMP_NAME: &str = "keyring.tmp";
 const ASIDE_NAME: &str = "keyring.set-aside";
 /// Far more than sixteen keys with many comments.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
-const OWNER_ONLY: u32 = 0o600;
 /// Prefix of the line in the copy that lists the fingerprints of the operator's file.
 const DERIVED_FROM: &str = "# grew out of:";
 
@@ -139,7 +138,7 @@ impl KeyringStore {
     pub fn keep(&self, ring: &Keyring) -> Result<(), KeyringFileError> {
         let failed = |why| KeyringFileError::Write {
             file: self.dir.join(SAVED_NAME),
-            why,
+            why: permissions::explained(&self.dir, why),
         };
         self.replace(&self.text(ring)).map_err(failed)
     }
@@ -161,17 +160,7 @@ impl KeyringStore {
     }
 
     fn replace(&self, text: &str) -> io::Result<()> {
-        let bytes = text.as_bytes();
-        durable::replace_with(&self.dir, SAVED_NAME, SAVED_TEMP_NAME, bytes, |temp| {
-            // a file left by a crash may have any mode
-            match fs::remove_file(temp) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => {}
-            }
-            let mut options = OpenOptions::new();
-            options.write(true).create_new(true).mode(OWNER_ONLY);
-            options.open(temp)
-        })
+        durable::replace_secret(&self.dir, SAVED_NAME, SAVED_TEMP_NAME, text.as_bytes())
     }
 }
 
@@ -183,7 +172,7 @@ struct Content {
 fn read(path: &Path) -> Result<Content, KeyringFileError> {
     let failed = |why: io::Error| KeyringFileError::Read {
         file: path.to_owned(),
-        why,
+        why: permissions::explained(path, why),
     };
     let file = File::open(path).map_err(failed)?;
     let meta = file.metadata().map_err(failed)?;

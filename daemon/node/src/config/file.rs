@@ -1,6 +1,8 @@
 //! The TOML file: flat keys and sections, every key known.
 
-use ringd_base::failure::Failure;
+use std::path::Path;
+
+use ringd_base::{failure::Failure, permissions};
 use ringmaster_shared::{text, variables};
 use toml::{Table, Value};
 
@@ -14,11 +16,12 @@ const BYTES_MAX: u64 = 1 << 20;
 
 pub fn load(path: &str) -> Result<Layer, Failure> {
     let fail = |why: String| Failure::Usage(format!("config file {path}: {why}"));
-    let size = std::fs::metadata(path).map_err(|e| fail(reason(&e)))?.len();
+    let unreadable = |e| fail(reason(&permissions::explained(Path::new(path), e)));
+    let size = std::fs::metadata(path).map_err(unreadable)?.len();
     if size > BYTES_MAX {
         return Err(fail(format!("it is larger than {BYTES_MAX} bytes")));
     }
-    let bytes = std::fs::read(path).map_err(|e| fail(reason(&e)))?;
+    let bytes = std::fs::read(path).map_err(unreadable)?;
     let text = text::decode(&bytes).map_err(|e| fail(e.to_string()))?;
     parse(path, text).map_err(fail)
 }

@@ -175,6 +175,13 @@ pub static SETTINGS: &[Setting] = &[
         Some("auto"),
         "auto: the members admit this node automatically; manual: it waits as a candidate for an operator's plan (join, or replace a dead node)",
     ),
+    switch(setting(
+        CLUSTER,
+        "wait_after_leave",
+        "BOOL",
+        Some("false"),
+        "If this node has left the ring or was removed: wait without serving, instead of exiting with 2. For Kubernetes, which restarts after every exit",
+    )),
     setting(
         CLUSTER,
         "replication_factor",

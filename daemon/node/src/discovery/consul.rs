@@ -235,7 +235,7 @@ fn token(variables: Variables<'_>) -> Result<Option<HeaderValue>, Failure> {
                 "CONSUL_HTTP_TOKEN_FILE: cannot read {file:?}: {why}"
             ))
         };
-        let bytes = std::fs::read(&file).map_err(|e| unusable(&e))?;
+        let bytes = ringd_base::permissions::read(file.as_ref()).map_err(|e| unusable(&e))?;
         let text = secret_file::decode(&bytes).map_err(|why| unusable(&why))?;
         ("CONSUL_HTTP_TOKEN_FILE", text.to_owned())
     } else if let Some(text) = variables("CONSUL_HTTP_TOKEN") {

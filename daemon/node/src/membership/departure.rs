@@ -2,7 +2,7 @@
 //!
 //! Guarantees: the process exits with the reason, with code 0 after a requested leave and 1 when the node
 //! was removed or replaced while it was down. Before it exits it sends the new ring to the members. Its
-//! data directory does not start as a member again.
+//! data directory does not start as a member again: the start exits with 2 or waits, so that no supervisor repeats it.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -22,6 +22,9 @@ const REJOIN: &str = "to join again with its data, start it with --adopt and a s
                       directory: writes that reached only this node are nowhere else";
 /// The same for one that left and handed over its data.
 const REJOIN_AFTER_LEAVE: &str = "to join again, start it with a seed and an empty --data-dir";
+/// For a removed node that waits: in Kubernetes one pod cannot get a flag of its own.
+const REJOIN_BY_ORDER: &str = "to join again with its data, send it POST /api/v1/admin/adopt with a seed; keep its \
+                               data directory: writes that reached only this node are nowhere else";
 
 /// The cluster that the node is out of, and since which epoch; without a full stop.
 fn sentence(id: &NodeId, departure: &Departure) -> String {
@@ -45,11 +48,32 @@ pub fn refusal(id: &NodeId, departure: &Departure) -> Failure {
     } else {
         REJOIN
     };
-    Failure::Failed(format!("{reason}; {rejoin}"))
+    Failure::Usage(format!("{reason}; {rejoin}"))
+}
+
+/// Instead of the [`refusal`], for a supervisor that restarts after every exit. Only an order or a signal ends it.
+pub(crate) async fn wait<T>(node: &Node, departure: &Departure) -> T {
+    let id = &node.facts.id;
+    let rejoin = if departure.as_asked {
+        REJOIN_AFTER_LEAVE
+    } else {
+        REJOIN_BY_ORDER
+    };
+    let why = format!("{}; {rejoin}", sentence(id, departure));
+    let waits = format!("an operator: {why}");
+    node.control.update(|facts| facts.waiting_for = Some(waits));
+    node.events.warn(EventCode::MemberLeft, Some(id), why);
+    std::future::pending().await
+}
+
+/// Whether the node waits after its removal. It may hold the only copy of writes, which a merge saves.
+pub fn waits_after_removal(node: &Node) -> bool {
+    let departure = node.identity.departure();
+    node.config.wait_after_leave && departure.is_some_and(|departure| !departure.as_asked)
 }
 
 /// Stops the node once it is out of the ring.
-pub async fn watch(node: SharedNode, running: Arc<Running>) {
+pub(crate) async fn watch(node: SharedNode, running: Arc<Running>) {
     let mut rings = node.topology.watch();
     loop {
         let ring = rings.borrow_and_update().clone();

@@ -16,7 +16,7 @@ mod cluster_reader;
 pub mod plan;
 mod push;
 
-use std::{io, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use ringd_base::{
     failure::Failure,
@@ -37,8 +37,6 @@ use crate::{
     restart::{orders::Order, shutdown_cause::Started},
 };
 
-/// Subdirectory of the store with files that were set aside for the operator; never deleted.
-const SET_ASIDE: &str = "set-aside";
 /// How long an operator's request waits for the seeds.
 const ORDER_TIME: Duration = Duration::from_secs(8);
 
@@ -331,7 +329,7 @@ async fn leave_cluster(node: &SharedNode, route: MergeRoute) -> Result<Started, 
 pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> {
     let dir = node.config.data_dir.join(STORE_DIR);
     let shown = dir.display().to_string();
-    let wiped = tokio::task::spawn_blocking(move || wipe_store(&dir)).await;
+    let wiped = tokio::task::spawn_blocking(move || Store::wipe(&dir)).await;
     wiped
         .map_err(|e| Failure::Failed(format!("wiping {shown} failed: {e}")))?
         .map_err(|e| {
@@ -344,37 +342,6 @@ pub async fn wipe(node: &SharedNode, route: &MergeRoute) -> Result<(), Failure> 
     // member ids are learned on joining; the route has the addresses
     let remembered: Vec<RememberedMember> = Vec::new();
     on_disk(node, move |identity| identity.mark_wiped(remembered)).await
-}
-
-/// Removes everything but [`SET_ASIDE`], linked directories and mount points, which it empties.
-fn wipe_store(dir: &Path) -> io::Result<()> {
-    let entries = match std::fs::read_dir(dir) {
-        Ok(entries) => entries,
-        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(why) => return Err(why),
-    };
-    for entry in entries {
-        let entry = entry?;
-        let (name, path) = (entry.file_name(), entry.path());
-        if name == SET_ASIDE || name == "lost+found" {
-            continue;
-        }
-        let file_type = entry.file_type()?;
-        if file_type.is_symlink() && path.is_dir() {
-            wipe_store(&path)?;
-            continue;
-        }
-        if !file_type.is_dir() {
-            std::fs::remove_file(path)?;
-            continue;
-        }
-        match std::fs::remove_dir_all(&path) {
-            // a mount point stays, empty
-            Err(why) if why.kind() == io::ErrorKind::ResourceBusy => wipe_store(&path)?,
-            removed => removed?,
-        }
-    }
-    std::fs::File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]
@@ -404,27 +371,5 @@ mod tests {
             Some(cluster),
             "its cluster is unchanged"
         );
-    }
-
-    #[test]
-    fn wiping_keeps_the_set_aside_files_and_is_idempotent() {
-        let dir = tempfile::TempDir::new().expect("temp dir");
-        let store = dir.path().join("store");
-        wipe_store(&store).expect("no directory");
-        for subdir in ["log", "table", "set-aside/1"] {
-            std::fs::create_dir_all(store.join(subdir)).expect("made");
-        }
-        for file in ["checkpoint", "log/1.log", "set-aside/1/x"] {
-            std::fs::write(store.join(file), b"x").expect("written");
-        }
-        for _ in 0..2 {
-            wipe_store(&store).expect("wiped");
-            let left: Vec<_> = std::fs::read_dir(&store)
-                .expect("there")
-                .map(|e| e.expect("readable").file_name())
-                .collect();
-            assert_eq!(left, ["set-aside"]);
-        }
-        assert!(store.join("set-aside/1/x").exists());
     }
 }

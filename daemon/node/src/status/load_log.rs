@@ -133,8 +133,10 @@ fn write(dir: &Path, history: &HistoryResponse) -> io::Result<()> {
     let text = serde_json::to_vec(history)?;
     let temp = dir.join(LOAD_HISTORY_TEMP_NAME);
     let _turn = WRITING.lock();
-    let written =
-        fs::write(&temp, text).and_then(|()| fs::rename(&temp, dir.join(LOAD_HISTORY_NAME)));
+    let path = dir.join(LOAD_HISTORY_NAME);
+    let written = ringd_base::durable::create_successor(&path, &temp)
+        .and_then(|mut file| io::Write::write_all(&mut file, &text))
+        .and_then(|()| fs::rename(&temp, path));
     written.inspect_err(|_| drop(fs::remove_file(&temp)))
 }
 

@@ -10,6 +10,7 @@ use ringd_base::{lifecycle::facts::ProcessPhase, list, plural::plural, time};
 use ringd_node::{
     Node, SharedNode,
     config::seeds,
+    membership::departure,
     membership::merge::{self, Declined},
     restart::{orders::Order, ticket::StandbyTicket},
 };
@@ -196,7 +197,9 @@ pub async fn adopt(
         )));
     }
     procedure::admit(&node, &h)?;
-    running_only(&node, "merged into another cluster")?;
+    if !departure::waits_after_removal(&node) {
+        running_only(&node, "merged into another cluster")?;
+    }
     let why = format!(
         "to merge into the cluster of {} ({})",
         others.join(", "),
@@ -336,7 +339,7 @@ pub async fn repair(
 /// Refuses an order after which this node would not come back.
 async fn starts_again(node: &Node, api: &Api) -> ApiResult<()> {
     let checked = api.program.check(&node.config.data_dir).await;
-    checked.map_err(|why| {
+    checked.map(drop).map_err(|why| {
         conflict(
             node,
             &format!("keeps running, as it could not start again: {why}"),

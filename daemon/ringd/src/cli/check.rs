@@ -1,19 +1,58 @@
 //! `--check`: everything that a start needs and that shows without changing anything.
 //!
 //! A running node asks the program on disk this way before it restarts. So the port may be taken, and the
-//! data directory in use.
+//! data directory in use. Root checks as the user of the data directory.
 
 use std::{net::TcpListener, path::Path};
 
-use ringd_base::{failure::Failure, identity::IdentityStore};
+use ringd_base::{
+    failure::Failure,
+    identity::{IdentityStore, Owner},
+    permissions::{self, Need},
+};
 use ringd_gossip::encryption;
-use ringd_node::{access::Access, config::Config, membership::duplicates};
-use ringd_storage::free_bytes;
+use ringd_node::{
+    access::Access,
+    config::Config,
+    data_dir::STORE_DIR,
+    discovery::Discovery,
+    membership::{departure, duplicates},
+};
+use ringd_storage::{Store, free_bytes};
 
-use crate::exec::CAN_START;
+use crate::{
+    exec::{CAN_START, UNBLOCKS_SIGNALS},
+    signals::HANDOVER,
+    user,
+};
 
-/// Returns a sentence about the success.
-pub fn check(config: &Config) -> Result<String, Failure> {
+/// Returns a sentence about the success. `file`: the config file.
+pub fn check(config: &Config, file: Option<&Path>) -> Result<String, Failure> {
+    let dir = &config.data_dir;
+    let ran_as_root = Owner::of_node(dir).is_some_and(Owner::is_root);
+    let owner = user::become_owner(dir)?;
+    let mut text = check_as(owner, config, file).map_err(|failure| match owner {
+        Some(Owner { uid, gid }) if ran_as_root => {
+            let dir = dir.display();
+            Failure::Usage(format!(
+                "{failure}. Root has run a node in {dir}: to return its files, run chown -R {uid}:{gid} {dir}; \
+                 if the node is meant to run as root, run chown 0 {dir}"
+            ))
+        }
+        _ => failure,
+    })?;
+    if std::env::var_os(HANDOVER).is_some() {
+        text.extend([UNBLOCKS_SIGNALS, "\n"]);
+    }
+    Ok(text)
+}
+
+/// `owner`: the user that root has switched to.
+fn check_as(owner: Option<Owner>, config: &Config, file: Option<&Path>) -> Result<String, Failure> {
+    if let Some(file) = file {
+        permissions::check(file, Need::Read)
+            .map_err(|why| Failure::Usage(format!("config file {}: {why}", file.display())))?;
+    }
     // any port shows whether this machine has the address
     TcpListener::bind((config.bind, 0)).map_err(|error| {
         Failure::Failed(format!(
@@ -26,16 +65,29 @@ pub fn check(config: &Config) -> Result<String, Failure> {
     if let Some(successor) = successor.filter(|s| s.address != config.advertise && !config.adopt) {
         return Err(duplicates::outdated(&config.node_id, &successor));
     }
+    let out = recorded.departure.filter(|_| !config.adopt);
+    let out = out.map(|departure| departure::refusal(&config.node_id, &departure));
+    if let Some(refusal) = out.as_ref().filter(|_| !config.wait_after_leave) {
+        return Err(refusal.clone());
+    }
+    Store::check_permissions(&config.data_dir.join(STORE_DIR))
+        .map_err(|e| Failure::Failed(e.to_string()))?;
+    if let Some(service) = &config.discovery {
+        Discovery::new(service, config.bind)?;
+    }
     let keyring = config.encryption.keyring_file.as_deref();
     let has_keys = encryption::check_files(keyring, &config.data_dir);
     let has_keys = has_keys.map_err(|e| Failure::Usage(e.to_string()))?;
     let access = Access::open(config, has_keys, recorded.access_enforced)?;
+    let user = owner.map(|owner| format!(" as {}", permissions::user(owner.uid)));
     let mut text = format!(
-        "{} {CAN_START} with these settings and the data directory {}\n",
+        "{} {CAN_START}{} with these settings and the data directory {}\n",
         config.node_id,
+        user.unwrap_or_default(),
         config.data_dir.display()
     );
     let warnings = access.warnings().into_iter().chain(little_space(config));
+    let warnings = warnings.chain(out.map(|why| format!("the node would only wait: {why}")));
     text.extend(warnings.map(|warning| format!("warning: {warning}\n")));
     Ok(text)
 }

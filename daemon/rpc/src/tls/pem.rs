@@ -29,7 +29,7 @@ pub enum PemError {
 }
 
 pub fn read(file: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
-    let pem = Zeroizing::new(std::fs::read(file)?);
+    let pem = Zeroizing::new(ringd_base::permissions::read(file)?);
     match text::decode(&pem) {
         Err(why @ (NotUtf8::Utf16 | NotUtf8::Gzip)) => Err(PemError::Encoding(why)),
         _ => Ok(pem),

@@ -37,7 +37,21 @@ pub(super) fn spare_path(dir: &Path, first_lsn: u64) -> PathBuf {
     dir.join(format!("{first_lsn:020}.{SPARE}"))
 }
 
-/// Files with this extension and a number as name; none if the directory is missing.
+/// The first LSN in the name of a file with this extension. An operator's `2024.log` has none.
+fn first_lsn(name: &str, extension: &str) -> Option<u64> {
+    let (digits, found) = name.split_once('.')?;
+    let fits = found == extension && digits.len() == 20;
+    digits.parse().ok().filter(|_| fits)
+}
+
+/// Whether this is the name of a segment or a spare.
+pub(crate) fn is_log_file(name: &str) -> bool {
+    first_lsn(name, SEGMENT)
+        .or(first_lsn(name, SPARE))
+        .is_some()
+}
+
+/// Files with this extension and an LSN as name; none if the directory is missing.
 fn list(dir: &Path, extension: &str) -> io::Result<Vec<Segment>> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -48,9 +62,8 @@ fn list(dir: &Path, extension: &str) -> io::Result<Vec<Segment>> {
     for entry in entries {
         let entry = entry?;
         let path = entry.path();
-        let fits = path.extension().is_some_and(|e| e == extension);
-        let first = path.file_stem().and_then(|s| s.to_str()?.parse().ok());
-        if let (true, Some(first_lsn)) = (fits, first) {
+        let name = entry.file_name();
+        if let Some(first_lsn) = name.to_str().and_then(|name| first_lsn(name, extension)) {
             let bytes = entry.metadata()?.len();
             found.push(Segment {
                 first_lsn,

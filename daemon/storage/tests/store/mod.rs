@@ -7,6 +7,7 @@ mod commit_order;
 mod crash;
 mod damage;
 pub(super) mod disk_full;
+mod foreign_files;
 mod forgetting;
 mod kill;
 mod model;

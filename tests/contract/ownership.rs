@@ -1,0 +1,143 @@
+//! Root and the data directory of a service: it writes nothing there, and checks as the service's user.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::{PermissionsExt, chown},
+    path::Path,
+    process::Command,
+};
+
+use test_support::{
+    access::AccessFiles, binaries::binaries, cluster::Cluster, port::free_port, skip::skipped,
+};
+
+const SERVICE: u32 = 61235;
+
+fn is_root() -> bool {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_root {
+        skipped("only root can give files to other users");
+    }
+    is_root
+}
+
+/// The exit code and the output of `ringd` as root.
+fn ringd(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
+    let output = Command::new("timeout")
+        .arg("60")
+        .arg(&binaries().ringd)
+        .args(["--node-id=node-1", &format!("--port={}", free_port())])
+        .arg(format!("--data-dir={}", data.display()))
+        .args(flags)
+        .output()
+        .expect("it runs");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8_lossy(&text).into())
+}
+
+fn give_to_service(dir: &Path) {
+    let mut give = Command::new("chown");
+    give.args(["-R", &format!("{SERVICE}:{SERVICE}")]).arg(dir);
+    assert!(give.status().expect("it runs").success());
+}
+
+fn listing(dir: &Path) -> Vec<u8> {
+    let mut find = Command::new("find");
+    find.arg(dir).args(["-printf", "%p %u %m %s %C@\n"]);
+    find.output().expect("it runs").stdout
+}
+
+#[test]
+fn root_refuses_the_new_data_directory_of_another_user() {
+    if !is_root() {
+        return;
+    }
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    give_to_service(dir.path());
+    let before = listing(dir.path());
+    let (code, text) = ringd(dir.path(), &[]);
+    assert_eq!(code, Some(2), "{text}");
+    let owner = format!("{} belongs to user {SERVICE}", dir.path().display());
+    assert!(text.contains(&owner) && text.contains("setpriv"), "{text}");
+    assert_eq!(listing(dir.path()), before);
+}
+
+#[tokio::test]
+async fn root_checks_every_file_as_the_user_of_the_data_directory() {
+    if !is_root() {
+        return;
+    }
+    let files = AccessFiles::create(1);
+    let mut cluster = Cluster::start_secure(1, &files).await;
+    assert!(cluster.nodes[0].stop().await.success());
+    let (data, config) = (cluster.data_dir(0), files.path("ringd.toml"));
+    fs::write(&config, files.settings(1)).expect("written");
+    give_to_service(data.ancestors().nth(2).expect("the cluster's directory"));
+    give_to_service(&files.path(""));
+    let flag = format!("--config={}", config.display());
+    let keyring = format!("--gossip-keyring-file={}", files.path("keyring").display());
+    let check = || ringd(&data, &["--check", &flag, &keyring]);
+
+    // the store needs no rights to a foreign file
+    fs::write(data.join("store/notes"), "").expect("written");
+    let before = listing(&data);
+    let (code, text) = check();
+    assert!(
+        code == Some(0) && text.contains("can start as user 61235"),
+        "{text}"
+    );
+    assert_eq!(ringd(&data, &[&flag]).0, Some(2));
+    assert_eq!(listing(&data), before);
+
+    let own = [
+        "identity.json",
+        "lock",
+        "store/log",
+        "store/checkpoint",
+        "store/table/db",
+    ];
+    let mut needed = own.map(|name| data.join(name)).to_vec();
+    for (name, value) in files.environment(1) {
+        let path = Path::new(&value);
+        if name == "RINGD_TLS_DIR" {
+            needed.extend(["tls.crt", "tls.key", "ca.crt"].map(|name| path.join(name)));
+        } else if path.is_file() {
+            needed.push(path.to_owned());
+        }
+    }
+    needed.push(config.clone());
+    assert_eq!(needed.len(), 11, "{needed:?}");
+    for file in needed {
+        let mode = fs::metadata(&file).expect("there").permissions();
+        chown(&file, Some(0), Some(0)).expect("given");
+        fs::set_permissions(&file, Permissions::from_mode(0o700)).expect("set");
+        let (code, text) = check();
+        let named = format!(
+            "{} belongs to user 0 (root) and group 0 (root), with mode 0700",
+            file.display()
+        );
+        assert!(code != Some(0) && text.contains(&named), "{named}: {text}");
+        assert!(!text.contains("can start"), "{text}");
+        chown(&file, Some(SERVICE), Some(SERVICE)).expect("given");
+        fs::set_permissions(&file, mode).expect("set");
+    }
+}
+
+/// As in a container that runs as root, on a volume of the host's user.
+#[tokio::test]
+async fn a_node_that_ran_as_root_goes_on_in_a_directory_of_another_user() {
+    if !is_root() {
+        return;
+    }
+    let mut cluster = Cluster::start(1).await;
+    assert!(cluster.nodes[0].stop().await.success());
+    let data = cluster.data_dir(0);
+    chown(&data, Some(SERVICE), Some(SERVICE)).expect("given");
+    let (code, text) = ringd(&data, &["--check"]);
+    assert!(
+        code == Some(2) && text.contains("chown -R 61235:61235"),
+        "{text}"
+    );
+    cluster.run(0, &[]).await;
+    cluster.api(0).restart().await;
+}
