@@ -134,3 +134,18 @@ async fn batches_are_limited_and_parsed_strictly() {
     );
     assert!(refused.iter().all(|s| *s == 413), "{refused:?}");
 }
+
+#[tokio::test]
+async fn a_batch_with_a_condition_writes_nothing() {
+    let cluster = Cluster::start(1).await;
+    let api = cluster.api(0);
+    let body = json!({"entries": [{"key": "k", "value": 1}]});
+    for header in ["If-None-Match", "If-Match", "X-Ring-Context"] {
+        let headers = [(header, "*")];
+        let reply = api.send_with(Method::POST, "/api/v1/batch/put", &headers, Some(&body));
+        let error = reply.await.expect("response").error();
+        assert_eq!(error.code, ErrorCode::BadRequest);
+        assert!(error.error.contains(header), "{error:?}");
+    }
+    assert_eq!(api.value("k").await.expect("an answer"), None);
+}

@@ -28,7 +28,7 @@ use serde_json::{
 };
 use tokio::sync::Semaphore;
 
-use super::{ENVELOPE_BYTES, Level, absent, key, service::DataService, value};
+use super::{ENVELOPE_BYTES, Level, absent, conditions, key, service::DataService, value};
 use crate::api::{
     body::BufferedBody,
     error::{ApiError, ApiResult},
@@ -131,6 +131,7 @@ pub async fn put(
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
     let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
+    conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
     let slots = Semaphore::new(AT_ONCE);

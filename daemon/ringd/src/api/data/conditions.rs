@@ -60,6 +60,20 @@ pub fn of_write(
     Ok((condition, context))
 }
 
+/// A batch that ignored these headers would overwrite what the client meant to keep.
+pub fn refuse_in_batch(headers: &HeaderMap) -> ApiResult<()> {
+    let why = if headers.contains_key(header::IF_MATCH)
+        || headers.contains_key(header::IF_NONE_MATCH)
+    {
+        "a batch takes neither If-Match nor If-None-Match; send a PUT for each conditional write"
+    } else if headers.contains_key(HEADER_CONTEXT) {
+        "a batch takes no X-Ring-Context; give each entry its \"context\""
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::bad_request(why))
+}
+
 /// Whether the client already has this version in this form (RFC 9110, 13.1.2).
 pub fn is_known(headers: &HeaderMap, token: &str, form: Form) -> ApiResult<bool> {
     let token = token.as_bytes();
