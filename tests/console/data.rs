@@ -136,6 +136,25 @@ async fn a_value_is_edited_in_the_operators_editor() {
 }
 
 #[tokio::test]
+async fn a_new_key_replaces_an_existing_one_only_after_both_were_shown() {
+    let cluster = Cluster::start(1).await;
+    cluster.write(0, "k", &json!("theirs"), GENEROUS).await;
+    let mut console = open(&endpoints(&cluster));
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
+    console.press(":put k mine\r");
+    console.wait_for("both values", GENEROUS, |s| {
+        s.contains("not written: the key exists") && s.contains("theirs")
+    });
+    cluster.reads(0, "k", &json!("theirs")).await;
+    console.press("e\r");
+    console.wait_for("the confirmation", GENEROUS, |s| {
+        s.contains("written, on disk at")
+    });
+    cluster.reads(0, "k", &json!("mine")).await;
+    quits(&mut console);
+}
+
+#[tokio::test]
 async fn a_read_only_console_writes_nothing() {
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);

@@ -238,6 +238,8 @@ pub struct FailedWrite {
     pub op: DataOp,
     /// The node refused it because the key had changed since the operator read it.
     pub is_conflict: bool,
+    /// It was meant to create the key.
+    pub was_new: bool,
     pub left: Outcome,
 }
 

@@ -1,7 +1,8 @@
 //! Operations on keys, one at a time, and the read that follows the cursor.
 //!
 //! A write of a key that the operator has read is conditional: the node refuses it if the key has
-//! changed since. The console then reads the key again and shows both values.
+//! changed since. A put of any other key is refused if the key exists. The console then reads the key
+//! and shows both values.
 
 use jiff::Timestamp;
 use ringmaster_client::{Outcome, admin::Condition};
@@ -111,6 +112,7 @@ impl Data {
                 self.failed.push_back(FailedWrite {
                     op: answer.op.clone(),
                     is_conflict: answer.is_conflict(),
+                    was_new: answer.op.expects() == Some(&Condition::Absent),
                     left: failure.left,
                 });
             }
@@ -146,7 +148,8 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
     if op.is_write() {
         // a repeated write replaces no more than the failed one would have
         let failed = || data.failed()?.op.expects().cloned();
-        op.set_expects(condition.or_else(failed));
+        let is_new = matches!(op, DataOp::Put { .. }).then_some(Condition::Absent);
+        op.set_expects(condition.or_else(failed).or(is_new));
     } else if condition.is_some() {
         // the operator has seen both versions, and keeps the present one
         data.forget_failed(op.key());
@@ -315,6 +318,9 @@ fn summary(answer: &DataAnswer) -> (Tone, String) {
         }
         Err(failure) if failure.code == Some(ErrorCode::KeyNotFound) => {
             (Tone::Info, "no such key".to_owned())
+        }
+        Err(_) if answer.is_conflict() && answer.op.expects() == Some(&Condition::Absent) => {
+            (Tone::Warning, "refused: the key exists".to_owned())
         }
         Err(_) if answer.is_conflict() => {
             let text = "refused: the key had changed since it was read";

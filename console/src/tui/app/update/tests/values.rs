@@ -187,9 +187,12 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
         "it is still there for its key"
     );
 
-    // an unread key is replaced whatever it holds, and an absent one only while it is absent
+    // an unread key and an absent one are written only while they are absent
     let mut app = super::app();
-    assert_eq!(condition(&typed(&mut app, ":put other 1\n")), None);
+    assert_eq!(
+        condition(&typed(&mut app, ":put other 1\n")),
+        Some(Condition::Absent)
+    );
     let mut app = super::app();
     typed(&mut app, ":get k\n");
     answer(&mut app, Err(failure(ErrorCode::KeyNotFound)));
@@ -346,7 +349,7 @@ fn values_are_json_when_they_are_json() {
             DataOp::Put {
                 key,
                 value: want.into(),
-                expects: None,
+                expects: Some(Condition::Absent),
             }
         );
     }

@@ -23,7 +23,7 @@ use crate::tui::{
 const SHOWN_MAX: usize = 64 * 1024;
 
 /// The lines of one answer, by what else they depend on: the width, the first sibling, the failed write and the theme.
-pub type Lines = Memo<(usize, usize, Option<(bool, Outcome)>, Theme), Body>;
+pub type Lines = Memo<(usize, usize, Option<(bool, bool, Outcome)>, Theme), Body>;
 
 #[derive(Default)]
 pub struct Body {
@@ -46,7 +46,7 @@ pub fn body(view: &View, data: &Data, shown: &Answered, width: usize) -> Rc<Body
     let key = (
         width,
         data.sibling,
-        failed.map(|f| (f.is_conflict, f.left)),
+        failed.map(|f| (f.is_conflict, f.was_new, f.left)),
         view.theme,
     );
     shown.lines.get(key, |_| {
@@ -121,6 +121,7 @@ impl Text<'_> {
             DataOp::Get { .. } | DataOp::Delete { .. } => "deleted",
         };
         let text = match failed.left {
+            _ if failed.is_conflict && failed.was_new => "▲ not written: the key exists",
             _ if failed.is_conflict => &format!("▲ not {done}: the key changed after it was read"),
             Outcome::NotStored => "▲ your last write was refused",
             Outcome::Stored => "▲ your last write was stored as a sibling",
