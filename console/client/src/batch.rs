@@ -126,10 +126,27 @@ impl Client {
         self.in_parts(sizes.collect(), send, may_repeat).await
     }
 
+    /// Reads at most [`BATCH_MAX`] keys, up to the first one for which the response has no room, but at least one.
+    pub(crate) async fn read_leading(&self, keys: &[String]) -> Vec<KeyAnswer> {
+        let send = |part: Vec<usize>| async move {
+            let keys = part.iter().map(|&at| keys[at].clone()).collect();
+            let request = &BatchGetRequest { keys };
+            self.read(|node| node.get_batch(request)).await
+        };
+        let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
+        let sizes = keys.iter().map(String::len).collect();
+        let mut answers = self.in_parts(sizes, send, may_repeat).await;
+        let is_left_out = |answer: &KeyAnswer| matches!(answer, KeyAnswer::Answered(result) if has_no_room(result));
+        match answers.iter().position(is_left_out) {
+            Some(0) => return self.read_batch(&keys[..1]).await,
+            Some(read) => answers.truncate(read),
+            None => {}
+        }
+        answers
+    }
+
     /// Reads the keys of one request. Those for which its response had no room are read in smaller ones.
     async fn read_part(&self, keys: Vec<String>) -> Result<Vec<Result<JsonText>>> {
-        let has_no_room =
-            |result: &Result<JsonText>| result.as_ref().is_err_and(|e| e.is(ErrorCode::TooLarge));
         let request = &BatchGetRequest { keys };
         let mut results = self.read(|node| node.get_batch(request)).await?;
         let mut left: Vec<usize> = (0..results.len())
@@ -214,6 +231,10 @@ impl Client {
         }
         answers.into_iter().flatten().collect()
     }
+}
+
+fn has_no_room(result: &Result<JsonText>) -> bool {
+    result.as_ref().is_err_and(|e| e.is(ErrorCode::TooLarge))
 }
 
 /// The positions of the keys of each request.

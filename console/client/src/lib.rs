@@ -13,6 +13,7 @@ mod list;
 mod literal_path;
 mod node;
 mod race;
+mod read_ahead;
 mod retry;
 mod tls;
 mod token;

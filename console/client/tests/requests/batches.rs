@@ -1,7 +1,8 @@
 use std::sync::{Arc, Mutex};
 
 use fake_node::{FakeNode, Reply, ok, refused};
-use ringmaster_client::{Error, ErrorCode, ErrorKind, Outcome};
+use futures_util::{TryStreamExt, stream};
+use ringmaster_client::{Error, ErrorCode, ErrorKind, Outcome, admin::KeyAnswer};
 use serde_json::{Value, json};
 
 use crate::{client, patient, read};
@@ -187,4 +188,31 @@ async fn a_value_that_fits_into_no_request_fails_alone() {
             .is_err_and(|error| error.is(ErrorCode::TooLarge))
     );
     assert!(written[1].is_ok(), "{written:?}");
+}
+
+#[tokio::test]
+async fn the_requests_for_a_listing_follow_the_size_of_its_values() {
+    let large = "x".repeat(600_000);
+    let (node, requests) = node(move |_, n, key| {
+        Some(match key.as_bytes()[0] {
+            b'a' => good(key),
+            _ if n >= 4 => bad(ErrorCode::TooLarge, "none"),
+            _ => (200, json!({"value": large})),
+        })
+    })
+    .await;
+    let small = (0..1000).map(|n| format!("a{n}"));
+    let keys: Vec<String> = small.chain((0..20).map(|n| format!("b{n}"))).collect();
+    let pages = stream::iter(keys.chunks(300).map(|page| Ok(page.to_vec())));
+    let client = client(&[&node.address]);
+    let read: Vec<Vec<_>> = client.read_pages(pages).try_collect().await.expect("read");
+    assert!(read.iter().flatten().map(|(key, _)| key).eq(&keys));
+    let is_read = |(_, answer): &(String, KeyAnswer)| matches!(answer, KeyAnswer::Answered(Ok(_)));
+    assert!(read.iter().flatten().all(is_read));
+    let sizes = sizes(&requests);
+    assert!(sizes.contains(&256), "{sizes:?}");
+    assert!(
+        sizes.iter().rev().take(3).all(|keys| *keys <= 3),
+        "{sizes:?}"
+    );
 }

@@ -7,13 +7,13 @@
 use std::collections::VecDeque;
 
 use anyhow::{Context, anyhow};
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{TryStreamExt, stream};
 use ringmaster_client::{
     Error as ClientError,
     admin::{Content, KeyAnswer, Versions},
 };
 use ringmaster_shared::{
-    api::data::{BATCH_MAX, RecordView, RecordsResponse},
+    api::data::{RecordView, RecordsResponse},
     error::ErrorCode,
     key::{Key, PARTITION_COUNT_DEFAULT},
 };
@@ -164,27 +164,15 @@ impl Cluster {
         wanted: impl Fn(&Key) -> bool,
         out: &mpsc::Sender<Page>,
     ) -> anyhow::Result<()> {
-        let keys = self.keys(&extent.prefix).try_filter_map(|keys| {
-            let keys = keys.into_iter();
-            let keys: Vec<String> = keys
-                .filter(|key| Key::new(key).is_ok_and(|key| wanted(&key)))
-                .collect();
-            std::future::ready(Ok((!keys.is_empty()).then_some(keys)))
+        let pages = self.patient.pages(&extent.prefix, None).map_ok(|mut keys| {
+            keys.retain(|key| Key::new(key).is_ok_and(|key| wanted(&key)));
+            keys
         });
-        let batches = keys.map_ok(|keys| {
-            let batches: Vec<Vec<String>> =
-                keys.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
-            stream::iter(batches).map(Ok)
-        });
-        let reads = batches.try_flatten().map_ok(|keys| async move {
-            let found = self.get(&keys).await?;
-            anyhow::Ok(keys.into_iter().zip(found))
-        });
-        let mut reads = std::pin::pin!(reads.try_buffered(AT_ONCE));
-        while let Some(found) = reads.try_next().await? {
+        let mut reads = std::pin::pin!(self.patient.read_pages(pages));
+        while let Some(answers) = reads.try_next().await? {
             let mut page = Page::default();
-            for (key, found) in found {
-                match found {
+            for (key, answer) in answers {
+                match self.found(&key, answer).await? {
                     Found::Values(values, _) => page.entries.push(Entry { key, values }),
                     // deleted since it was listed
                     Found::Nothing(_) => {}
@@ -210,21 +198,23 @@ impl Cluster {
     pub async fn get(&self, keys: &[String]) -> anyhow::Result<Vec<Found>> {
         let mut found = Vec::with_capacity(keys.len());
         for (key, answer) in keys.iter().zip(self.patient.read_batch(keys).await) {
-            found.push(match answer {
-                KeyAnswer::Answered(Ok(read)) => {
-                    self.values(key, serde_json::from_str(read.as_str())?)
-                        .await?
-                }
-                KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => {
-                    Found::Nothing(error.details()["context"].as_str().map(str::to_owned))
-                }
-                KeyAnswer::Answered(Err(error)) => Found::Unreadable(error.why().to_owned()),
-                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => {
-                    return Err(error.into());
-                }
-            });
+            found.push(self.found(key, answer).await?);
         }
         Ok(found)
+    }
+
+    async fn found(&self, key: &str, answer: KeyAnswer) -> anyhow::Result<Found> {
+        match answer {
+            KeyAnswer::Answered(Ok(read)) => {
+                self.values(key, serde_json::from_str(read.as_str())?).await
+            }
+            KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => {
+                let context = error.details()["context"].as_str();
+                Ok(Found::Nothing(context.map(str::to_owned)))
+            }
+            KeyAnswer::Answered(Err(error)) => Ok(Found::Unreadable(error.why().to_owned())),
+            KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => Err(error.into()),
+        }
     }
 
     /// Nodes of 0.1.0 do not say whether `{"base64": …}` stands for bytes. For the newest value, its

@@ -25,6 +25,9 @@ use serde::de::IgnoredAny;
 use super::{Cluster, reading::Found};
 use crate::archive::Entry;
 
+/// The siblings of one key may be as large as a whole request.
+const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
 #[derive(Debug, Default)]
 pub struct Saved(HashMap<u64, u64>);
@@ -256,13 +259,14 @@ impl Cluster {
         }
     }
 
-    /// Those with only JSON in one request, the others one by one.
+    /// Those with only JSON in one request, the others and the very large ones one by one.
     async fn write(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
-        let is_json = |write: &Write| {
+        let is_batched = |write: &Write| {
             let mut values = write.entry.values.iter();
-            values.all(|value| matches!(value, Content::Json(_)))
+            write.entry.bytes() <= BATCHED_BYTES_MAX
+                && values.all(|value| matches!(value, Content::Json(_)))
         };
-        let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_json);
+        let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
         let mut written = self.write_batch(json).await?;
         for write in others {
             let outcome = self.write_one(&write).await?;
