@@ -12,6 +12,7 @@ mod import;
 mod incidents;
 mod keys;
 mod lock;
+mod lock_signals;
 mod refilled;
 mod remedies;
 mod restart;

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use ringmaster_client::{
     Client,
     admin::{Access, Node},
@@ -43,7 +43,7 @@ use crate::{
     config::Settings,
     exit,
     output::{print_lines, report, to_stderr},
-    signals::{self, Signals},
+    signals::Signals,
     tui::runtime,
 };
 
@@ -59,6 +59,14 @@ const ATTEMPTS: u32 = 4;
 
 /// Starts the daemons, opens the console on them (or waits), stops them.
 pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
+    // from the start, so that no signal leaves the temporary directory behind
+    let mut stops = match Signals::stops() {
+        Ok(stops) => stops,
+        Err(error) => {
+            report!("cannot catch signals: {error}");
+            return exit::FAILED.into();
+        }
+    };
     to_stderr(format_args!(
         "starting {} ...",
         plural(args.nodes.into(), "local node")
@@ -66,7 +74,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
     let start = DemoCluster::start(&args);
     let started = tokio::select! {
         started = start => started,
-        () = signals::ctrl_c() => {
+        _ = stops.next() => {
             // dropping the cluster has killed its daemons
             report!("interrupted");
             return exit::INTERRUPTED.into();
@@ -79,7 +87,11 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
             return exit::FAILED.into();
         }
     };
-    let traffic = match add_data(&cluster, &args).await {
+    let added = tokio::select! {
+        added = add_data(&cluster, &args) => added,
+        _ = stops.next() => Err(anyhow!("interrupted")),
+    };
+    let traffic = match added {
         Ok(traffic) => traffic,
         Err(error) => {
             report!("{error:#}");
@@ -88,7 +100,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         }
     };
     let code = if args.no_console {
-        wait(&cluster).await
+        wait(&cluster, &mut stops).await
     } else {
         let mut common = common.clone();
         common.endpoints = cluster.endpoints();
@@ -117,10 +129,7 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
 }
 
 async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {
-    let keys = tokio::select! {
-        loaded = restore::load(client, dir, OBSERVER) => loaded?,
-        () = signals::ctrl_c() => bail!("interrupted"),
-    };
+    let keys = restore::load(client, dir, OBSERVER).await?;
     to_stderr(format_args!(
         "loaded {} of {}",
         plural(keys as usize, "key"),
@@ -130,9 +139,7 @@ async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Prints the endpoints and waits for an interrupt.
-async fn wait(cluster: &DemoCluster) -> ExitCode {
-    // before `ready` is printed, or a signal that follows it at once would be missed
-    let signals = Signals::of(&[Signal::INT, Signal::TERM]);
+async fn wait(cluster: &DemoCluster, stops: &mut Signals) -> ExitCode {
     let endpoints = cluster.endpoints();
     print_lines([
         format!("ready: {}", endpoints.join(" ")),
@@ -143,10 +150,7 @@ async fn wait(cluster: &DemoCluster) -> ExitCode {
         ),
         "Ctrl+C stops the nodes".to_owned(),
     ]);
-    match signals {
-        Ok(mut signals) => drop(signals.next().await),
-        Err(_) => std::future::pending().await,
-    }
+    stops.next().await;
     exit::OK.into()
 }
 

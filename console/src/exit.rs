@@ -40,6 +40,12 @@ impl Exit {
     pub fn of_command(code: i32) -> Self {
         Self(u8::try_from(code).unwrap_or(FAILED.0))
     }
+
+    /// That of a process that has exited with `code` or was ended by `signal`, as shells count it.
+    pub fn of_process(code: Option<i32>, signal: Option<i32>) -> Self {
+        let code = code.or(signal.map(|signal| 128 + signal));
+        code.map_or(FAILED, Self::of_command)
+    }
 }
 
 impl From<Exit> for std::process::ExitCode {

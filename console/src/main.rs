@@ -18,6 +18,9 @@ use cli::{args, error::end, verbs};
 const BACKUP_NICENESS: i32 = 15;
 
 fn main() -> ExitCode {
+    if let Some(code) = verbs::lock::supervisor::run_if_started() {
+        return code;
+    }
     args::completion::answer_shell();
     let cli = args::Cli::read();
     let warnings = config::unknown_variables();

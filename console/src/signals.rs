@@ -9,6 +9,25 @@ use tokio::{signal::unix, time::Instant};
 
 use crate::exit::{self, Exit};
 
+/// The signals that ask a verb to stop. Uncaught, each would end the process without its cleanup.
+pub const STOPS: [Signal; 7] = [
+    Signal::INT,
+    Signal::TERM,
+    Signal::HUP,
+    Signal::QUIT,
+    Signal::USR1,
+    Signal::USR2,
+    Signal::ALARM,
+];
+
+/// Drops the signals that this process was started to ignore, as SIGHUP by `nohup`. SIGINT and SIGTERM always count.
+pub fn wanted(numbers: impl IntoIterator<Item = i32>) -> Vec<i32> {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let always = [Signal::INT, Signal::TERM].map(Signal::as_raw);
+    let counts = |number: &i32| always.contains(number) || !is_ignored(&status, *number);
+    numbers.into_iter().filter(counts).collect()
+}
+
 /// Catches its signals from its creation on.
 pub struct Signals(Vec<(Signal, unix::Signal)>);
 
@@ -22,14 +41,11 @@ impl Signals {
             .map(Self)
     }
 
-    /// Those that ask a verb to stop: SIGINT, SIGTERM, and SIGHUP unless it is ignored (`nohup`).
+    /// The [`wanted`] ones of [`STOPS`].
     pub fn stops() -> io::Result<Self> {
-        // read before this process handles the signal
-        let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-        if is_ignored(&status, Signal::HUP.as_raw()) {
-            return Self::of(&[Signal::INT, Signal::TERM]);
-        }
-        Self::of(&[Signal::INT, Signal::TERM, Signal::HUP])
+        let numbers = wanted(STOPS.map(Signal::as_raw)).into_iter();
+        let signals: Vec<Signal> = numbers.filter_map(Signal::from_named_raw).collect();
+        Self::of(&signals)
     }
 
     pub async fn next(&mut self) -> Signal {
@@ -52,9 +68,10 @@ pub struct DashboardSignals {
 
 impl DashboardSignals {
     pub fn new() -> io::Result<Self> {
+        let others: Vec<Signal> = STOPS.into_iter().filter(|s| *s != Signal::INT).collect();
         Ok(Self {
             interrupt: Signals::of(&[Signal::INT])?,
-            others: Signals::of(&[Signal::TERM, Signal::HUP])?,
+            others: Signals::of(&others)?,
         })
     }
 

@@ -122,6 +122,21 @@ async fn without_dashboard_it_runs_until_sigint() {
     demo.stop().await;
 }
 
+#[tokio::test]
+async fn other_signals_leave_nothing_behind_either() {
+    for signal in [Signal::HUP, Signal::USR1] {
+        let demo = Running::start(&["--nodes=1"]).await;
+        command::signal(&demo.program, signal);
+        assert_eq!(
+            command::wait(demo.program).await.code,
+            Some(0),
+            "{signal:?}"
+        );
+        all_gone(&demo.pids).await;
+        assert!(!demo.dir.exists(), "{signal:?}");
+    }
+}
+
 /// Waits until the node has coordinated reads and writes in the last ten seconds.
 async fn has_load(endpoint: &str) {
     eventually("the node has load", GENEROUS, async || {

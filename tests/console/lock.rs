@@ -93,9 +93,14 @@ async fn what_a_command_leaves_behind_does_not_run_without_the_lock() {
     let all = endpoints(&cluster);
     let dir = tempfile::tempdir().expect("temp dir");
     let go = dir.path().join("go").display().to_string();
-    let stubborn = format!("sh -c 'trap \"\" TERM; until [ -e {go} ]; do sleep 0.05; done'; true");
+    let stubborn =
+        format!("sh -c 'trap \"\" TERM; echo ready; until [ -e {go} ]; do sleep 0.05; done'; true");
     let mut holder = spawn(&all, &["lock", "k", "--", "sh", "-c", &stubborn]);
-    is_locked(&all).await;
+    let mut out = BufReader::new(holder.stdout.take().expect("piped")).lines();
+    assert_eq!(
+        out.next_line().await.expect("readable").as_deref(),
+        Some("ready")
+    );
     let stderr = holder.stderr.take().expect("piped");
     signal(&holder, Signal::TERM);
     let mut lines = BufReader::new(stderr).lines();

@@ -1,36 +1,17 @@
 //! The console preserves values and files.
 
-use std::process::Stdio;
-
 use reqwest::Method;
 use test_support::{
     binaries::binaries,
     cluster::Cluster,
-    command::{Ended, endpoints, flags, wait},
+    command::{Ended, bash, endpoints, flags, wait},
     dashboard::{COLUMNS, ROWS, is_well, open},
     pty::Terminal,
     wait::GENEROUS,
 };
-use tokio::process::Command;
 
-/// Runs a shell script with `ringmaster` in its `PATH`.
 async fn shell(cluster: &Cluster, script: &str) -> Ended {
-    wait(command(cluster, script).spawn().expect("a shell")).await
-}
-
-fn command(cluster: &Cluster, script: &str) -> Command {
-    let programs = binaries().ringmaster.parent().expect("a directory");
-    let path = std::env::var("PATH").expect("set");
-    let mut command = Command::new("bash");
-    command
-        .args(["-c", script])
-        .env("PATH", format!("{}:{path}", programs.display()))
-        .env("RINGMASTER_ENDPOINTS", endpoints(cluster).join(","))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
-    command
+    wait(bash(cluster, script).spawn().expect("a shell")).await
 }
 
 /// The stored JSON text of the value.
@@ -102,7 +83,7 @@ async fn raw_values_are_preserved() {
         ringmaster put data --raw late --if-match "$context"
     "#;
     let dir = tempfile::tempdir().expect("a directory");
-    let mut command = command(&cluster, script);
+    let mut command = bash(&cluster, script);
     let ended = wait(command.current_dir(dir.path()).spawn().expect("a shell")).await;
     assert_eq!(ended.code, Some(4), "{ended:?}");
     assert!(ended.out.ends_with("\ntyped"), "{ended:?}");

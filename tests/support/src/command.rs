@@ -63,6 +63,22 @@ pub fn spawn_with(
     command.spawn().expect("ringmaster starts")
 }
 
+/// A shell script with `ringmaster` in its `PATH`, and the cluster in its environment.
+pub fn bash(cluster: &Cluster, script: &str) -> Command {
+    let programs = binaries().ringmaster.parent().expect("a directory");
+    let path = std::env::var("PATH").expect("set");
+    let mut command = Command::new("bash");
+    command
+        .args(["-c", script])
+        .env("PATH", format!("{}:{path}", programs.display()))
+        .env("RINGMASTER_ENDPOINTS", endpoints(cluster).join(","))
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    command
+}
+
 /// Waits until the command exits.
 pub async fn wait(child: Child) -> Ended {
     let output = timeout(LONG, child.wait_with_output()).await;

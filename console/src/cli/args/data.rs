@@ -116,8 +116,11 @@ pub struct DelArgs {
 /// that waits prints how to release the lock.
 ///
 /// The exit code is 126 or 127 if the command cannot be run, 4 if `--timeout` has passed, and 1 if the command
-/// succeeded but another client released the lock while it ran. Signals are passed on to the command. The lock is
-/// held until everything that the command has started has ended, too.
+/// succeeded but another client released the lock while it ran. The lock is held until everything that the
+/// command has started has ended, too.
+///
+/// Signals that would end this program are passed on to the command. Ctrl+Z stops both, and the lock stays held.
+/// After `kill -9` of this program, the command and all that it has started are killed.
 ///
 /// An attempt that got no answer could take the lock later, so this program cancels it before it exits. While the
 /// cluster has no quorum, that outlasts `--timeout` and the first signal. A further signal ends it at once.

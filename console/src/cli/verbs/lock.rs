@@ -1,15 +1,20 @@
 //! `ringmaster lock NAME -- COMMAND`: runs a command while this process holds the lock.
 
 mod command;
+mod relay;
+pub mod supervisor;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
     format::shell_word,
     lock::{self, LockKey, Missed},
 };
+use ringmaster_shared::signals::is_new_request;
+use rustix::process::Signal;
 
+use self::relay::Catcher;
 use crate::{
     cli::{
         args::LockArgs,
@@ -17,24 +22,28 @@ use crate::{
     },
     exit::{self, Exit},
     output::{notice, report},
-    signals::Signals,
 };
 
 pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
-    let mut stops = Signals::stops()?;
+    let mut catcher = Catcher::start()?;
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
     let mut key = LockKey::new(client, &args.name, command.join(" ")).await;
     let wait = args.timeout.map(Duration::from_secs);
+    let mut signalled = None;
     let missed = tokio::select! {
+        biased;
+        caught = catcher.next() => {
+            signalled = Some(Instant::now());
+            Some(Exit::of_process(None, Some(caught.number)))
+        }
         // reported at once, because the withdrawal may take long
         acquired = lock::acquire(&mut key, wait, notice) => acquired.err().map(|why| error_of(why).report()),
-        signal = stops.next() => Some(command::exit_by(signal)),
     };
     if let Some(exit) = missed {
         let is_withdrawn = tokio::select! {
             is_withdrawn = lock::withdraw(&mut key, notice) => is_withdrawn,
-            _ = stops.next() => false,
+            () = further_request(&mut catcher, signalled) => false,
         };
         if !is_withdrawn {
             let name = shell_word(&args.name);
@@ -42,12 +51,22 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
         }
         return Ok(exit);
     }
-    let ended = command::run(args, &mut stops).await;
+    let ended = command::run(args, &mut catcher).await;
     let is_released = lock::release(&mut key, notice).await;
     Ok(match ended? {
         exit::OK => exit::ok_if(is_released),
         exit => exit,
     })
+}
+
+/// Skips repetitions of the signal that arrived at `first`.
+async fn further_request(catcher: &mut Catcher, first: Option<Instant>) {
+    loop {
+        let is_hangup = catcher.next().await.number == Signal::HUP.as_raw();
+        if first.is_none_or(|first| is_new_request(is_hangup, first.elapsed())) {
+            return;
+        }
+    }
 }
 
 fn error_of(missed: Missed) -> CliError {
