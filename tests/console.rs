@@ -13,6 +13,7 @@ mod incidents;
 mod keys;
 mod lock;
 mod lock_signals;
+mod pipes;
 mod refilled;
 mod remedies;
 mod restart;

@@ -12,12 +12,14 @@ pub mod change;
 pub mod check;
 pub mod cluster;
 pub mod connect;
+pub mod delete;
 pub mod diagnosis;
 pub mod doctor;
 pub mod events;
 #[cfg(any(test, feature = "fixtures"))]
 pub mod fixture;
 pub mod format;
+pub mod key_lines;
 pub mod keyring;
 pub mod link;
 pub mod lock;

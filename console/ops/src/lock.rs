@@ -7,17 +7,18 @@
 mod key;
 mod state;
 
-use std::time::Duration;
+use std::{pin::pin, time::Duration};
 
-use futures_util::StreamExt;
+use futures_util::TryStreamExt;
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
     admin::{KeyAnswer, PATIENT_TIMEOUT, Retry},
 };
 use ringmaster_shared::error::ErrorCode;
 
+use self::key::is_conflict;
+pub(crate) use self::state::State;
 pub use self::{key::LockKey, state::Lock};
-use self::{key::is_conflict, state::State};
 use crate::format::shell_word;
 
 /// Between two attempts; doubles each time, and each pause is random.
@@ -222,19 +223,19 @@ pub async fn list(
     limit: usize,
 ) -> Result<Vec<(String, Lock)>, ClientError> {
     let client = client.with_timeout(PATIENT_TIMEOUT);
-    let mut pages = client.pages(prefix, cursor);
+    let mut reads = pin!(client.read_pages(client.pages(prefix, cursor)));
     let mut found = Vec::new();
     while found.len() < limit
-        && let Some(keys) = pages.next().await.transpose()?
+        && let Some(answers) = reads.try_next().await?
     {
-        for (key, answer) in keys.iter().zip(client.read_batch(&keys).await) {
+        for (key, answer) in answers {
             let read = match answer {
                 KeyAnswer::Answered(read) => read.ok(),
                 KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => return Err(error),
             };
             let read = read.and_then(|read| serde_json::from_str(read.as_str()).ok());
             let lock = read.and_then(|read| State::of_read(read).other(&[]).cloned());
-            found.extend(lock.map(|lock| (key.clone(), lock)));
+            found.extend(lock.map(|lock| (key, lock)));
         }
     }
     found.truncate(limit);

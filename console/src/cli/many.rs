@@ -5,12 +5,13 @@
 
 use std::cell::OnceCell;
 
+use anyhow::Context;
 use futures_util::{StreamExt, stream};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
     admin::{KeyAnswer, Mutation},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{format, key_lines::KeyLines};
 use ringmaster_shared::{
     api::data::{BatchPut, BatchResponse, BatchResult},
     json_text::JsonText,
@@ -186,14 +187,10 @@ fn show(
     Ok(exit::OK)
 }
 
-/// The keys in `file`, one a line, or else the named ones; `-` is standard input.
-pub fn keys(named: &[String], file: Option<&str>) -> anyhow::Result<Vec<String>> {
-    let Some(file) = file else {
-        return Ok(named.to_vec());
-    };
+/// The keys in `file`, one a line; `-` is standard input.
+pub fn key_lines(file: &str) -> anyhow::Result<KeyLines> {
     let text = source::text(file, INPUT_BYTES_MAX)?;
-    let lines = text.lines().map(str::trim_end).filter(|l| !l.is_empty());
-    Ok(lines.map(str::to_owned).collect())
+    KeyLines::parse(&text).with_context(|| format!("{} is not a list of keys", source::name(file)))
 }
 
 #[cfg(test)]

@@ -92,6 +92,9 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Get(args) => reads(get::run(client, args)).warns_of_split(),
         V::List(args) => reads(list::run(client, args)).warns_of_split(),
         V::Put(args) => changes(put::run(client, args)).warns_of_split(),
+        V::Del(args) if args.prefix.is_some() => {
+            changes_if(args.yes, del::run(client, args)).bulk()
+        }
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).bulk(),

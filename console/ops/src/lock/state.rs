@@ -28,7 +28,7 @@ use crate::{format::age, procedure::lease::operator};
 pub struct Lock {
     /// `user@host` of the process.
     pub holder: String,
-    /// Of this program; its command is a child.
+    /// Of this program; its command is a descendant.
     pub pid: u32,
     pub command: String,
     pub since: Timestamp,
@@ -124,6 +124,10 @@ impl State {
         }
         state.claims.retain(|lock| !released.contains(&lock.id));
         state
+    }
+
+    pub fn into_context(self) -> String {
+        self.context
     }
 
     pub(super) fn is_free(&self) -> bool {

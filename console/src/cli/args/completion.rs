@@ -102,7 +102,15 @@ fn node_ids() -> Vec<String> {
 
 fn keys(prefix: &str) -> Vec<String> {
     let page = ask(async |client| client.read(|node| node.keys(prefix, KEYS_MAX, None)).await);
-    page.map(|page| page.keys).unwrap_or_default()
+    let mut keys = page.map(|page| page.keys).unwrap_or_default();
+    keys.retain(|key| is_one_word(key));
+    keys
+}
+
+/// Bash inserts a candidate without quotes, so `a b` or `a*` would name other keys, and `$(a)` would run.
+fn is_one_word(key: &str) -> bool {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:=,@%+".contains(c);
+    key.chars().all(is_plain) && !key.starts_with(['-', '='])
 }
 
 /// `None` if no node answers in time.
@@ -184,6 +192,18 @@ mod tests {
         let (endpoints, access) = of("ringmaster drain --endpoint=https://a:1 --ca-file f n");
         assert_eq!(endpoints, ["a:1"]);
         assert!(access.https && access.ca_file == Some("f".into()));
+    }
+
+    #[test]
+    fn only_keys_that_a_shell_reads_as_themselves_are_offered() {
+        for key in ["user:1", "config/größe.json", "a-b@c"] {
+            assert!(is_one_word(key), "{key}");
+        }
+        for key in [
+            "a b", "a\nb", "a*", "$(a)", "a;b", "#a", "~", "'a'", "--yes",
+        ] {
+            assert!(!is_one_word(key), "{key}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::{Args, ValueEnum};
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
+use ringmaster_ops::delete::Prefix;
 
 use super::values::OutputArgs;
 
@@ -42,7 +43,7 @@ pub struct GetArgs {
         value_name = "KEY"
     )]
     pub keys: Vec<String>,
-    /// Read the keys in this file, one per line, trailing blanks removed; "-" reads standard input
+    /// Read the keys in this file, one per line as `list` prints them; "-" reads standard input
     #[arg(long, value_name = "FILE")]
     pub batch: Option<String>,
     /// Print only the stored bytes of one key; a JSON value as JSON text, strings with quotes
@@ -88,14 +89,20 @@ pub struct PutArgs {
 pub struct DelArgs {
     /// One or several keys
     #[arg(
-        required_unless_present = "batch",
+        required_unless_present_any = ["batch", "prefix"],
         conflicts_with = "batch",
         value_name = "KEY"
     )]
     pub keys: Vec<String>,
-    /// Delete the keys in this file, one per line, trailing blanks removed; "-" reads standard input
+    /// Delete the keys in this file, one per line as `list` prints them; "-" reads standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["context", "if_match"])]
     pub batch: Option<String>,
+    /// Delete all keys that begin with this, except for locks in use; must not be empty
+    #[arg(long, value_name = "PREFIX", value_parser = Prefix::new, conflicts_with_all = ["keys", "batch", "context", "if_match"])]
+    pub prefix: Option<Prefix>,
+    /// With --prefix: do it; without this the keys are only counted
+    #[arg(long, conflicts_with_all = ["keys", "batch"])]
+    pub yes: bool,
     /// The context of a read: deletes the versions that it returned, and no others
     #[arg(long)]
     pub context: Option<String>,

@@ -1,22 +1,33 @@
-//! `ringmaster del`: deletes one key, or several.
+//! `ringmaster del`: deletes one key, several, or all with a prefix.
 
 use ringmaster_client::{
     Client,
     admin::{Condition, Mutation},
 };
+use ringmaster_ops::{
+    delete::{self, Prefix, Tally},
+    format,
+    key_lines::line,
+};
+use serde_json::json;
 
-use super::put::write;
+use super::{list::lock_json, put::write};
 use crate::{
     cli::{
         args::DelArgs,
         error::{CliError, Result},
+        long_work::OBSERVER,
         many,
     },
-    exit::Exit,
+    exit::{self, Exit},
+    output::{Output, report},
 };
 
 pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
     let (client, output) = (args.consistency.client(client), args.output.output);
+    if let Some(prefix) = &args.prefix {
+        return by_prefix(&client, prefix, args.yes, output).await;
+    }
     if let [key] = args.keys.as_slice() {
         let delete = Mutation::delete()
             .with_context(args.context.clone())
@@ -28,6 +39,60 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
             "a context belongs to one key: delete several keys without one",
         ));
     }
-    let keys = many::keys(&args.keys, args.batch.as_deref())?;
-    many::delete(&client, &keys, output).await
+    let Some(file) = &args.batch else {
+        return many::delete(&client, &args.keys, output).await;
+    };
+    let listed = many::key_lines(file)?;
+    if let Some([last, longer]) = listed.ambiguous_end(&client).await? {
+        return Err(CliError::refused(format!(
+            "the last line has no line end, so {last:?} may be the cut-off beginning of {longer:?}; \
+             if the input is complete, end it with a line end"
+        )));
+    }
+    many::delete(&client, &listed.keys, output).await
+}
+
+async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) -> Result<Exit> {
+    let mut tally = Tally::default();
+    let ended = delete::by_prefix(client, prefix, yes, OBSERVER, &mut tally).await;
+    let keys = format::plural(tally.keys as usize, "key");
+    if let Err(error) = &ended
+        && tally.has_begun
+    {
+        return Err(CliError::failed(format!(
+            "{error:#}; deleted at least {keys}, run the command again for the rest"
+        )));
+    }
+    ended?;
+    let mut lines = Vec::new();
+    if yes {
+        lines.push(format!("deleted {keys}"));
+    } else {
+        lines.push(format!("would delete {keys}"));
+        lines.extend(tally.examples.iter().map(|key| format!("  {}", line(key))));
+        lines.extend(rest(tally.keys, tally.examples.len()));
+    }
+    if tally.locked > 0 {
+        let locks = format::plural(tally.locked as usize, "lock");
+        let verb = if yes { "kept" } else { "would keep" };
+        lines.push(format!("{verb} {locks} in use"));
+        let held = tally.locks.iter();
+        lines.extend(held.map(|(key, lock)| format!("  {}, held by {lock}", line(key))));
+        lines.extend(rest(tally.locked, tally.locks.len()));
+    }
+    let locks: Vec<_> = tally.locks.iter().map(lock_json).collect();
+    let document = json!({
+        "applied": yes, "count": tally.keys, "examples": tally.examples,
+        "locked": tally.locked, "locks": locks,
+    });
+    output.print(&document, lines)?;
+    if !yes && tally.keys > 0 {
+        report!("this is only the plan, nothing was changed; --yes applies it");
+    }
+    Ok(exit::OK)
+}
+
+fn rest(all: u64, named: usize) -> Option<String> {
+    let more = all - named as u64;
+    (more > 0).then(|| format!("  and {} more", format::count(more)))
 }

@@ -28,7 +28,10 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
             ));
         }
         (keys, false) => {
-            let keys = many::keys(keys, args.batch.as_deref())?;
+            let keys = match &args.batch {
+                Some(file) => many::key_lines(file)?.keys,
+                None => keys.to_vec(),
+            };
             return many::get(&client, &keys, output).await;
         }
     };

@@ -4,7 +4,10 @@ use ringmaster_client::{
     Client,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_ops::lock;
+use ringmaster_ops::{
+    key_lines::line,
+    lock::{self, Lock},
+};
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
@@ -66,28 +69,37 @@ fn print_lines(page: &ListResponse) {
     let mut lines: Vec<_> = keys.chain(folders).collect();
     lines.sort();
     for (name, count) in lines {
-        print_text(&format!("{name}{count}\n"));
+        // one write for each line, so that a pipe gets no part of one
+        print_text(&format!("{}{count}\n", line(name)));
     }
 }
 
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     let limit = usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
     let found = lock::list(client, &args.prefix, args.cursor.clone(), limit).await?;
-    let locks = found.iter().map(|(key, lock)| {
-        serde_json::json!({
-            "key": key, "holder": lock.holder, "pid": lock.pid,
-            "command": lock.command, "since": lock.since,
-        })
-    });
+    let locks = found.iter().map(lock_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
     let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
     for (key, lock) in found {
         let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
-        table.row([key, lock.holder, pid, since, lock.command]);
+        table.row([
+            line(&key).into_owned(),
+            lock.holder,
+            pid,
+            since,
+            lock.command,
+        ]);
     }
     args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)
+}
+
+pub(super) fn lock_json((key, lock): &(String, Lock)) -> serde_json::Value {
+    serde_json::json!({
+        "key": key, "holder": lock.holder, "pid": lock.pid,
+        "command": lock.command, "since": lock.since,
+    })
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 use serde::{
     Deserialize, Deserializer,
-    de::{MapAccess, SeqAccess, Visitor, value::SeqAccessDeserializer},
+    de::{IgnoredAny, MapAccess, SeqAccess, Visitor, value::SeqAccessDeserializer},
 };
 
 use crate::source::{self, INPUT_BYTES_MAX};
@@ -21,12 +21,35 @@ pub fn from_file(file: &str) -> anyhow::Result<Vec<BatchPut>> {
     parse(&text).with_context(|| format!("{} is not a batch of writes", source::name(file)))
 }
 
+/// The names in the JSON output of other commands, which would be written as keys.
+const OTHER_OUTPUT: [(&[&str], &str); 6] = [
+    (&["key", "base64"], "ringmaster export"),
+    (&["key", "siblings"], "ringmaster export"),
+    (
+        &["key", "value", "context", "read_result"],
+        "ringmaster get",
+    ),
+    (&["results", "succeeded", "failed"], "ringmaster get"),
+    (&["keys", "cursor"], "ringmaster list"),
+    (&["header", "kvs"], "etcdctl get"),
+];
+const USE_IMPORT: &str =
+    "`ringmaster import` reads the output of `ringmaster export`, etcd and Consul";
+
 fn parse(text: &str) -> anyhow::Result<Vec<BatchPut>> {
+    let mut documents = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    ensure!(
+        !matches!(
+            (documents.next(), documents.next()),
+            (Some(Ok(_)), Some(Ok(_)))
+        ),
+        "it has several JSON documents; {USE_IMPORT}"
+    );
     let entries = match serde_json::from_str(text)? {
         Batch::List(entries) => return Ok(entries),
         Batch::Object(entries) => entries,
     };
-    let has = |name| entries.iter().any(|entry| entry.key == name);
+    let has = |name: &str| entries.iter().any(|entry| entry.key == name);
     if let [only] = entries.as_slice()
         && has("entries")
         && only.value.as_str().starts_with('[')
@@ -36,6 +59,13 @@ fn parse(text: &str) -> anyhow::Result<Vec<BatchPut>> {
              write a key of that name as [{\"key\": \"entries\", \"value\": ...}]",
         )?;
         return Ok(body.entries);
+    }
+    for (names, command) in OTHER_OUTPUT {
+        ensure!(
+            !names.iter().all(|name| has(name)),
+            "it looks like the output of `{command}`; {USE_IMPORT}. \
+             Write keys of these names as [{{\"key\": ..., \"value\": ...}}]"
+        );
     }
     let count = entries.len();
     let is_one_entry = has("key") && has("value") && (count == 2 || count == 3 && has("context"));
@@ -145,6 +175,20 @@ mod tests {
             format!("{list:#}").contains("the body of a REST request"),
             "{list:#}"
         );
+    }
+
+    #[test]
+    fn the_output_of_other_commands_is_not_written_as_keys() {
+        for text in [
+            "{\"key\":\"a\",\"value\":1}\n{\"key\":\"b\",\"value\":2}\n",
+            r#"{"key":"photo","base64":"AP8="}"#,
+            r#"{"results": [], "succeeded": 0, "failed": 0}"#,
+            r#"{"keys": ["a"], "cursor": null}"#,
+            r#"{"header": {}, "kvs": [], "count": 0}"#,
+        ] {
+            let why = parse(text).expect_err(text).to_string();
+            assert!(why.contains("ringmaster import"), "{why}");
+        }
     }
 
     #[test]

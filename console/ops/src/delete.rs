@@ -1,0 +1,145 @@
+//! Deletes the keys with a prefix, in bounded memory.
+//!
+//! Each key is read first, and deleted with the context of that read. So a lock is recognized and left alone, and a
+//! repeated delete supersedes nothing that a client wrote in between.
+
+use std::{pin::pin, time::Duration};
+
+use anyhow::Context;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ringmaster_client::{
+    Client, Error as ClientError, ErrorCode,
+    admin::{KeyAnswer, Mutation, Retry},
+};
+use serde::de::IgnoredAny;
+
+use crate::{
+    backup::Observer,
+    lock::{Lock, State},
+};
+
+/// Keys and locks that a [`Tally`] names.
+const EXAMPLES: usize = 10;
+const LOCKS_NAMED: usize = 1000;
+/// There is no request that deletes several keys.
+const DELETES_AT_ONCE: usize = 16;
+/// How long a request is repeated.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Never empty: an unset shell variable must not select all keys.
+#[derive(Debug, Clone)]
+pub struct Prefix(String);
+
+impl Prefix {
+    pub fn new(text: &str) -> Result<Self, &'static str> {
+        if text.is_empty() {
+            return Err(
+                "an empty prefix would delete all keys; for that, run `ringmaster list | ringmaster del --batch -`",
+            );
+        }
+        Ok(Self(text.to_owned()))
+    }
+}
+
+/// The keys that were deleted, or would be.
+#[derive(Debug, Default)]
+pub struct Tally {
+    pub keys: u64,
+    /// The first of them.
+    pub examples: Vec<String>,
+    /// Left alone, because a process holds them as locks.
+    pub locked: u64,
+    /// The first of those.
+    pub locks: Vec<(String, Lock)>,
+    /// A delete was sent.
+    pub has_begun: bool,
+}
+
+impl Tally {
+    fn add_key(&mut self, key: String) {
+        self.keys += 1;
+        if self.examples.len() < EXAMPLES {
+            self.examples.push(key);
+        }
+    }
+
+    fn add_lock(&mut self, key: String, lock: &Lock) {
+        self.locked += 1;
+        if self.locks.len() < LOCKS_NAMED {
+            self.locks.push((key, lock.clone()));
+        }
+    }
+}
+
+/// Only counts, unless `applies`. After an error, `tally` has the confirmed deletes; those in flight may take effect.
+pub async fn by_prefix(
+    client: &Client,
+    prefix: &Prefix,
+    applies: bool,
+    observer: Observer,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
+    let retry = &Retry::new(PATIENCE).reporting(observer.notice);
+    let patient = client.with_retry(retry.clone());
+    let mut meter = (observer.begin)(if applies { "deleted" } else { "counted" });
+    // without retries, so that a wrong endpoint fails at once
+    client.read(|node| node.keys(&prefix.0, 1, None)).await?;
+    let mut reads = pin!(patient.read_pages(patient.pages(&prefix.0, None)));
+    while let Some(answers) = reads.try_next().await? {
+        let mut unlocked = Vec::new();
+        for (key, answer) in answers {
+            let state = state_of(answer).with_context(|| format!("cannot read {key:?}"))?;
+            let Some(state) = state else { continue };
+            match state.other(&[]) {
+                Some(lock) => tally.add_lock(key, lock),
+                None => unlocked.push((key, state.into_context())),
+            }
+        }
+        tally.has_begun |= applies && !unlocked.is_empty();
+        let deletes = stream::iter(unlocked).map(|(key, context)| async move {
+            if applies {
+                let deleted = delete(client, retry, &key, context).await;
+                deleted.with_context(|| format!("cannot delete {key:?}"))?;
+            }
+            anyhow::Ok(key)
+        });
+        let mut deletes = deletes.buffered(DELETES_AT_ONCE);
+        while let Some(key) = deletes.try_next().await? {
+            tally.add_key(key);
+        }
+        meter(tally.keys, None);
+    }
+    Ok(())
+}
+
+/// `None`: a client has deleted the key since it was listed.
+fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<State>> {
+    match answer {
+        KeyAnswer::Answered(Ok(read)) => {
+            Ok(Some(State::of_read(serde_json::from_str(read.as_str())?)))
+        }
+        KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => Ok(None),
+        KeyAnswer::Answered(Err(error))
+        | KeyAnswer::RequestFailed(error)
+        | KeyAnswer::NotSent(error) => Err(error.into()),
+    }
+}
+
+async fn delete(
+    client: &Client,
+    retry: &Retry,
+    key: &str,
+    context: String,
+) -> Result<(), ClientError> {
+    let delete = &Mutation::delete().with_context(Some(context));
+    let mut backoff = retry.begin();
+    loop {
+        let written = client.write(|node| node.write::<IgnoredAny>(key, delete));
+        match written.await {
+            Err(error) if error.is_temporary() && !backoff.is_exhausted() => {
+                backoff.pause_after(error.why()).await;
+            }
+            written => return written.map(drop),
+        }
+    }
+}
