@@ -1,20 +1,29 @@
-//! Exports of etcd and Consul: `etcdctl get --prefix -w json` and `consul kv export`.
+//! Exports of etcd and Consul: `etcdctl get --prefix -w json`, `consul kv export`, and the answers of their HTTP APIs.
 //!
-//! Both hold keys and values in base64. They are read entry by entry, as they may be larger than memory.
+//! All hold values in base64. They are read entry by entry, as they may be larger than memory.
 
-use std::{fmt, io::BufRead};
+use std::{
+    cell::Cell,
+    fmt,
+    io::{self, BufReader, Read},
+};
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_client::admin::Content;
 use ringmaster_shared::json_text::JsonText;
 use serde::{
-    Deserialize, Deserializer,
+    Deserializer,
     de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
-use serde_json::Value;
 
 use super::entry::Entry;
+
+const MIB: usize = 1024 * 1024;
+/// Text of one entry. It holds three times the largest value that a node can be set to accept.
+const ENTRY_BYTES_MAX: usize = 16 * MIB;
+/// The default of `limits.value_bytes`.
+const VALUE_BYTES_DEFAULT: usize = MIB;
 
 /// Where a file comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,7 +36,7 @@ impl Source {
     /// Recognizes the beginning of a file; `None` for lines of entries.
     pub fn of(text: &[u8]) -> Option<Self> {
         let text = String::from_utf8_lossy(text);
-        let mut text = text.trim_start_matches('\u{feff}').trim_start();
+        let mut text = text.trim_start();
         if text.starts_with('[') {
             return Some(Self::Consul);
         }
@@ -46,6 +55,8 @@ pub struct Rules {
     pub raw: bool,
     /// Also keys that expire there.
     pub with_leases: bool,
+    /// Also an export of etcd in which no key has a value.
+    pub empty_values: bool,
 }
 
 /// What was left out.
@@ -61,60 +72,107 @@ pub struct Skipped {
     pub is_part: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Default)]
 struct Pair {
-    key: String,
-    #[serde(default)]
-    value: Option<Value>,
-    #[serde(default)]
-    lease: i64,
-    /// Only Consul has it.
-    #[serde(default)]
-    flags: Option<IgnoredAny>,
+    /// In base64 for etcd.
+    key: Option<String>,
+    /// `None` for an empty value.
+    value: Option<JsonText>,
+    has_lease: bool,
+    /// Only Consul has them.
+    has_flags: bool,
+}
+
+/// `etcdctl` prints numbers, and etcd's HTTP API prints them as strings.
+fn is_zero(number: &JsonText) -> bool {
+    number.as_str().trim_matches('"') == "0"
+}
+
+/// Fails when `left` bytes are read.
+struct Limited<'a, R> {
+    from: R,
+    left: &'a Cell<usize>,
+}
+
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.left.get() == 0 {
+            return Err(io::Error::other(format!(
+                "it takes more than {} MiB of the file, and no node stores such a value; export the keys without it",
+                ENTRY_BYTES_MAX / MIB
+            )));
+        }
+        let read = self.from.read(buffer)?;
+        self.left.set(self.left.get().saturating_sub(read));
+        Ok(read)
+    }
 }
 
 /// Passes all entries to `each`.
 pub fn convert(
     source: Source,
-    text: impl BufRead,
+    text: impl Read,
     rules: Rules,
     each: &mut dyn FnMut(Entry) -> anyhow::Result<()>,
 ) -> anyhow::Result<Skipped> {
-    let mut skipped = Skipped::default();
-    let pairs = Pairs {
+    let left = &Cell::new(ENTRY_BYTES_MAX);
+    let mut pairs = Pairs {
         source,
         rules,
         each,
-        skipped: &mut skipped,
+        left,
+        skipped: Skipped::default(),
+        current: Pair::default(),
+        has_keys: false,
+        has_values: false,
     };
-    let mut json = serde_json::Deserializer::from_reader(text);
-    match source {
-        Source::Etcd => json.deserialize_map(Answer(pairs))?,
-        Source::Consul => pairs.deserialize(&mut json)?,
+    let mut json =
+        serde_json::Deserializer::from_reader(BufReader::new(Limited { from: text, left }));
+    let read = match source {
+        Source::Etcd => json.deserialize_map(Answer(&mut pairs)),
+        Source::Consul => pairs.deserialize(&mut json),
+    };
+    if let Some(key) = pairs.current_name() {
+        read.with_context(|| format!("key {key:?}"))?;
+    } else {
+        read?;
     }
-    json.end()?;
-    Ok(skipped)
+    json.end()
+        .context("more follows the export; import one export at a time")?;
+    // etcd omits an empty value, so one key alone does not show the flag
+    ensure!(
+        source != Source::Etcd || pairs.has_values || !pairs.has_keys || rules.empty_values,
+        "no key has a value; export them without --keys-only, or give --empty-values if all values are empty"
+    );
+    Ok(pairs.skipped)
 }
 
 /// The answer of etcd, with the keys in `kvs`.
-struct Answer<'a>(Pairs<'a>);
+struct Answer<'a, 'b>(&'a mut Pairs<'b>);
 
-impl<'de> Visitor<'de> for Answer<'_> {
+impl<'de> Visitor<'de> for Answer<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
         f.write_str("an answer of etcd")
     }
 
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let mut counts_keys = false;
         while let Some(name) = map.next_key::<String>()? {
             match name.as_str() {
-                "kvs" => map.next_value_seed(self.0.reborrow())?,
+                "kvs" => map.next_value_seed(&mut *self.0)?,
                 "more" => self.0.skipped.is_part = map.next_value()?,
+                "count" => counts_keys = !is_zero(&map.next_value()?),
                 _ => {
                     map.next_value::<IgnoredAny>()?;
                 }
             }
+        }
+        if counts_keys && !self.0.has_keys {
+            return Err(A::Error::custom(
+                "it only counts the keys; export them without --count-only",
+            ));
         }
         Ok(())
     }
@@ -125,29 +183,35 @@ struct Pairs<'a> {
     source: Source,
     rules: Rules,
     each: &'a mut dyn FnMut(Entry) -> anyhow::Result<()>,
-    skipped: &'a mut Skipped,
+    /// Bytes that the current pair may still take.
+    left: &'a Cell<usize>,
+    skipped: Skipped,
+    /// Kept here, so that an error in its value can name its key.
+    current: Pair,
+    has_keys: bool,
+    has_values: bool,
 }
 
 impl Pairs<'_> {
-    fn reborrow(&mut self) -> Pairs<'_> {
-        Pairs {
-            source: self.source,
-            rules: self.rules,
-            each: self.each,
-            skipped: self.skipped,
-        }
+    fn current_name(&self) -> Option<String> {
+        let key = self.current.key.as_ref()?;
+        let decoded = (self.source == Source::Etcd).then(|| STANDARD.decode(key).ok());
+        let bytes = decoded.flatten().unwrap_or_else(|| key.clone().into());
+        Some(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    fn take(&mut self, pair: &Pair) -> anyhow::Result<()> {
+    fn take_current(&mut self) -> anyhow::Result<()> {
+        let pair = &self.current;
+        ensure!(
+            self.source == Source::Etcd || pair.has_flags,
+            "it is a list, but not from `consul kv export`; for a list of keys and values use `put --batch`"
+        );
+        let key = pair.key.as_ref().context("an entry has no key")?;
+        self.has_keys = true;
+        self.has_values |= pair.value.is_some();
         let key = match self.source {
-            Source::Consul => {
-                ensure!(
-                    pair.flags.is_some(),
-                    "it is a list, but not from `consul kv export`; for a list of keys and values use `put --batch`"
-                );
-                pair.key.clone()
-            }
-            Source::Etcd => match String::from_utf8(STANDARD.decode(&pair.key)?) {
+            Source::Consul => key.clone(),
+            Source::Etcd => match String::from_utf8(STANDARD.decode(key)?) {
                 Ok(key) => key,
                 Err(other) => {
                     let shown = String::from_utf8_lossy(other.as_bytes()).into_owned();
@@ -157,11 +221,13 @@ impl Pairs<'_> {
             },
         };
         let value = match &pair.value {
-            None | Some(Value::Null) => Vec::new(),
-            Some(Value::String(text)) => STANDARD.decode(text)?,
-            Some(_) => bail!("its value is not base64"),
+            None => Vec::new(),
+            Some(value) => {
+                let bytes = value.contents().and_then(|text| STANDARD.decode(text).ok());
+                bytes.context("its value is not base64")?
+            }
         };
-        if pair.lease != 0 && !self.rules.with_leases {
+        if pair.has_lease && !self.rules.with_leases {
             self.skipped.leases += 1;
             return Ok(());
         }
@@ -183,16 +249,26 @@ impl Pairs<'_> {
 
 /// JSON if it is valid, else text, else raw bytes.
 fn content(bytes: Vec<u8>) -> Content {
-    match String::from_utf8(bytes) {
-        Ok(text) => {
-            let json = JsonText::parse(text.trim()).ok().flatten();
-            Content::Json(json.map_or_else(|| JsonText::string(&text), JsonText::compact))
-        }
-        Err(other) => Content::Raw(other.into_bytes()),
+    let text = match String::from_utf8(bytes) {
+        Ok(text) => text,
+        Err(other) => return Content::Raw(other.into_bytes()),
+    };
+    // binary data may be valid UTF-8
+    if text.contains(|c: char| c < ' ' && !"\t\n\r".contains(c)) {
+        return Content::Raw(text.into_bytes());
     }
+    if let Ok(Some(json)) = JsonText::parse(text.trim_ascii()) {
+        return Content::Json(json.compact());
+    }
+    let quoted = JsonText::string(&text);
+    let fits_only_unquoted = (text.len()..quoted.as_str().len()).contains(&VALUE_BYTES_DEFAULT);
+    if fits_only_unquoted {
+        return Content::Raw(text.into_bytes());
+    }
+    Content::Json(quoted)
 }
 
-impl<'de> DeserializeSeed<'de> for Pairs<'_> {
+impl<'de> DeserializeSeed<'de> for &mut Pairs<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
@@ -200,17 +276,51 @@ impl<'de> DeserializeSeed<'de> for Pairs<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Pairs<'_> {
+impl<'de> Visitor<'de> for &mut Pairs<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
         f.write_str("a list of keys and values")
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<(), A::Error> {
-        while let Some(pair) = list.next_element::<Pair>()? {
-            let taken = self.take(&pair);
-            taken.map_err(|why| A::Error::custom(format!("{}: {why:#}", pair.key)))?;
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while list.next_element_seed(&mut self.current)?.is_some() {
+            let taken = self.take_current();
+            taken.map_err(|why| A::Error::custom(format!("{why:#}")))?;
+            self.current = Pair::default();
+            self.left.set(ENTRY_BYTES_MAX);
+        }
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Pair {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        from.deserialize_map(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Pair {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        f.write_str("a key with its value, as from `consul kv export`")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        while let Some(name) = map.next_key::<String>()? {
+            // Consul's HTTP API begins the names with capitals
+            match name.as_str() {
+                "key" | "Key" => self.key = Some(map.next_value()?),
+                "value" | "Value" => self.value = map.next_value()?,
+                "lease" => self.has_lease = !is_zero(&map.next_value()?),
+                _ => {
+                    self.has_flags |= name.eq_ignore_ascii_case("flags");
+                    map.next_value::<IgnoredAny>()?;
+                }
+            }
         }
         Ok(())
     }
@@ -229,6 +339,49 @@ mod tests {
         };
         let skipped = convert(source, text.as_bytes(), rules, &mut add)?;
         Ok((lines, skipped))
+    }
+
+    fn refusal(text: &str) -> String {
+        format!("{:#}", converted(text, Rules::default()).expect_err(text))
+    }
+
+    #[test]
+    fn an_export_without_values_needs_a_flag() {
+        let keys_only = r#"{"header":{},"kvs":[{"key":"YQ=="},{"key":"Yg=="}],"count":2}"#;
+        assert!(refusal(keys_only).contains("--keys-only"));
+        let rules = Rules {
+            empty_values: true,
+            ..Rules::default()
+        };
+        assert_eq!(converted(keys_only, rules).expect("valid").0.len(), 2);
+        assert!(refusal(r#"{"header":{},"count":"4"}"#).contains("--count-only"));
+    }
+
+    #[test]
+    fn an_endless_value_is_refused_by_the_name_of_its_key() {
+        for (source, head) in [
+            (Source::Etcd, r#"{"kvs":[{"key":"aHVnZQ==","value":""#),
+            (Source::Consul, r#"[{"key":"huge","flags":0,"value":""#),
+        ] {
+            let text = head.as_bytes().chain(io::repeat(b'A'));
+            let error = convert(source, text, Rules::default(), &mut |_| Ok(()));
+            let why = format!("{:#}", error.expect_err("too large"));
+            assert!(
+                why.starts_with("key \"huge\": it takes more than 16 MiB"),
+                "{why}"
+            );
+        }
+    }
+
+    #[test]
+    fn values_that_are_no_text_or_would_outgrow_the_limit_stay_bytes() {
+        let lines = "a\n".repeat(VALUE_BYTES_DEFAULT / 2);
+        for bytes in ["\0\0\0\x01", "\x0c1", &lines] {
+            assert!(content(bytes.into()) == Content::Raw(bytes.into()));
+        }
+        for text in ["a\tb\r\n", "\u{a0}1"] {
+            assert_eq!(content(text.into()), Content::Json(JsonText::string(text)));
+        }
     }
 
     #[test]
@@ -258,6 +411,7 @@ mod tests {
         let all = Rules {
             raw: true,
             with_leases: true,
+            ..Rules::default()
         };
         let (lines, skipped) = converted(text, all).expect("valid");
         assert_eq!(lines[0], r#"{"key":"app/conf","base64":"eyJhIjogMX0="}"#);
@@ -289,9 +443,7 @@ mod tests {
         assert_eq!(Source::of(b""), None);
         for value in [r#""MQ==""#, r#"{"a": 1}"#] {
             let batch = format!(r#"[{{"key": "a", "value": {value}}}]"#);
-            let why = converted(&batch, Rules::default())
-                .expect_err("a batch")
-                .to_string();
+            let why = refusal(&batch);
             assert!(why.contains("put --batch"), "{why}");
         }
         for cut in [

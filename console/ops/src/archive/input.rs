@@ -3,13 +3,13 @@
 use std::{
     collections::HashSet,
     fs::File,
-    io::{self, BufRead, BufReader, Seek, SeekFrom, Write},
+    io::{self, BufRead, Read, Seek, SeekFrom, Write},
     path::Path,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
-use ringmaster_shared::key::Key;
+use ringmaster_shared::{key::Key, text::strip_bom};
 
 use super::{
     catalog::Backup,
@@ -17,6 +17,10 @@ use super::{
     foreign::{self, Rules, Skipped, Source},
     reader::{self, Lines},
 };
+
+/// Bytes from which the format is recognized.
+const HEAD_BYTES: u64 = 4096;
+const FROM_ETCD: &str = "`etcdctl get \"\" --prefix -w json`";
 
 /// A sequence of entries that can be read several times.
 #[derive(Debug)]
@@ -32,6 +36,10 @@ pub enum Input {
 impl Input {
     /// Reads a whole file, or standard input for `-`, and checks each entry.
     pub fn read(path: &str, rules: Rules) -> anyhow::Result<(Self, Skipped)> {
+        ensure!(
+            path == "-" || !Path::new(path).is_dir(),
+            "{path} is a directory; `ringmaster restore` reads a backup"
+        );
         let text = if path == "-" {
             reader::text_of(io::stdin())
         } else {
@@ -80,8 +88,12 @@ fn entries_of(path: &Path) -> Entries {
 }
 
 fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Input, Skipped)> {
-    // what a failed export leaves in a pipe
-    ensure!(!text.fill_buf()?.is_empty(), "it is empty");
+    // a pipe may deliver any part of the beginning
+    let mut head = Vec::new();
+    (&mut *text).take(HEAD_BYTES).read_to_end(&mut head)?;
+    let head = strip_bom(&head);
+    check_format(head)?;
+    let text = head.chain(text);
     let file = tempfile::tempfile().context("cannot create a temporary file")?;
     let mut out = GzEncoder::new(file, Compression::fast());
     let mut keys = 0;
@@ -93,8 +105,8 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         let written = writeln!(out, "{}", entry.to_line()?);
         written.context("cannot write to the directory for temporary files (TMPDIR)")
     };
-    let skipped = if let Some(source) = Source::of(text.fill_buf()?) {
-        foreign::convert(source, BufReader::new(text), rules, &mut add)?
+    let skipped = if let Some(source) = Source::of(head) {
+        foreign::convert(source, text, rules, &mut add)?
     } else {
         for entry in Lines::new(text, name.to_owned()) {
             add(entry?)?;
@@ -103,6 +115,36 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     };
     let file = out.finish()?;
     Ok((Input::Copy { file, keys }, skipped))
+}
+
+/// Refuses what is not JSON in UTF-8, with the way to a file that is.
+fn check_format(head: &[u8]) -> anyhow::Result<()> {
+    match head {
+        // what a failed export leaves in a pipe
+        [] => bail!("it is empty"),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [b'{' | b'[', 0, ..] | [0, b'{' | b'[', ..] => {
+            bail!("it is UTF-16 text; convert it with `iconv -f UTF-16 -t UTF-8`")
+        }
+        // zip, zstd, xz and bzip2
+        [b'P', b'K', 3, 4, ..]
+        | [0x28, 0xb5, 0x2f, 0xfd, ..]
+        | [0xfd, b'7', b'z', b'X', b'Z', ..]
+        | [b'B', b'Z', b'h', ..] => bail!("it is compressed, but not with gzip; unpack it"),
+        // the magic number of bbolt
+        _ if head.get(16..20) == Some(&[0xed, 0xda, 0x0c, 0xed]) => bail!(
+            "it is a snapshot of etcd; restore it into an etcd, and export the keys with {FROM_ETCD}"
+        ),
+        // the first name in a tar file
+        _ if head.starts_with(b"meta.json\0") => bail!(
+            "it is a snapshot of Consul; restore it into a Consul, and export the keys with `consul kv export`"
+        ),
+        _ => match head.trim_ascii_start() {
+            [] | [b'{' | b'[', ..] => Ok(()),
+            _ => bail!(
+                "it is not JSON; export the keys with `ringmaster export`, {FROM_ETCD} or `consul kv export`"
+            ),
+        },
+    }
 }
 
 #[cfg(test)]

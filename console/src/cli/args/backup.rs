@@ -92,6 +92,9 @@ pub struct ImportArgs {
     /// Also import the keys that expire in etcd; they will never expire here
     #[arg(long)]
     pub with_leases: bool,
+    /// Accept an export of etcd in which all values are empty, as they are with --keys-only
+    #[arg(long)]
+    pub empty_values: bool,
     /// Do it; without this only the differences are counted
     #[arg(long)]
     pub yes: bool,

@@ -25,6 +25,7 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
     let rules = Rules {
         raw: args.raw,
         with_leases: args.with_leases,
+        empty_values: args.empty_values,
     };
     let file = args.file.clone();
     let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
