@@ -1,5 +1,6 @@
 //! TLS and the login, with the tools of operators, and while the cluster serves.
 
+mod company_ca;
 mod operator;
 mod port;
 mod proxy;

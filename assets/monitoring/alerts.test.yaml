@@ -216,7 +216,7 @@ tests:
       - series: 'ringd_gossip_own_udp_blocked{job="ringd", instance="soon"}'
         values: '1x10'
     alert_rule_test:
-      - eval_time: 1m
+      - eval_time: 6m
         alertname: RingdCertificateExpires
         exp_alerts:
           - exp_labels: {severity: warning, job: ringd, instance: soon}
@@ -230,6 +230,57 @@ tests:
             exp_annotations:
               summary: UDP between soon and other members is blocked
               runbook: runbook.md#udp-blocked
+
+  - name: a certificate for 24 hours is renewed after 20, below a CA that ends in 31 days
+    interval: 5m
+    input_series:
+      - series: 'ringd_certificate_expiry_seconds{job="ringd", instance="a"}'
+        values: '86400x239 158400x70'
+      - series: 'ringd_chain_expiry_seconds{job="ringd", instance="a", file="tls.crt", subject="CN=node"}'
+        values: '86400x239 158400x70'
+      - series: 'ringd_chain_warning_seconds{job="ringd", instance="a", file="tls.crt", subject="CN=node"}'
+        values: '64800x239 136800x70'
+      - series: 'ringd_chain_expiry_seconds{job="ringd", instance="a", file="ca.crt", subject="CN=Ring"}'
+        values: '2678400x310'
+      - series: 'ringd_chain_warning_seconds{job="ringd", instance="a", file="ca.crt", subject="CN=Ring"}'
+        values: '86400x310'
+    alert_rule_test:
+      - eval_time: 17h
+        alertname: RingdCertificateExpires
+      - eval_time: 19h
+        alertname: RingdCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, instance: a, file: tls.crt, subject: CN=node}
+            exp_annotations:
+              summary: the certificate CN=node in tls.crt of a expires at 1970-01-02 00:00:00 +0000 UTC
+              runbook: access.md#replace-certificates-and-tokens
+      - eval_time: 21h
+        alertname: RingdCertificateExpires
+      - eval_time: 25h
+        alertname: RingdCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, instance: a, file: ca.crt, subject: CN=Ring}
+            exp_annotations:
+              summary: the certificate CN=Ring in ca.crt of a expires at 1970-02-01 00:00:00 +0000 UTC
+              runbook: access.md#replace-certificates-and-tokens
+
+  - name: a token that two nodes report, until it is removed
+    interval: 1m
+    input_series:
+      - series: 'ringd_token_expiry_seconds{job="ringd", instance="a", token="shop"}'
+        values: '86400x5 stale'
+      - series: 'ringd_token_expiry_seconds{job="ringd", instance="b", token="shop"}'
+        values: '86400x5 stale'
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: RingdTokenExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, token: shop}
+            exp_annotations:
+              summary: the token shop of ringd is valid until 1970-01-02 00:00:00 +0000 UTC
+              runbook: access.md#replace-certificates-and-tokens
+      - eval_time: 7m
+        alertname: RingdTokenExpires
 
   - name: an upgrade that was interrupted
     interval: 4m

@@ -126,11 +126,23 @@ groups:
           summary: "one of 100 reads and writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}"
           runbook: runbook.md#slow-disk
 
+      # The node derives the warning from the lifetime of each certificate. Nodes of 0.2.0 report only their own end.
       - alert: RingdCertificateExpires
-        expr: ringd_certificate_expiry_seconds > 0 and ringd_certificate_expiry_seconds - time() < 14 * 86400
+        expr: |
+          (ringd_chain_expiry_seconds and ringd_chain_warning_seconds <= time())
+          or (0 < ringd_certificate_expiry_seconds < time() + 14 * 86400 unless on (job, instance) ringd_chain_expiry_seconds)
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} expires at {{ $value | humanizeTimestamp }}"
+          summary: "the certificate{{ with $labels.subject }} {{ . }} in {{ $labels.file }}{{ end }} of {{ $labels.instance }} expires at {{ $value | humanizeTimestamp }}"
+          runbook: access.md#replace-certificates-and-tokens
+
+      # A node exports a token only in its last week, and afterwards while clients send it.
+      - alert: RingdTokenExpires
+        expr: min by (job, token) (ringd_token_expiry_seconds)
+        labels: {severity: warning}
+        annotations:
+          summary: "the token {{ $labels.token }} of {{ $labels.job }} is valid until {{ $value | humanizeTimestamp }}"
           runbook: access.md#replace-certificates-and-tokens
 
       # A rolling upgrade takes minutes; one that was interrupted stays as it is.

@@ -32,6 +32,8 @@ pub use value::{Context, Entry, Siblings};
 /// This module and the hidden methods follow the console. They are not part of the crate's promise of compatibility.
 #[doc(hidden)]
 pub mod admin {
+    pub use ringmaster_pki::{NODE_NAME, provider};
+
     pub use crate::{
         batch::KeyAnswer,
         connection::{ConnectError, Stream, innermost, reason},
@@ -44,7 +46,6 @@ pub mod admin {
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
-        tls::{NODE_NAME, provider},
         value::{Content, Versions, blank_context},
     };
 }

@@ -6,47 +6,47 @@
 
 use std::{
     error::Error as StdError,
+    fmt,
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, ensure};
-use jiff::Timestamp;
-use ringmaster_shared::text::{self, NotUtf8};
+use ringmaster_pki::{
+    Certificate, NODE_NAME, describe, is_unsupported, node_name, pem, provider, timestamp,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
     client::TlsStream,
     rustls::{
-        CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore,
+        CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore,
         SignatureScheme,
         client::{
             WebPkiServerVerifier,
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
-        crypto::{CryptoProvider, ring},
-        pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
+        pki_types::{CertificateDer, ServerName, UnixTime},
     },
 };
-
-/// Each certificate of a node has this DNS name. No public CA issues names below `.internal`.
-pub const NODE_NAME: &str = "node.ringd.internal";
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Tls {
     config: Arc<ClientConfig>,
     ca_file: Option<PathBuf>,
+    /// False if the file has only certificates of servers.
+    has_ca: bool,
     /// The name of the setting for it.
     setting: &'static str,
 }
 
 impl Tls {
     pub fn new(ca_file: Option<&Path>, setting: &'static str) -> anyhow::Result<Self> {
-        let roots = match ca_file {
+        let (roots, has_ca) = match ca_file {
             Some(file) => read(file).with_context(|| format!("CA file {}", file.display()))?,
-            None => system_roots(setting)?,
+            None => (system_roots(setting)?, true),
         };
         let provider = provider();
         let web = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
@@ -63,6 +63,7 @@ impl Tls {
         Ok(Self {
             config: Arc::new(config),
             ca_file: ca_file.map(Path::to_owned),
+            has_ca,
             setting,
         })
     }
@@ -119,6 +120,15 @@ impl Tls {
         match why {
             CertificateError::UnknownIssuer | CertificateError::BadSignature => match &self.ca_file
             {
+                Some(file) if !self.has_ca => format!(
+                    "its certificate cannot be verified: {} is not the certificate of a CA; name the cluster's ca.crt with {}",
+                    file.display(),
+                    self.setting
+                ),
+                Some(file) if *why == CertificateError::BadSignature => format!(
+                    "its certificate is from a CA with the same name as the one in {}, but another key; use the node's ca.crt",
+                    file.display()
+                ),
                 Some(file) => format!(
                     "its certificate was not issued by the CA in {}",
                     file.display()
@@ -130,19 +140,70 @@ impl Tls {
             },
             CertificateError::ExpiredContext { not_after, .. } => format!(
                 "its certificate expired at {}; renew it, or correct the clock of this machine",
-                time(*not_after)
+                timestamp(*not_after)
             ),
             CertificateError::NotValidYetContext { not_before, .. } => format!(
                 "its certificate is valid from {} on; correct the clock of this machine",
-                time(*not_before)
+                timestamp(*not_before)
             ),
-            CertificateError::NotValidForNameContext { presented, .. } => format!(
-                "its certificate is not for {host}, but for {}",
-                presented.join(", ")
+            CertificateError::NotValidForNameContext { presented, .. } => {
+                let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
+                let remedy = if names.contains(&NODE_NAME) {
+                    format!(
+                        "; use one of these names, or add its issuing CA to the file of {}",
+                        self.setting
+                    )
+                } else {
+                    String::new()
+                };
+                format!(
+                    "its certificate is not for {host}, but for {}{remedy}",
+                    names.join(", ")
+                )
+            }
+            CertificateError::Other(other) if other.0.is::<ExpiredCa>() => other.0.to_string(),
+            other if is_unsupported(other) => format!(
+                "its certificate or a CA above it is signed with an unsupported algorithm, such as P-521 or ECDSA with \
+                 SHA-512; add its issuing CA to the file of {}",
+                self.setting
             ),
-            other => format!("its certificate is not valid: {other}"),
+            other => format!("its certificate is refused: {}", describe(other)),
         }
     }
+}
+
+/// The name in `DnsName("db")` or `IpAddress(10.0.0.1)`, as rustls lists those of a certificate.
+fn bare(name: &str) -> &str {
+    let inner = name.split_once('(').map_or(name, |(_, inner)| inner);
+    inner.trim_matches(['"', ')'])
+}
+
+/// An intermediate that has expired. The error of rustls does not name the certificate.
+#[derive(Debug)]
+struct ExpiredCa(Certificate);
+
+impl StdError for ExpiredCa {}
+
+impl fmt::Display for ExpiredCa {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(ca) = self;
+        write!(
+            f,
+            "its certificate depends on the CA {ca}, which expired at {}; renew that CA in the node's tls.crt, \
+             or correct the clock of this machine",
+            ca.expires
+        )
+    }
+}
+
+fn expired_ca(intermediates: &[CertificateDer<'_>], error: &Error) -> Option<Error> {
+    let Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. }) = error
+    else {
+        return None;
+    };
+    let mut cas = intermediates.iter().filter_map(Certificate::parse);
+    let ca = cas.find(|ca| ca.expires == timestamp(*not_after))?;
+    Some(CertificateError::Other(OtherError(Arc::new(ExpiredCa(ca)))).into())
 }
 
 /// Without the port, and without the brackets of an IPv6 address.
@@ -170,37 +231,15 @@ fn causes<'e>(error: &'e (dyn StdError + 'static)) -> (Option<&'e Error>, bool) 
     (None, is_end)
 }
 
-fn time(time: UnixTime) -> String {
-    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    Timestamp::from_second(seconds).map_or_else(|_| "an unknown time".to_owned(), |t| t.to_string())
-}
-
-pub fn provider() -> Arc<CryptoProvider> {
-    #[expect(
-        deprecated,
-        reason = "only for its lack of post-quantum algorithms; the alternative is a large C library to build"
-    )]
-    let provider = ring::default_provider();
-    Arc::new(provider)
-}
-
-/// The file may have a byte-order mark, and comments in any encoding that is a superset of ASCII.
-fn read(file: &Path) -> anyhow::Result<RootCertStore> {
-    let pem = std::fs::read(file)?;
-    if let Err(why @ (NotUtf8::Utf16 | NotUtf8::Gzip)) = text::decode(&pem) {
-        return Err(why.into());
-    }
+/// The certificates of the file, and whether one of them is that of a CA.
+fn read(file: &Path) -> anyhow::Result<(RootCertStore, bool)> {
+    let certificates = pem::certificates(&std::fs::read(file)?)?;
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(text::strip_bom(&pem)) {
-        // the library quotes the file, which may be a private key by mistake
-        let added = certificate.ok().map(|certificate| roots.add(certificate));
-        ensure!(
-            added.is_some_and(|added| added.is_ok()),
-            "it has a damaged certificate"
-        );
+    for certificate in &certificates {
+        let added = roots.add(certificate.der().clone());
+        ensure!(added.is_ok(), "its certificate {certificate} is damaged");
     }
-    ensure!(!roots.is_empty(), "it has no certificate");
-    Ok(roots)
+    Ok((roots, certificates.iter().any(Certificate::is_ca)))
 }
 
 fn system_roots(setting: &str) -> anyhow::Result<RootCertStore> {
@@ -229,17 +268,17 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let node = node_name();
         let verify = |intermediates, name| {
             let web = &self.web;
             web.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
         };
         let by_address = verify(intermediates, server_name);
+        let by_address =
+            by_address.map_err(|error| expired_ca(intermediates, &error).unwrap_or(error));
         if by_address.is_ok() || !self.knows_nodes {
             return by_address;
         }
-        let Ok(node) = ServerName::try_from(NODE_NAME) else {
-            return by_address;
-        };
         // Below one root, the CAs of several clusters issue this name. So intermediates do not count, as between nodes.
         verify(&[], &node).or(by_address)
     }

@@ -1,20 +1,22 @@
 //! The content of certificates: what a CA and a node get, and for how long. Nothing here touches a file.
 
-use std::{fmt, net::IpAddr, time::Duration};
+mod signing;
+
+use std::{fmt, iter, net::IpAddr, slice, time::Duration};
 
 use anyhow::{Context, ensure};
 use jiff::{SignedDuration, Timestamp};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType,
-    date_time_ymd,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
-use ringmaster_client::admin::NODE_NAME;
-use ringmaster_shared::{id::NodeId, text};
-use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
-use x509_parser::parse_x509_certificate;
+use ringmaster_pki::{
+    Chain, Credentials, NODE_NAME,
+    pem::{self, PrivateKey},
+};
+use ringmaster_shared::id::NodeId;
 
-/// Certificates are valid from the day before, because clocks differ.
+/// Certificates start early because clocks differ: by this much, or by a tenth of a shorter lifetime.
 const EARLIER: SignedDuration = SignedDuration::from_hours(24);
 
 /// Ten years, the lifetime of the CA.
@@ -44,7 +46,12 @@ impl fmt::Display for Host {
 
 /// A CA that can issue certificates.
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    /// From the issuing CA to its root.
+    chain: Chain,
+    key: PrivateKey,
+    /// The `ca.crt` that the nodes get.
+    file: Vec<u8>,
+    /// When the CA expires, or one above it.
     pub expires: Timestamp,
 }
 
@@ -68,38 +75,69 @@ impl Authority {
         // the second one allows the CA to revoke certificates
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let (certificate, key) = (params.self_signed(&key)?.pem(), key.serialize_pem());
+        let authority = Self::read(certificate.as_bytes(), &key)?;
         let files = Issued {
-            certificate: params.self_signed(&key)?.pem(),
-            key: key.serialize_pem(),
-            expires,
+            certificate,
+            key,
+            expires: authority.expires,
         };
-        let issuer = Issuer::new(params, key);
-        Ok((Self { issuer, expires }, files))
+        Ok((authority, files))
     }
 
     /// The CA in `certificates` that belongs to `key`. There are several while a CA is replaced.
     pub fn read(certificates: &[u8], key: &str) -> anyhow::Result<Self> {
-        let key = KeyPair::from_pem(key.trim_start_matches('\u{feff}'))
-            .context("its private key cannot be read; it must be PKCS#8 in PEM")?;
-        let own = key.subject_public_key_info();
-        let found = CertificateDer::pem_slice_iter(text::strip_bom(certificates));
-        for certificate in found {
-            let certificate = certificate.context("its certificate cannot be read")?;
-            let (_, parsed) = parse_x509_certificate(&certificate)?;
-            if parsed.public_key().raw != own {
-                continue;
-            }
-            ensure!(parsed.is_ca(), "its certificate is not that of a CA");
-            let expires = Timestamp::from_second(parsed.validity().not_after.timestamp())?;
-            let issuer = Issuer::from_ca_cert_der(&certificate, key)?;
-            return Ok(Self { issuer, expires });
-        }
-        anyhow::bail!("its private key belongs to another certificate")
+        let all = pem::certificates(certificates).context("its certificate cannot be read")?;
+        let key =
+            pem::private_key(key.as_bytes()).context("its private key (ca.key) cannot be read")?;
+        let own = all.iter().filter(|ca| key.belongs_to(ca));
+        let own = own.max_by_key(|ca| ca.expires);
+        let own = own.context("its private key (ca.key) belongs to another certificate")?;
+        ensure!(
+            own.is_ca(),
+            "its certificate {own} is not that of a CA: it lacks the basic constraint CA:TRUE"
+        );
+        let chain = Chain::of(own, &[], &all);
+        Ok(Self {
+            expires: chain.expires(),
+            chain,
+            key,
+            file: certificates.to_owned(),
+        })
     }
 
-    /// A certificate for both ends of the connections between nodes, and for the clients of the node.
+    /// A certificate for both ends of the connections between nodes, and for the clients of the node. It has passed
+    /// the checks of a node. It is also for the loopback names, as far as the name constraints of the CA allow.
     pub fn issue(&self, node: &NodeHosts, days: u32, now: Timestamp) -> anyhow::Result<Issued> {
+        let ca = self.chain.first();
+        ensure!(
+            (ca.valid_from..self.expires).contains(&now),
+            "the CA {ca} is valid from {} to {}; use another CA, or correct the clock of this machine",
+            ca.valid_from,
+            self.expires
+        );
         let expires = end(now, days)?.min(self.expires);
+        let issue = |hosts: &[Host]| self.issue_checked(hosts, now, expires);
+        let mut local = loopback();
+        if let Ok(issued) = issue(&[&node.hosts[..], &local].concat()) {
+            return Ok(issued);
+        }
+        // the checks do not name a forbidden host, so each is tried alone
+        issue(&[]).with_context(|| format!("the CA {ca} cannot issue certificates of nodes"))?;
+        for host in &node.hosts {
+            let alone = issue(slice::from_ref(host));
+            alone.with_context(|| format!("the CA {ca} cannot issue a certificate for {host}"))?;
+        }
+        local.retain(|host| issue(slice::from_ref(host)).is_ok());
+        issue(&[&node.hosts[..], &local].concat())
+    }
+
+    fn issue_checked(
+        &self,
+        hosts: &[Host],
+        now: Timestamp,
+        expires: Timestamp,
+    ) -> anyhow::Result<Issued> {
         let mut params = valid(now, expires, "ringd node");
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -107,37 +145,45 @@ impl Authority {
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        params.use_authority_key_identifier_extension = true;
-        for host in hosts(node) {
-            params.subject_alt_names.push(match host {
-                Host::Name(name) => SanType::DnsName(name.try_into()?),
-                Host::Address(address) => SanType::IpAddress(address),
-            });
+        for host in iter::once(&Host::Name(NODE_NAME.to_owned())).chain(hosts) {
+            let name = match host {
+                Host::Name(name) => SanType::DnsName(name.as_str().try_into()?),
+                Host::Address(address) => SanType::IpAddress(*address),
+            };
+            if !params.subject_alt_names.contains(&name) {
+                params.subject_alt_names.push(name);
+            }
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+        let own = signing::sign(params, &key, self.chain.first(), &self.key)?;
+        // for clients that have only the root
+        let cas = self.chain.links().iter().map(|link| &link.certificate);
+        let intermediates = cas
+            .filter(|ca| !ca.is_self_signed())
+            .map(|ca| ca.der().as_ref());
+        let certificate: String = iter::once(&own[..])
+            .chain(intermediates)
+            .map(signing::to_pem)
+            .collect();
+        let key = key.serialize_pem();
+        let checked = Credentials::new(certificate.as_bytes(), key.as_bytes(), &self.file);
+        if let Some(refusal) = checked.map_or_else(Some, |accepted| accepted.flaw()) {
+            anyhow::bail!(refusal.why);
+        }
         Ok(Issued {
-            certificate: params.signed_by(&key, &self.issuer)?.pem(),
-            key: key.serialize_pem(),
+            certificate,
+            key,
             expires,
         })
     }
 }
 
-/// All names in the certificate of a node, each once.
-fn hosts(node: &NodeHosts) -> Vec<Host> {
-    let name = |name: &str| Host::Name(name.to_owned());
-    let local = [
-        name("localhost"),
+fn loopback() -> Vec<Host> {
+    vec![
+        Host::Name("localhost".to_owned()),
         Host::Address(IpAddr::from([127, 0, 0, 1])),
         Host::Address(IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1])),
-    ];
-    let mut all = vec![name(NODE_NAME)];
-    for host in node.hosts.iter().cloned().chain(local) {
-        if !all.contains(&host) {
-            all.push(host);
-        }
-    }
-    all
+    ]
 }
 
 fn end(now: Timestamp, days: u32) -> anyhow::Result<Timestamp> {
@@ -151,12 +197,14 @@ fn valid(now: Timestamp, expires: Timestamp, name: &str) -> CertificateParams {
         date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds)
     };
     let mut params = CertificateParams::default();
-    params.not_before = time(now - EARLIER);
+    params.not_before = time(now - EARLIER.min(now.duration_until(expires) / 10));
     params.not_after = time(expires);
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     params
 }
 
+#[cfg(test)]
+mod company_tests;
 #[cfg(test)]
 mod connection_tests;

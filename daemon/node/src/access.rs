@@ -2,6 +2,7 @@
 //!
 //! The files can be replaced while the node runs ([`renewal`]).
 
+mod expiry;
 pub mod refusals;
 mod renewal;
 pub mod tokens;
@@ -22,6 +23,7 @@ use ringmaster_shared::{api::health::AccessStatus, event::EventCode, text};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{SharedNode, config::Config};
+use expiry::Lapse;
 use refusals::{Missing, Refusals};
 use renewal::Renewal;
 use tokens::{Token, Tokens};
@@ -30,6 +32,7 @@ pub use renewal::NotLoaded;
 
 /// Between two looks at the files.
 const EVERY: Duration = Duration::from_secs(8);
+const CLIENTS_REFUSE: &str = "clients such as curl may refuse this node";
 
 /// The access rules of this process.
 #[derive(Default)]
@@ -55,8 +58,6 @@ struct Watched<C> {
 #[derive(Debug, Clone, Default)]
 pub struct AccessSnapshot {
     pub status: AccessStatus,
-    /// When the certificate became valid.
-    pub valid_from: Option<Timestamp>,
     pub not_loaded: Vec<NotLoaded>,
     /// Other machines reach the port.
     pub listens_to_network: bool,
@@ -121,13 +122,15 @@ impl Access {
     /// What an operator should know although the node starts.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        let problem = self
-            .tls
-            .as_ref()
-            .and_then(|tls| tls.certificates().problem());
-        if let Some(why) = problem {
-            let text = format!("other nodes refuse this one until --tls-dir has new files: {why}");
-            warnings.push(text);
+        if let Some(certificates) = self.tls.as_ref().map(Tls::certificates) {
+            let lapse = Lapse::of(&certificates.chain, Timestamp::now());
+            warnings.extend(lapse.map(|Lapse { for_nodes, why }| {
+                let refusing = if for_nodes { "other nodes" } else { "clients" };
+                format!("{refusing} refuse this node until --tls-dir has new files: {why}")
+            }));
+            warnings.extend(expiry::ends_soon(&certificates.chain, Timestamp::now()));
+            let flaw = certificates.flaw.as_ref();
+            warnings.extend(flaw.map(|flaw| format!("{CLIENTS_REFUSE}: {flaw}")));
         }
         let ca_key = self
             .certificates
@@ -161,7 +164,6 @@ impl Access {
             return snapshot;
         };
         let certificates = tls.certificates();
-        snapshot.valid_from = timestamp(*certificates.validity.start());
         let of_login = self
             .login
             .as_ref()
@@ -172,14 +174,18 @@ impl Access {
             tls: true,
             login: self.has_login(),
             enforced: tls.is_enforced(),
-            certificate_expires: timestamp(*certificates.validity.end()),
+            certificate_expires: Some(certificates.chain.expires()),
+            chain: expiry::of_chain(&certificates.chain),
+            expiring_tokens: match &self.login {
+                Some(login) => login.tokens.load().expiring(Timestamp::now()),
+                None => Vec::new(),
+            },
             plain_nodes: tls.plain_nodes(),
             token: None,
             insufficient: match &self.login {
                 Some(login) if !tls.is_enforced() => login.refusals.list(),
                 _ => Vec::new(),
             },
-            ..AccessStatus::default()
         };
         snapshot
     }
@@ -193,9 +199,12 @@ impl Access {
             .renewal
             .lock()
             .look(read, at_once, Timestamp::now(), load)?;
-        let expires = timestamp(*new.validity.end());
+        if let Some(flaw) = &new.flaw {
+            tracing::warn!("{CLIENTS_REFUSE}: {flaw}");
+        }
+        let expires = new.chain.expires();
         tls.replace(new);
-        expires
+        Some(expires)
     }
 
     fn look_at_tokens(&self, at_once: bool) {
@@ -277,17 +286,15 @@ fn without_tls(config: &Config, was_enforced: bool) -> Option<Failure> {
     Some(Failure::Usage(why.into()))
 }
 
-/// Refuses certificates that other nodes would refuse, unless those in use are no better.
+/// Refuses certificates that are not valid now, unless those in use are no better.
 fn better(tls: &Tls, files: &TlsFiles) -> Result<Certificates, String> {
     let new = Certificates::of(files).map_err(|e| e.to_string())?;
-    match new.problem() {
-        Some(why) if tls.certificates().problem().is_none() => Err(why),
+    let lapse = |certificates: &Certificates| Lapse::of(&certificates.chain, Timestamp::now());
+    let in_use = lapse(&tls.certificates()).map(|lapse| lapse.for_nodes);
+    match lapse(&new) {
+        Some(lapse) if Some(lapse.for_nodes) > in_use => Err(lapse.why),
         _ => Ok(new),
     }
-}
-
-fn timestamp(unix_s: u64) -> Option<Timestamp> {
-    Timestamp::from_second(unix_s.try_into().ok()?).ok()
 }
 
 /// Loads new files while the node runs; at once after `reload`.

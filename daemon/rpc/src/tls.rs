@@ -1,14 +1,12 @@
 //! TLS on the port of a node, for clients and between nodes.
 //!
 //! - A connection whose client names [`NODE_PROTOCOL`] is one between nodes. Both sides need a certificate
-//!   with [`NODE_NAME`], issued by a CA of their `ca.crt`.
+//!   that the other side's [`NodeVerifier`](ringmaster_pki::NodeVerifier) accepts.
 //! - Other clients show no certificate.
 //! - New certificates apply to new connections. A node whose CA was removed is disconnected.
 
 mod certificates;
 mod explain;
-mod node_verifier;
-pub mod pem;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +19,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use ringmaster_pki::node_name;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -36,11 +35,8 @@ use tokio_rustls::{
 };
 use tokio_util::sync::CancellationToken;
 
-pub use certificates::{
-    CA, CERTIFICATE, Certificates, KEY, NODE_PROTOCOL, TlsFileError, TlsFiles, provider,
-};
+pub use certificates::{Certificates, NODE_PROTOCOL, TlsFileError, TlsFiles};
 pub use explain::{cause, refusal};
-pub use node_verifier::NODE_NAME;
 
 /// The first byte of each TLS connection; no HTTP request begins with it.
 const HANDSHAKE: u8 = 0x16;
@@ -186,9 +182,7 @@ impl Tls {
     /// Connects to another node as a node.
     pub async fn connect(&self, tcp: TcpStream) -> io::Result<client::TlsStream<TcpStream>> {
         let config = Arc::clone(&self.certificates().to_nodes);
-        TlsConnector::from(config)
-            .connect(node_verifier::node_name(), tcp)
-            .await
+        TlsConnector::from(config).connect(node_name(), tcp).await
     }
 
     /// Whether to connect to this address with TLS.

@@ -1,5 +1,6 @@
 //! Test support that needs none of the project's programs or crates, so that any unit test may depend on it.
 
+pub mod openssl;
 pub mod port;
 pub mod registry;
 pub mod skip;

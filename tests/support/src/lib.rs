@@ -33,4 +33,4 @@ pub mod restarts;
 pub mod shell;
 pub mod trace;
 
-pub use test_base::{port, registry, skip, wait};
+pub use test_base::{openssl, port, registry, skip, wait};

@@ -8,6 +8,7 @@ use ringmaster_client::{
 use ringmaster_shared::error::ErrorCode;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use test_base::openssl::Openssl;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -117,7 +118,63 @@ async fn the_name_of_nodes_counts_only_if_the_ca_issued_it_itself() {
         why.starts_with("its certificate is not for 127.0.0.1, but for "),
         "{why}"
     );
-    assert!(why.contains("db"), "{why}");
+    assert!(
+        why.contains("internal, db; use one of these names, or add its issuing CA"),
+        "{why}"
+    );
+}
+
+#[tokio::test]
+async fn the_ca_of_a_company_works_or_is_named() {
+    let Some(openssl) = Openssl::new() else {
+        return;
+    };
+    openssl.root("root", "");
+    openssl.root("rekeyed", "-subj /CN=root");
+    openssl.intermediate("issuing", "root", "");
+    openssl.node("node", "issuing", "");
+    let same = "-subj /CN=issuing -key issuing.key";
+    openssl.intermediate("sha512", "root", &format!("{same} -sha512"));
+    let key = pem::private_key(&openssl.bytes("node.key")).expect("a key");
+    let mut ended = CertificateParams::default();
+    ended.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ended.distinguished_name = DistinguishedName::new();
+    ended.distinguished_name.push(DnType::CommonName, "issuing");
+    ended.not_after = date_time_ymd(2020, 1, 1);
+    let ended = ended.self_signed(&KeyPair::generate().expect("a key"));
+    std::fs::write(openssl.path("ended.crt"), ended.expect("signed").pem()).expect("written");
+    for (intermediate, ca_file, words) in [
+        ("issuing.crt", "root.crt", None),
+        ("issuing.crt", "rekeyed.crt", Some("but another key")),
+        (
+            "issuing.crt",
+            "node.crt",
+            Some("node.crt is not the certificate of a CA"),
+        ),
+        (
+            "ended.crt",
+            "root.crt",
+            Some("the CA \"CN=issuing\", which expired at 2020"),
+        ),
+        ("sha512.crt", "root.crt", Some("add its issuing CA")),
+        ("sha512.crt", "sha512.crt", None),
+    ] {
+        let chain =
+            pem::certificates(&openssl.bytes(&format!("node.crt {intermediate}"))).expect("PEM");
+        let node = acceptor(
+            chain.iter().map(|c| c.der().clone()).collect(),
+            key.der.clone_key(),
+        );
+        let access = Access {
+            ca_file: Some(openssl.path(ca_file)),
+            ..Access::default()
+        };
+        match (ask(&access, Some(node)).await, words) {
+            (Ok(_), None) => {}
+            (Err(error), Some(words)) if error.why().contains(words) => {}
+            (answer, _) => panic!("{intermediate}, {ca_file}: {answer:?}"),
+        }
+    }
 }
 
 #[tokio::test]

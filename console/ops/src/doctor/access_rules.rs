@@ -1,4 +1,4 @@
-//! TLS and the login while they are introduced: what will be refused once access is enforced.
+//! TLS and the login: certificates and tokens that expire, and what will be refused once access is enforced.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -37,6 +37,7 @@ pub(super) fn is_token_refusal(message: &str) -> bool {
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(certificates_expire(case));
+    found.extend(tokens_expire(case));
     let not_loaded = case.reporting(ProblemCode::FileNotLoaded);
     let advice = "Correct or replace the named files; the nodes load them within 20 seconds.";
     found.extend(files_finding(Code::FileNotLoaded, &not_loaded).map(|f| f.advise(advice)));
@@ -59,16 +60,74 @@ fn files_finding(code: Code, reports: &[(&NodeId, &Problem)]) -> Option<Finding>
 
 fn certificates_expire(case: &Case) -> Option<Finding> {
     let reports = case.reporting(ProblemCode::CertificateExpires);
-    let nodes = reports.iter().map(|(id, _)| id);
-    let names = nodes.map(|id| format!("{id}={}", host_of(case.address_of(id))));
-    let names = names.collect::<Vec<_>>().join(" ");
-    let finding = files_finding(Code::CertificateExpires, &reports)?
-        .advise(format!(
-            "Renew them where the CA is, with all names at which clients reach each node: \
-             `ringmaster cert create --dir CERTS {names}`."
-        ))
-        .advise("Copy the files to the nodes, which load them within 20 seconds.");
+    let mut finding = files_finding(Code::CertificateExpires, &reports)?;
+    let due = case.answering().flat_map(|(_, status)| {
+        let chain = status.access.iter().flat_map(|access| &access.chain);
+        chain.filter(|c| c.ca && c.warning_from.as_second() <= status.timestamp)
+    });
+    let cas: BTreeSet<_> = due.map(|ca| (ca.expires, &ca.subject)).collect();
+    let Some((expires, subject)) = cas.first() else {
+        let nodes = reports.iter().map(|(id, _)| id);
+        let names = nodes.map(|id| format!("{id}={}", host_of(case.address_of(id))));
+        let names = names.collect::<Vec<_>>().join(" ");
+        let finding = finding
+            .advise(format!(
+                "Renew them where the CA is, with all names at which clients reach each node: \
+                 `ringmaster cert create --dir CERTS {names}`."
+            ))
+            .advise("Copy the files to the nodes, which load them within 20 seconds.");
+        return Some(finding);
+    };
+    let verb = if *expires < case.utc {
+        "expired"
+    } else {
+        "expires"
+    };
+    finding.title = format!("The CA \"{subject}\" {verb} at {expires}");
+    let finding = finding
+        .explain(
+            "From then on, clients such as curl refuse the nodes below it. New certificates of \
+             the same CA do not help.",
+        )
+        .advise(
+            "If the CA is renewed with the same name and key, replace its certificate on the nodes \
+             and clients.",
+        )
+        .advise(
+            "Otherwise add the new CA to ca.crt of all nodes and clients, give each node a \
+             certificate of it, and then remove the old CA.",
+        );
     Some(finding)
+}
+
+/// All nodes have the same tokens, but an expired one may be sent to only one of them.
+fn tokens_expire(case: &Case) -> Option<Finding> {
+    let access = case.answering().filter_map(|(_, s)| s.access.as_ref());
+    let tokens = access.flat_map(|access| &access.expiring_tokens);
+    let tokens: BTreeSet<_> = tokens.map(|token| (token.expires, &token.name)).collect();
+    let lines = tokens.iter().map(|(expires, name)| {
+        if case.utc < *expires {
+            format!("{name} expires at {expires}")
+        } else {
+            format!("{name} expired at {expires}, and a client still sends it")
+        }
+    });
+    let lines: Vec<String> = lines.collect();
+    let title = match lines.as_slice() {
+        [] => return None,
+        [one] => format!("The token {one}"),
+        [first, more @ ..] => format!("The token {first} (and {} more)", more.len()),
+    };
+    let reports = case.reporting(ProblemCode::TokenExpires);
+    let finding = Finding::warning(Code::TokenExpires, title)
+        .explain("A client with an expired token gets 401.")
+        .evidence(lines)
+        .advise(
+            "Create a token under a new name (`ringmaster token create`), copy the tokens file to \
+             all nodes, and give the token to the client.",
+        )
+        .advise("Then remove the table of the old token from the file, on all nodes.");
+    Some(finding.since(reports.iter().map(|(_, problem)| problem.since).min()))
 }
 
 fn not_enforced(case: &Case) -> Option<Finding> {

@@ -28,7 +28,7 @@ impl Code {
                  node](../operations/maintenance.md#replace-a-dead-node) with it.",
             ),
             Self::CertificateExpires => (
-                "The certificate of a node expires soon, or has expired.",
+                "The certificate of a node, or a CA above it, expires soon or has expired.",
                 "[Replace it](../operations/access.md#replace-certificates-and-tokens).",
             ),
             Self::ClockSkew => (
@@ -219,6 +219,10 @@ impl Code {
             Self::StorageReadOnly => (
                 "A node takes no writes, because its disk is nearly full.",
                 "[Disk full](../operations/runbook.md#disk-full).",
+            ),
+            Self::TokenExpires => (
+                "A token expires within a week, or has expired and is still in use.",
+                "[Replace or remove it](../operations/access.md#replace-certificates-and-tokens).",
             ),
             Self::TombstonesBlocked => (
                 "Tombstone GC has waited a long time for a member.",

@@ -59,6 +59,7 @@ pub enum Code {
     SplitBrain,
     StoragePoisoned,
     StorageReadOnly,
+    TokenExpires,
     TombstonesBlocked,
     UdpBlocked,
     UpgradeUnfinished,
@@ -131,7 +132,9 @@ impl Code {
             | Self::Overloaded
             | Self::RequestsRefused => Check::NodesKeepUp,
             Self::RestartUnderWay | Self::RestartUnfinished => Check::NoRestart,
-            Self::CertificateExpires | Self::FileNotLoaded => Check::AccessEnforced,
+            Self::CertificateExpires | Self::FileNotLoaded | Self::TokenExpires => {
+                Check::AccessEnforced
+            }
             Self::AccessDiffers | Self::SettingsDiffer => Check::SettingsAgree,
             Self::ClockSkew | Self::DiskNearlyFull | Self::SiblingsMany => Check::NoOtherProblem,
             Self::AccessNotEnforced

@@ -9,11 +9,14 @@ use std::{
 };
 
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+use ringmaster_shared::api::health::ExpiringToken;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 use toml::{Table, Value, value::Datetime};
 
+use super::expiry::is_token_reported;
 use crate::status::uniform::{fingerprint, set};
 
 /// Far more than a cluster has clients.
@@ -62,6 +65,8 @@ pub struct Token {
     rights: Rights,
     /// The first moment at which it is not valid.
     expires: Option<Timestamp>,
+    /// When a client last sent it after that.
+    last_refused: Mutex<Option<Timestamp>>,
     /// Cancelled when it is not in the file any more, or has other rights.
     pub revoked: CancellationToken,
 }
@@ -175,6 +180,7 @@ impl Tokens {
                 name: name.clone(),
                 rights: entry.rights,
                 expires: entry.expires,
+                last_refused: Mutex::default(),
                 revoked: CancellationToken::new(),
             };
             if let Some(other) = by_hash.insert(hash, Arc::new(token)) {
@@ -197,8 +203,30 @@ impl Tokens {
     pub fn find(&self, secret: &str, now: Timestamp) -> Option<Arc<Token>> {
         let hash = digest(&SHA256, secret.as_bytes());
         let token = self.by_hash.get(hash.as_ref())?;
-        let is_valid = token.expires.is_none_or(|end| now < end);
-        is_valid.then(|| Arc::clone(token))
+        if token.expires.is_some_and(|end| end <= now) {
+            *token.last_refused.lock() = Some(now);
+            return None;
+        }
+        Some(Arc::clone(token))
+    }
+
+    /// The tokens to warn of, the earliest end first.
+    pub fn expiring(&self, now: Timestamp) -> Vec<ExpiringToken> {
+        let reported = self.by_hash.values().filter_map(|token| {
+            let expires = token.expires?;
+            is_token_reported(expires, *token.last_refused.lock(), now)
+                .then_some((expires, &token.name))
+        });
+        let first = reported
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .take(NAMED_MAX);
+        first
+            .map(|(expires, name)| ExpiringToken {
+                name: name.clone(),
+                expires,
+            })
+            .collect()
     }
 
     /// Ends what expired tokens began.
@@ -347,6 +375,27 @@ mod tests {
         ] {
             tokens.revoke_expired(at.parse().expect("a time"));
             assert_eq!(token.revoked.is_cancelled(), ended, "{at}");
+        }
+    }
+
+    #[test]
+    fn a_token_is_reported_in_its_last_week_and_then_only_while_it_is_sent() {
+        let text = format!("[a]\nsha256 = \"{ABC}\"\nexpires = 2027-06-30");
+        let tokens = Tokens::parse(&text).expect("valid");
+        for (at, is_sent, reported) in [
+            ("2027-06-23T23:00:00Z", true, 0),
+            ("2027-06-24T01:00:00Z", false, 1),
+            ("2027-06-30T23:59:00Z", true, 1),
+            ("2027-07-01T00:00:00Z", false, 0),
+            ("2028-01-01T00:00:00Z", true, 1),
+            ("2028-01-01T00:59:00Z", false, 1),
+            ("2028-01-01T01:00:00Z", false, 0),
+        ] {
+            let now = at.parse().expect("a time");
+            if is_sent {
+                tokens.find("abc", now);
+            }
+            assert_eq!(tokens.expiring(now).len(), reported, "{at}");
         }
     }
 

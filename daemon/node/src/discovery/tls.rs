@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use ringd_base::failure::Failure;
-use ringd_rpc::tls::{pem, provider};
+use ringd_base::{failure::Failure, permissions};
+use ringmaster_pki::{pem, provider};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -15,6 +15,7 @@ use tokio_rustls::{
         pki_types::{CertificateDer, ServerName},
     },
 };
+use zeroize::Zeroizing;
 
 use super::Variables;
 
@@ -43,10 +44,10 @@ impl Tls {
             (None, None) => config.with_no_client_auth(),
             (Some(certificate), Some(key)) => {
                 let chain = certificates(names.certificate, &certificate)?;
-                let found = pem::read(key.as_ref()).and_then(|pem| pem::private_key(&pem));
+                let found = pem::private_key(&read(names.key, &key)?);
                 let key = found.map_err(|e| unusable(names.key, &key, &e))?;
                 config
-                    .with_client_auth_cert(chain, key)
+                    .with_client_auth_cert(chain, key.der)
                     .map_err(|e| unusable(names.certificate, &certificate, &e))?
             }
             _ => {
@@ -106,8 +107,14 @@ fn roots(variable: &str, variables: Variables<'_>) -> Result<RootCertStore, Fail
 }
 
 fn certificates(variable: &str, file: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let found = pem::read(file.as_ref()).and_then(|pem| pem::certificates(&pem));
-    found.map_err(|error| unusable(variable, file, &error))
+    let found = pem::certificates(&read(variable, file)?);
+    let found = found.map_err(|error| unusable(variable, file, &error))?;
+    Ok(found.iter().map(|found| found.der().clone()).collect())
+}
+
+fn read(variable: &str, file: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let read = permissions::read(file.as_ref()).map(Zeroizing::new);
+    read.map_err(|error| unusable(variable, file, &error))
 }
 
 fn unusable(variable: &str, text: &str, why: &dyn std::fmt::Display) -> Failure {

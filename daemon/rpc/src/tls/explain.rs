@@ -2,10 +2,8 @@
 
 use std::error::Error as StdError;
 
-use jiff::Timestamp;
-use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, pki_types::UnixTime};
-
-use super::node_verifier::NODE_NAME;
+use ringmaster_pki::{describe, timestamp};
+use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
 /// The TLS error somewhere below `error`, explained; `None` if the connection broke for another reason.
 pub fn cause(error: &(dyn StdError + 'static)) -> Option<String> {
@@ -38,6 +36,7 @@ pub fn refusal(error: &(dyn StdError + 'static)) -> Option<String> {
             | AlertDescription::CertificateExpired
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnknownCA
+            | AlertDescription::DecryptError
             | AlertDescription::AccessDenied
             | AlertDescription::CertificateRequired,
         ) => Some(self::error(tls)),
@@ -45,7 +44,7 @@ pub fn refusal(error: &(dyn StdError + 'static)) -> Option<String> {
     }
 }
 
-pub fn error(error: &Error) -> String {
+fn error(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(why) => certificate(why),
         Error::NoCertificatesPresented => "it has no certificate of a node".into(),
@@ -54,35 +53,31 @@ pub fn error(error: &Error) -> String {
             AlertDescription::UnknownCA => {
                 "it does not know the CA that issued this node's certificate".into()
             }
+            AlertDescription::DecryptError => {
+                "its CA has the same name as the CA that issued this node's certificate, but another key".into()
+            }
             AlertDescription::CertificateExpired => {
                 "this node's certificate has expired, or is not valid yet by the clock of the other node".into()
             }
             AlertDescription::NoApplicationProtocol => "it is no ringd node with TLS".into(),
             other => format!("it refuses this node's certificate ({other:?})"),
         },
-        Error::InconsistentKeys(_) => "its private key belongs to another certificate".into(),
         other => other.to_string(),
     }
 }
 
 fn certificate(why: &CertificateError) -> String {
     match why {
-        CertificateError::UnknownIssuer => "no CA of ca.crt issued the certificate itself".into(),
-        CertificateError::ExpiredContext { not_after, .. } => {
-            format!("the certificate expired at {}", date(*not_after))
+        CertificateError::UnknownIssuer => {
+            "no CA of ca.crt issued the certificate itself, nor did this node's issuing CA".into()
+        }
+        CertificateError::BadSignature => {
+            "the CA that issued the certificate has the same name as this node's CA, but another key".into()
         }
         CertificateError::NotValidYetContext { not_before, .. } => format!(
             "the certificate is valid from {} on, which is in the future for the clock of this node",
-            date(*not_before)
+            timestamp(*not_before)
         ),
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("the certificate is not that of a node: it lacks the DNS name {NODE_NAME}")
-        }
-        other => format!("the certificate is invalid: {other}"),
+        other => describe(other),
     }
-}
-
-fn date(time: UnixTime) -> String {
-    let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-    Timestamp::from_second(seconds).map_or_else(|_| "an unknown time".into(), |t| t.to_string())
 }

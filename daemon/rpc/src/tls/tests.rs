@@ -10,6 +10,7 @@ use tokio::{
     net::TcpListener,
 };
 
+use ringmaster_pki::{CA, CERTIFICATE, KEY, NODE_NAME};
 use ringmaster_shared::id::NodeId;
 
 use super::*;
@@ -100,7 +101,14 @@ async fn only_certificates_of_nodes_make_a_node() {
         NODE_NAME,
         2999,
     );
+    let rekeyed = ca("ours");
+    let both = format!("{}{}", ours.pem(), rekeyed.pem());
     for (dir, own, refused) in [
+        (
+            files(&rekeyed, &both, NODE_NAME, 2999),
+            "another key",
+            "another key",
+        ),
         (expired, "expired at 2020-01-01", "has expired"),
         (foreign, "no CA of ca.crt", "does not know the CA"),
     ] {
@@ -123,7 +131,7 @@ async fn other_clients_need_no_certificate() {
     let mut config = (*server.certificates().to_nodes).clone();
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     let connector = TlsConnector::from(Arc::new(config));
-    let connect = async |tcp| connector.connect(node_verifier::node_name(), tcp).await;
+    let connect = async |tcp| connector.connect(node_name(), tcp).await;
     let (accepted, client) = meet(&server, connect).await;
     assert!(matches!(accepted, Ok(Accepted::Client(_))));
     client.expect("accepted");
@@ -148,9 +156,12 @@ async fn a_removed_ca_disconnects_its_nodes() {
 fn unusable_files_are_refused_with_the_reason() {
     let ours = ca("ours");
     let good = || files(&ours, &ours.pem(), NODE_NAME, 2999);
-    let validity = load(&good()).expect("usable").validity;
+    let chain = load(&good()).expect("usable").chain;
     assert_eq!(
-        (*validity.start(), *validity.end()),
+        (
+            chain.first().valid_from.as_second(),
+            chain.expires().as_second()
+        ),
         (978_307_200, 32_472_144_000)
     );
 

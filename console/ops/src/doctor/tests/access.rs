@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use ringmaster_shared::api::health::{AccessStatus, InsufficientToken};
+use ringmaster_shared::api::health::{
+    AccessStatus, ChainCertificate, ExpiringToken, InsufficientToken,
+};
 
 use super::*;
 
@@ -90,4 +92,67 @@ fn files_of_every_node_are_looked_at() {
         since: fixture::utc(),
     });
     assert_eq!(codes(&scene), [Code::FileNotLoaded]);
+}
+
+/// All nodes enforce access, and report this problem.
+fn reporting(code: &str, access: &AccessStatus) -> Vec<Printed> {
+    let mut scene = fixture::healthy();
+    for node in scene.cluster.nodes.values_mut() {
+        let status = &mut node.status.as_mut().expect("answered").value;
+        status.timestamp = fixture::utc().as_second();
+        status.access = Some(AccessStatus {
+            tls: true,
+            enforced: true,
+            ..access.clone()
+        });
+        status.cluster.problems.push(Problem {
+            code: code.into(),
+            severity: Severity::Warning,
+            message: "it expires".into(),
+            since: fixture::utc(),
+        });
+    }
+    super::findings(&scene)
+}
+
+#[test]
+fn a_ca_that_expires_is_named_and_is_not_asked_for_new_certificates() {
+    let hours = |n| fixture::utc() + jiff::SignedDuration::from_hours(n);
+    for (warning_from, title, fix) in [
+        (-1, "The CA \"CN=Ring\" expires at", "If the CA is renewed"),
+        (1, "3 nodes need", "Renew them"),
+    ] {
+        let ca = ChainCertificate {
+            subject: "CN=Ring".into(),
+            ca: true,
+            file: "ca.crt".into(),
+            expires: hours(100),
+            warning_from: hours(warning_from),
+        };
+        let access = AccessStatus {
+            chain: vec![ca],
+            ..AccessStatus::default()
+        };
+        let found = reporting("CERTIFICATE_EXPIRES", &access).remove(0);
+        assert!(found.title.starts_with(title), "{}", found.title);
+        assert!(found.fix[0].starts_with(fix), "{:?}", found.fix);
+    }
+}
+
+#[test]
+fn each_expiring_token_is_listed_once() {
+    let token = |name: &str, hours| ExpiringToken {
+        name: name.into(),
+        expires: fixture::utc() + jiff::SignedDuration::from_hours(hours),
+    };
+    let access = AccessStatus {
+        expiring_tokens: vec![token("old", -5), token("shop", 5)],
+        ..AccessStatus::default()
+    };
+    let found = reporting("TOKEN_EXPIRES", &access);
+    assert_eq!((found.len(), found[0].code), (1, Code::TokenExpires));
+    let [old, shop] = &found[0].evidence[..] else {
+        panic!("{:?}", found[0].evidence)
+    };
+    assert!(old.ends_with("still sends it") && shop.starts_with("shop expires"));
 }

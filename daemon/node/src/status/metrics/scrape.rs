@@ -4,6 +4,7 @@
 
 use std::{fmt, sync::Arc};
 
+use jiff::Timestamp;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, text},
@@ -14,7 +15,7 @@ use ringd_replication::coordinator::RepairStatus;
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
-        health::{NodeStatus, StatusResponse},
+        health::{ChainCertificate, NodeStatus, StatusResponse},
         membership::GossipStatus,
     },
     member::Lifecycle,
@@ -53,6 +54,7 @@ impl Collector for Scrape {
         let gossip = self.gossip.as_ref().unwrap_or(&silent);
         self.http(rows)?;
         self.state(rows, gossip)?;
+        self.expiry(rows)?;
         self.sums(rows)?;
         gossip::encode(
             rows,
@@ -64,6 +66,10 @@ impl Collector for Scrape {
     }
 }
 
+fn unix_s(time: Timestamp) -> u64 {
+    u64::try_from(time.as_second()).unwrap_or(0)
+}
+
 /// Under the names that all client libraries of Prometheus use.
 #[derive(Debug)]
 struct Process(NodeStatus);
@@ -72,7 +78,7 @@ impl Collector for Process {
     #[rustfmt::skip]
     fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
         let rows = &mut Rows(encoder);
-        let started = u64::try_from(self.0.start_time.as_second()).unwrap_or(0);
+        let started = unix_s(self.0.start_time);
         rows.gauges(&[("start_time_seconds", "When this process started, Unix time", started)])?;
         let Some(usage) = self.0.usage else {
             return Ok(());
@@ -114,7 +120,6 @@ impl Scrape {
     fn state(&self, rows: &mut Rows, gossip: &GossipStatus) -> fmt::Result {
         let Self { status, store, repair, .. } = self;
         let (node, partitions, access) = (&status.node, status.replication.partitions, status.access.as_ref());
-        let unix_s = |time: jiff::Timestamp| u64::try_from(time.as_second()).unwrap_or(0);
         let expires = access.and_then(|access| access.certificate_expires).map_or(0, unix_s);
         let enforced = access.is_some_and(|access| access.enforced).into();
         let build = [("version", &node.version), ("commit", &node.commit)];
@@ -124,7 +129,7 @@ impl Scrape {
             ("storage_tombstones", "Tombstones on this node", store.tombstones),
             ("storage_disk_bytes", "Bytes on disk", store.bytes_on_disk),
             ("storage_disk_free_bytes", "Free space on the disk of the data directory", store.disk_free_bytes.unwrap_or(0)),
-            ("certificate_expiry_seconds", "When the certificate of this node expires, Unix time; 0 without TLS", expires),
+            ("certificate_expiry_seconds", "When the first certificate of this node's chain expires, Unix time; 0 without TLS", expires),
             ("access_enforced", "1 if connections without TLS and requests without a sufficient token are refused", enforced),
             ("storage_read_only", "1 while writes are refused because the disk is nearly full", store.read_only.is_some().into()),
             ("hints_owed", "Pending hints for nodes that do not answer", status.storage.hints_owed.values().sum()),
@@ -140,6 +145,22 @@ impl Scrape {
             ("gossip_rumors", "Updates being spread", gossip.active_rumors as u64),
             ("gossip_health_score", "0 is healthy; higher: this node answers late", gossip.health_score.into()),
         ])
+    }
+
+    #[rustfmt::skip]
+    fn expiry(&self, rows: &mut Rows) -> fmt::Result {
+        let Some(access) = &self.status.access else {
+            return Ok(());
+        };
+        let of_chain = |time: fn(&ChainCertificate) -> Timestamp| {
+            let samples = access.chain.iter().map(|c| ([("file", c.file.as_str()), ("subject", c.subject.as_str())], unix_s(time(c))));
+            Gauges(samples.collect())
+        };
+        rows.metric("chain_expiry_seconds", "When this certificate of the node's chain expires, Unix time", None, &of_chain(|c| c.expires))?;
+        rows.metric("chain_warning_seconds", "When its renewal is due, Unix time", None, &of_chain(|c| c.warning_from))?;
+        let tokens = access.expiring_tokens.iter().map(|token| ([("token", token.name.as_str())], unix_s(token.expires)));
+        let help = "When a token expires, Unix time; only in its last week, and afterwards while clients send it";
+        rows.metric("token_expiry_seconds", help, None, &Gauges(tokens.collect()))
     }
 
     #[rustfmt::skip]

@@ -1,10 +1,9 @@
-//! Accepts the certificates of nodes, and no others: issued by a CA of `ca.crt` itself, with the name
-//! [`NODE_NAME`].
+//! Accepts the certificates of nodes, and no others: issued by a trusted CA itself, with the name [`NODE_NAME`].
 //!
-//! Intermediate certificates do not count. Otherwise clusters whose issuing CAs stand below one root would
+//! The intermediates that a peer sends do not count. Otherwise clusters whose issuing CAs stand below one root would
 //! accept each other's nodes.
 
-use std::{ops::RangeInclusive, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
@@ -14,7 +13,6 @@ use tokio_rustls::rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
-    crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::{
         ParsedCertificate, VerifierBuilderError, WebPkiClientVerifier,
@@ -22,11 +20,7 @@ use tokio_rustls::rustls::{
     },
 };
 
-/// Each certificate of a node has this DNS name. No public CA issues names below `.internal`.
-pub const NODE_NAME: &str = "node.ringd.internal";
-
-/// The end of the year 9999, the latest time that a certificate can name.
-const END_OF_TIME: u64 = 253_402_300_799;
+use crate::{NODE_NAME, SUPPORTED_SIGNATURES, provider, timestamp};
 
 #[derive(Debug)]
 pub struct NodeVerifier {
@@ -35,11 +29,8 @@ pub struct NodeVerifier {
 }
 
 impl NodeVerifier {
-    pub fn new(
-        roots: RootCertStore,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, VerifierBuilderError> {
-        let (roots, provider) = (Arc::new(roots), || Arc::clone(provider));
+    pub(crate) fn new(roots: RootCertStore) -> Result<Self, VerifierBuilderError> {
+        let roots = Arc::new(roots);
         Ok(Self {
             of_servers: WebPkiServerVerifier::builder_with_provider(roots.clone(), provider())
                 .build()?,
@@ -53,27 +44,64 @@ impl NodeVerifier {
         self.verify_server_cert(certificate, &[], &node_name(), &[], now)?;
         Ok(())
     }
+}
 
-    /// The first and the last second, Unix time, in which a certificate is accepted. The verifier is asked
-    /// about the ends of time, because it names the limits only when it refuses.
-    pub fn validity(&self, certificate: &CertificateDer<'_>) -> RangeInclusive<u64> {
-        let at = |seconds| {
-            let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-            match self.check(certificate, time) {
-                Err(Error::InvalidCertificate(why)) => Some(why),
-                _ => None,
-            }
-        };
-        let first = match at(0) {
-            Some(CertificateError::NotValidYetContext { not_before, .. }) => not_before.as_secs(),
-            _ => 0,
-        };
-        let last = match at(END_OF_TIME) {
-            Some(CertificateError::ExpiredContext { not_after, .. }) => not_after.as_secs(),
-            _ => END_OF_TIME,
-        };
-        first..=last
+/// Why a certificate is refused and what to do, as far as that does not depend on the refusing side.
+pub fn describe(why: &CertificateError) -> String {
+    use webpki::Error as Path;
+    let no_name = || {
+        format!(
+            "the certificate is not that of a node: it lacks the DNS name {NODE_NAME}; \
+             have it issued with that subject alternative name"
+        )
+    };
+    let inner = match why {
+        CertificateError::Other(other) => other.0.downcast_ref::<Path>(),
+        _ => None,
+    };
+    match (why, inner) {
+        (CertificateError::ExpiredContext { not_after, .. }, _) => {
+            format!("the certificate expired at {}", timestamp(*not_after))
+        }
+        (CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }, _)
+        // version 1 has no extensions, and so no names
+        | (_, Some(Path::UnsupportedCertVersion)) => no_name(),
+        (CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. }, _) => {
+            "the certificate lacks an extended key usage; have it issued with both serverAuth and clientAuth \
+             (cert-manager: usages `server auth` and `client auth`)"
+                .into()
+        }
+        (_, Some(Path::NameConstraintViolation)) => format!(
+            "the name constraints of its CA forbid a name in the certificate; use a CA that permits {NODE_NAME} \
+             and the node's hosts, and has no constraint on directory names"
+        ),
+        (_, Some(Path::CaUsedAsEndEntity)) => {
+            "the certificate is that of a CA; have that CA issue one for the node".into()
+        }
+        (_, Some(Path::EndEntityUsedAsCa | Path::PathLenConstraintViolated)) => {
+            "the basic constraints (CA:TRUE, pathlen) in its chain do not allow its issuer to be a CA; \
+             use another issuing CA"
+                .into()
+        }
+        (_, Some(Path::UnsupportedCriticalExtension)) => {
+            "the certificate or an intermediate CA has an unsupported critical extension, such as certificate \
+             policies; have it issued without the critical flag"
+                .into()
+        }
+        _ if is_unsupported(why) => format!(
+            "the certificate or an intermediate CA is signed with an unsupported algorithm; use {SUPPORTED_SIGNATURES}"
+        ),
+        _ => format!("the certificate is invalid ({why}); have it issued again"),
     }
+}
+
+/// Whether the library lacks the algorithm of a signature.
+pub fn is_unsupported(why: &CertificateError) -> bool {
+    matches!(
+        why,
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+    )
 }
 
 pub fn node_name() -> ServerName<'static> {
