@@ -59,6 +59,13 @@ impl Certificate {
         &self.der
     }
 
+    /// The time for a check that does not depend on the clock.
+    pub fn start(&self) -> UnixTime {
+        UnixTime::since_unix_epoch(Duration::from_secs(
+            self.valid_from.as_second().unsigned_abs(),
+        ))
+    }
+
     fn fields(&self) -> X509Certificate<'_> {
         let parsed = parse_x509_certificate(&self.der);
         parsed.expect("`parse` has parsed it").1
@@ -167,8 +174,4 @@ fn clamped(unix_s: i64) -> Timestamp {
 /// A time in an error of rustls.
 pub fn timestamp(time: UnixTime) -> Timestamp {
     clamped(time.as_secs().try_into().unwrap_or(i64::MAX))
-}
-
-pub(crate) fn unix_time(time: Timestamp) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(time.as_second().unsigned_abs()))
 }

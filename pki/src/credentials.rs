@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use thiserror::Error;
 use tokio_rustls::rustls::{
     CertificateError, Error, RootCertStore, client::verify_server_cert_signed_by_trust_anchor,
@@ -14,7 +13,7 @@ use tokio_rustls::rustls::{
 
 use crate::{
     CA, CERTIFICATE, Certificate, Chain, KEY, NodeVerifier, SUPPORTED_SIGNATURES,
-    certificate::{Signature, unix_time},
+    certificate::Signature,
     describe,
     pem::{self, PrivateKey},
     provider,
@@ -70,7 +69,7 @@ impl Credentials {
         }
         let verifier = NodeVerifier::new(anchors(trusted.iter().chain(&unlisted_issuer))?);
         let verifier = verifier.map_err(|e| refusal(CA, e.to_string()))?;
-        let accepted = verifier.check(own.der(), unix_time(own.valid_from));
+        let accepted = verifier.check(own.der(), own.start());
         accepted.map_err(refused)?;
         Ok(Self {
             chain,
@@ -100,7 +99,7 @@ impl Credentials {
         // nodes stop at the issuing CA, so the constraints of a root do not bind them
         let root = anchors([self.chain.last()]).ok()?;
         match verify_as_client(&self.chain, &self.presented, &root).err()? {
-            // the first is no reason for other libraries, and expiry has its own warning
+            // other libraries know more algorithms, and expiry has its own warning
             Error::InvalidCertificate(why) if is_unsupported(&why) || is_expiry(&why) => None,
             error => Some(explain(&error, &self.chain, &self.trusted)),
         }
@@ -178,12 +177,12 @@ fn verify_as_client(
 ) -> Result<(), Error> {
     let all = chain.links().iter().map(|link| &link.certificate);
     let sent = all.filter(|certificate| presented.contains(certificate.der()));
-    let start = sent.map(|certificate| certificate.valid_from);
+    let newest = sent.max_by_key(|certificate| certificate.valid_from);
     verify_server_cert_signed_by_trust_anchor(
         &ParsedCertificate::try_from(chain.first().der())?,
         anchors,
         &presented[1..],
-        unix_time(start.fold(Timestamp::UNIX_EPOCH, Timestamp::max)),
+        newest.unwrap_or(chain.first()).start(),
         provider().signature_verification_algorithms.all,
     )
 }

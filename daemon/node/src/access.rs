@@ -286,11 +286,19 @@ fn without_tls(config: &Config, was_enforced: bool) -> Option<Failure> {
     Some(Failure::Usage(why.into()))
 }
 
-/// Refuses certificates that are not valid now, unless those in use are no better.
+/// Refuses certificates that nodes or clients would refuse, unless those in use are no better.
 fn better(tls: &Tls, files: &TlsFiles) -> Result<Certificates, String> {
     let new = Certificates::of(files).map_err(|e| e.to_string())?;
+    let old = tls.certificates();
     let lapse = |certificates: &Certificates| Lapse::of(&certificates.chain, Timestamp::now());
-    let in_use = lapse(&tls.certificates()).map(|lapse| lapse.for_nodes);
+    let in_use = lapse(&old).map(|lapse| lapse.for_nodes);
+    // cert-manager may give an issuing CA a new key on its own, which would split the cluster
+    if let Some(issuer) = old.unknown_issuer(&new).filter(|_| in_use.is_none()) {
+        return Err(format!(
+            "tls.crt is from a new issuing CA ({issuer}), which other nodes would refuse; \
+             add the old and the new issuing CA to ca.crt of all nodes"
+        ));
+    }
     match lapse(&new) {
         Some(lapse) if Some(lapse.for_nodes) > in_use => Err(lapse.why),
         _ => Ok(new),
@@ -331,8 +339,44 @@ pub(crate) async fn watch(node: SharedNode, mut reload: watch::Receiver<()>) {
 
 #[cfg(test)]
 mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use test_base::openssl::Openssl;
+
     use super::*;
     use crate::config::tests::config;
+
+    #[test]
+    fn a_new_issuing_ca_is_loaded_only_after_it_was_listed() {
+        let Some(openssl) = Openssl::new() else {
+            return;
+        };
+        openssl.root("root", "");
+        for ca in ["old", "new"] {
+            openssl.intermediate(ca, "root", "-subj /CN=issuing");
+            openssl.node(&format!("of-{ca}"), ca, "");
+        }
+        let files = |issuer: &str, trusted: &str| {
+            for (name, sources) in [
+                ("tls.crt", format!("of-{issuer}.crt {issuer}.crt")),
+                ("tls.key", format!("of-{issuer}.key")),
+                ("ca.crt", trusted.to_owned()),
+            ] {
+                fs::write(openssl.path(name), openssl.bytes(&sources)).expect("written");
+                fs::set_permissions(openssl.path(name), fs::Permissions::from_mode(0o600))
+                    .expect("private");
+            }
+            TlsFiles::read(&openssl.path("")).expect("readable")
+        };
+        let using = |files| Tls::new(Certificates::of(&files).expect("usable"), true);
+        let (root, all) = ("root.crt", "root.crt old.crt new.crt");
+        let tls = using(files("old", root));
+        better(&tls, &files("old", root)).expect("the same CA");
+        let why = better(&tls, &files("new", root)).expect_err("not listed");
+        assert!(why.contains("new issuing CA"), "{why}");
+        better(&tls, &files("new", all)).expect("listed with the certificate");
+        better(&using(files("old", all)), &files("new", root)).expect("listed before");
+    }
 
     /// Settings, whether there are gossip keys, whether access was enforced, and the flag that the refusal names.
     type Case<'a> = (&'a [(&'a str, &'a str)], bool, bool, Option<&'a str>);

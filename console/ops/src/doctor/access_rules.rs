@@ -72,8 +72,8 @@ fn certificates_expire(case: &Case) -> Option<Finding> {
         let names = names.collect::<Vec<_>>().join(" ");
         let finding = finding
             .advise(format!(
-                "Renew them where the CA is, with all names at which clients reach each node: \
-                 `ringmaster cert create --dir CERTS {names}`."
+                "Renew them where the CA is, with all names at which clients reach each node. \
+                 If this console created the CA: `ringmaster cert create --dir CERTS {names}`."
             ))
             .advise("Copy the files to the nodes, which load them within 20 seconds.");
         return Some(finding);
@@ -121,7 +121,7 @@ fn tokens_expire(case: &Case) -> Option<Finding> {
     let reports = case.reporting(ProblemCode::TokenExpires);
     let finding = Finding::warning(Code::TokenExpires, title)
         .explain("A client with an expired token gets 401.")
-        .evidence(lines)
+        .evidence(lines.iter().skip(1).cloned())
         .advise(
             "Create a token under a new name (`ringmaster token create`), copy the tokens file to \
              all nodes, and give the token to the client.",

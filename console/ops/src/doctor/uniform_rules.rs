@@ -109,6 +109,7 @@ fn authorities(values: &Values) -> Finding {
              removed elsewhere. A CA is named by the beginning of its SHA-256 fingerprint.",
         )
         .advise("Copy the same ca.crt to all nodes; they load it within 20 seconds.")
+        .advise("If the nodes have different issuing CAs in tls.crt, list all of them in ca.crt.")
         .advise("While you replace the CA, let this finding end before you take the next step.")
 }
 

@@ -92,6 +92,8 @@ pub struct Certificates {
     pub authorities: Vec<Vec<u8>>,
     /// Why clients may refuse this node, although other nodes accept it.
     pub flaw: Option<String>,
+    /// The issuer of this node's certificate, unless it is in `ca.crt`.
+    unlisted_issuer: Option<Certificate>,
 }
 
 impl Certificates {
@@ -114,6 +116,7 @@ impl Certificates {
             key,
             verifier,
             presented,
+            unlisted_issuer,
             ..
         } = credentials;
         let (key, provider) = (key.der, provider());
@@ -152,6 +155,14 @@ impl Certificates {
             chain,
             authorities,
             flaw,
+            unlisted_issuer,
         })
+    }
+
+    /// The issuing CA of `new`, if neither its `ca.crt` nor these files name it. Other nodes would refuse `new` then.
+    pub fn unknown_issuer<'n>(&self, new: &'n Self) -> Option<&'n Certificate> {
+        let own = new.chain.first();
+        let is_known = self.verifier.check(own.der(), own.start()).is_ok();
+        new.unlisted_issuer.as_ref().filter(|_| !is_known)
     }
 }

@@ -151,8 +151,15 @@ fn each_expiring_token_is_listed_once() {
     };
     let found = reporting("TOKEN_EXPIRES", &access);
     assert_eq!((found.len(), found[0].code), (1, Code::TokenExpires));
-    let [old, shop] = &found[0].evidence[..] else {
-        panic!("{:?}", found[0].evidence)
-    };
-    assert!(old.ends_with("still sends it") && shop.starts_with("shop expires"));
+    let Printed {
+        title, evidence, ..
+    } = &found[0];
+    assert!(
+        title.starts_with("The token old expired") && title.ends_with("(and 1 more)"),
+        "{title}"
+    );
+    assert!(
+        evidence.len() == 1 && evidence[0].starts_with("shop expires"),
+        "{evidence:?}"
+    );
 }
