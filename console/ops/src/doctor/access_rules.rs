@@ -61,9 +61,10 @@ fn files_finding(code: Code, reports: &[(&NodeId, &Problem)]) -> Option<Finding>
 fn certificates_expire(case: &Case) -> Option<Finding> {
     let reports = case.reporting(ProblemCode::CertificateExpires);
     let mut finding = files_finding(Code::CertificateExpires, &reports)?;
-    let due = case.answering().flat_map(|(_, status)| {
+    let due = case.answering().filter_map(|(_, status)| {
         let chain = status.access.iter().flat_map(|access| &access.chain);
-        chain.filter(|c| c.ca && c.warning_from.as_second() <= status.timestamp)
+        let due = chain.filter(|c| c.warning_from.as_second() <= status.timestamp);
+        due.min_by_key(|c| (c.expires, !c.ca)).filter(|c| c.ca)
     });
     let cas: BTreeSet<_> = due.map(|ca| (ca.expires, &ca.subject)).collect();
     let Some((expires, subject)) = cas.first() else {
@@ -94,8 +95,8 @@ fn certificates_expire(case: &Case) -> Option<Finding> {
              and clients.",
         )
         .advise(
-            "Otherwise add the new CA to ca.crt of all nodes and clients, give each node a \
-             certificate of it, and then remove the old CA.",
+            "Otherwise list the old and the new CA in ca.crt of all nodes and clients. Then give \
+             each node a certificate of the new one, and remove the old one.",
         );
     Some(finding)
 }

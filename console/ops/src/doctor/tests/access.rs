@@ -151,9 +151,7 @@ fn each_expiring_token_is_listed_once() {
     };
     let found = reporting("TOKEN_EXPIRES", &access);
     assert_eq!((found.len(), found[0].code), (1, Code::TokenExpires));
-    let Printed {
-        title, evidence, ..
-    } = &found[0];
+    let (title, evidence) = (&found[0].title, &found[0].evidence);
     assert!(
         title.starts_with("The token old expired") && title.ends_with("(and 1 more)"),
         "{title}"
