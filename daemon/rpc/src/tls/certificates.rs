@@ -8,9 +8,7 @@ use std::{
 
 use ringd_base::{permissions, secret};
 use ringmaster_pki::{
-    CA, CERTIFICATE, Certificate, Chain, Credentials, KEY, NodeVerifier, Refusal,
-    pem,
-    provider,
+    CA, CERTIFICATE, Certificate, Chain, Credentials, KEY, NodeVerifier, Refusal, pem, provider,
 };
 use thiserror::Error;
 use tokio_rustls::rustls::{
@@ -48,7 +46,9 @@ impl TlsFiles {
     pub fn read(dir: &Path) -> Result<Self, TlsFileError> {
         let read = |name: &str| {
             let file = dir.join(name);
-            permissions::read(&file).map(Zeroizing::new).map_err(|why| TlsFileError::File { file, why })
+            permissions::read(&file)
+                .map(Zeroizing::new)
+                .map_err(|why| TlsFileError::File { file, why })
         };
         let files = Self {
             dir: dir.to_owned(),
@@ -65,10 +65,7 @@ impl TlsFiles {
                 Err(TlsFileError::TooOpen { file, mode })
             }
             Ok(_) => Ok(files),
-            Err(why) => Err(TlsFileError::File {
-                file,
-                why,
-            }),
+            Err(why) => Err(TlsFileError::File { file, why }),
         }
     }
 
