@@ -62,7 +62,10 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
 fn print_key(difference: &str, key: &str, output: Output) {
     long_work::clear();
     print_text(&match output {
-        Output::Table => format!("{difference:<7}  {key}\n"),
+        Output::Table => format!(
+            "{difference:<7}  {}\n",
+            ringmaster_ops::key_lines::line(key)
+        ),
         Output::Json => format!("{}\n", json!({"key": key, "difference": difference})),
     });
 }
