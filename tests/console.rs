@@ -17,6 +17,7 @@ mod pipes;
 mod refilled;
 mod remedies;
 mod restart;
+mod restore;
 mod rolling;
 mod screens;
 mod sees;

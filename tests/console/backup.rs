@@ -190,7 +190,6 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
     }
     put(&api, "user:new", &json!({"value": 1})).await;
     put(&api, "other", &json!({"value": "new"})).await;
-    let before = export(&all).await;
 
     let users = ["restore", path, "--prefix", "user:", "-o", "json"];
     let plan = succeeds(&all, &users).await.json();
@@ -223,6 +222,7 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
         api.value("user:0").await.expect("a value"),
         Some(json!("wrong"))
     );
+    let before = export(&all).await;
     let whole = [&users[..], &["--overwrite", "--delete", "--yes"]].concat();
     let done = succeeds(&all, &whole).await.json();
     assert_eq!(
@@ -240,12 +240,7 @@ async fn a_mistake_is_undone_and_so_is_the_undoing() {
     // what it replaced or deleted is a backup, which the latest one does not include
     let undo = done["undo"].as_str().expect("a path");
     succeeds(&all, &["restore", undo, "--overwrite", "--yes"]).await;
-    let after = export(&all).await;
-    let lost: Vec<&str> = before
-        .lines()
-        .filter(|line| !after.contains(line))
-        .collect();
-    assert_eq!(lost, [""; 0]);
+    same(&export(&all).await, &before);
     let latest = succeeds(&all, &["verify", path, "-o", "json"]).await.json();
     assert_eq!(latest["manifest"]["keys"], 31);
 }
@@ -277,6 +272,10 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     let small = ringmaster(&all, &["backup", path, "--keep", "1"]).await;
     assert_eq!(small.code, Some(1), "{small:?}");
     assert_eq!(backups(dir.path()).len(), 4);
+    let doubted = ringmaster(&all, &["verify", path]).await;
+    assert_eq!(doubted.code, Some(1), "{doubted:?}");
+    succeeds(&all, &["backup", path, "--keep", "2", "--new-baseline"]).await;
+    succeeds(&all, &["verify", path]).await;
 
     // one with gaps says so
     let gaps = backups(dir.path()).pop().expect("a backup");
@@ -297,7 +296,7 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
 
     let late = ringmaster(&all, &["verify", path, "--max-age", "1ms"]).await;
     assert_eq!(late.code, Some(1), "{late:?}");
-    let latest = &backups(dir.path())[2];
+    let latest = &backups(dir.path())[1];
     let file = latest.join("00001.jsonl.gz");
     let bytes = fs::read(&file).expect("readable");
     for damaged in [&bytes[..bytes.len() - 9], &[&bytes[..], b"x"].concat()] {

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use test_support::{
     binaries::{Binaries, binaries},
     cluster::Cluster,
-    command::{Ended, bundle_text, endpoints, flags, spawn_with, wait},
+    command::{Ended, bundle_text, endpoints, flags, spawn_with, succeeds, wait},
     dashboard::{COLUMNS, ROWS},
     pty::Terminal,
     released::Release,
@@ -136,6 +136,8 @@ impl<'a> Console<'a> {
         let (backups, export) = (self.file("backups"), self.file("export.jsonl"));
         self.ok(&["put", "bytes", "raw-value", "--raw"]).await;
         self.ok(&["backup", &backups]).await;
+        // today's console adds the latest backup, which this one has to read
+        succeeds(&self.endpoints, &["backup", &backups]).await;
         self.ok(&["verify", &backups]).await;
         self.ok(&["del", "a", "bytes"]).await;
         self.ok(&["restore", &backups, "--yes"]).await;

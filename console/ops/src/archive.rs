@@ -4,17 +4,23 @@
 //! Nothing here knows a node; `bulk/` reads and writes the keys of a cluster.
 
 mod catalog;
+mod choice;
 mod entry;
 mod foreign;
+mod history;
 mod input;
+mod layout;
 mod manifest;
 mod reader;
 mod writer;
 
-pub use catalog::{Backup, Catalog, UNDO, create, name, remove_old};
+pub use catalog::{Backup, Catalog};
+pub use choice::Choice;
 pub use entry::{Entry, distinct};
 pub use foreign::{Rules, Skipped};
+pub use history::{History, Listed, has_shrunk, is_in_future};
 pub use input::Input;
+pub use layout::Kind;
 pub use manifest::{Manifest, Origin};
-pub use reader::verify;
+pub use reader::{added, is_intact, verify};
 pub use writer::Writer;

@@ -2,9 +2,14 @@
 //!
 //! Work that never waits for the network runs on a thread of its own, so the caller can drop a future at any moment.
 
+mod locks;
 mod observer;
 pub mod restore;
+mod retention;
 mod save;
+pub mod undo;
 
+pub(crate) use locks::is_lock;
 pub use observer::Observer;
-pub use save::{create, export, prune, verify, verify_latest};
+pub use retention::Created;
+pub use save::{Options, age_fault, create, export, prune, verify};

@@ -4,18 +4,18 @@
 //!   is not noticed.
 //! - Few requests are in flight, none is hedged, and a busy node is left alone for a moment: clients come first.
 
+mod connecting;
 mod reading;
 mod restoring;
 
 use std::time::Duration;
 
-use anyhow::Context;
 use ringmaster_client::{
     Client,
-    admin::{Node, PATIENT_TIMEOUT, Retry},
+    admin::{PATIENT_TIMEOUT, Retry},
 };
-use ringmaster_shared::id::ClusterId;
 
+pub use connecting::Connected;
 pub use reading::{Extent, Found, Page};
 pub use restoring::{Saved, Tally, is_same};
 
@@ -39,7 +39,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// `report` gets the reason for a long wait.
-    pub fn new(client: &Client, report: fn(&str)) -> Self {
+    pub(crate) fn new(client: &Client, report: fn(&str)) -> Self {
         // a restore reads a key again after an unknown outcome, so it saves the health checks
         let client = client
             .with_timeout(PATIENT_TIMEOUT)
@@ -53,10 +53,5 @@ impl Cluster {
             client,
             retry,
         }
-    }
-
-    pub async fn id(&self) -> anyhow::Result<ClusterId> {
-        let id = self.client.read(Node::status).await?.cluster.cluster_id;
-        ClusterId::new(&id).context("the node is in no cluster")
     }
 }

@@ -17,7 +17,7 @@ use ringmaster_client::{
 use ringmaster_shared::error::ErrorCode;
 
 use self::key::is_conflict;
-pub(crate) use self::state::State;
+pub(crate) use self::state::{State, is_lock_value};
 pub use self::{key::LockKey, state::Lock};
 use crate::format::shell_word;
 

@@ -18,9 +18,7 @@ pub async fn ensure(client: &Client) -> anyhow::Result<()> {
     let Some(clusters) = clusters::of_endpoints(client).await else {
         return Ok(());
     };
-    bail!(
-        "{clusters}. Name the nodes of one with --endpoint; `ringmaster doctor` proposes how to merge them"
-    )
+    bail!("{clusters}. {}", clusters::NAME_ONE)
 }
 
 /// Begins the check beside a request that does not need it.

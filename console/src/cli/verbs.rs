@@ -92,16 +92,16 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Get(args) => reads(get::run(client, args)).warns_of_split(),
         V::List(args) => reads(list::run(client, args)).warns_of_split(),
         V::Put(args) => changes(put::run(client, args)).warns_of_split(),
-        V::Del(args) if args.prefix.is_some() => {
-            changes_if(args.yes, del::run(client, args)).bulk()
-        }
+        V::Del(args) if args.prefix.is_some() => changes_if(args.yes, del::run(client, args))
+            .refuses_split()
+            .interruptible(),
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
-        V::Backup(args) => reads(backup::run(client, args)).bulk(),
+        V::Backup(args) => reads(backup::run(client, args)).interruptible(),
         V::Verify(args) => reads(verify::run(args)).interruptible(),
-        V::Restore(args) => changes_if(args.yes, restore::run(client, args)).bulk(),
-        V::Export(args) => reads(export::run(client, args)).bulk(),
-        V::Import(args) => changes_if(args.yes, import::run(client, args)).bulk(),
+        V::Restore(args) => changes_if(args.yes, restore::run(client, args)).interruptible(),
+        V::Export(args) => reads(export::run(client, args)).interruptible(),
+        V::Import(args) => changes_if(args.yes, import::run(client, args)).interruptible(),
         V::Restart(args) => changes_if(args.yes, restart::run(client, args)),
         V::Drain(args) => changes(orders::drain(client, args)),
         V::Resume(args) => changes(orders::resume(client, args)),
@@ -155,7 +155,7 @@ impl Call<'_> {
         self
     }
 
-    /// A result from the wrong cluster would do harm: a useless backup, or a lock with two holders.
+    /// A result from the wrong cluster would do harm: a lock with two holders.
     fn refuses_split(mut self) -> Self {
         self.on_split = OnSplit::Refuse;
         self
@@ -171,11 +171,6 @@ impl Call<'_> {
             }
         });
         self
-    }
-
-    /// The verb reads or writes all keys of one cluster.
-    fn bulk(self) -> Self {
-        self.refuses_split().interruptible()
     }
 
     async fn run(self, client: &Client, common: &Common) -> Result<Exit> {

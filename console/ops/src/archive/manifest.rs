@@ -1,13 +1,13 @@
 //! `manifest.json`: what a backup has, so that a missing, damaged or exchanged file is noticed.
 
+use std::ops::Not;
+
 use crate::format;
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
 use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
 
-/// Its name in the directory of a backup.
-pub const FILE: &str = "manifest.json";
 const FORMAT: u32 = 1;
 
 /// Where the keys come from.
@@ -19,15 +19,33 @@ pub struct Origin {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    format: u32,
+    pub format: u32,
     #[serde(flatten)]
     pub origin: Origin,
     pub ended: Timestamp,
+    /// Its place among the backups of its directory; see `history.rs`. Absent from 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<i64>,
     pub keys: u64,
+    /// How many of the keys are locks.
+    #[serde(default)]
+    pub locks: u64,
+    /// The operator has accepted it, whatever keys it lacks.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub baseline: bool,
+    /// The clusters whose backups were in the directory, and were considered when this one was judged.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_clusters: Vec<ClusterId>,
     /// Why keys are missing, if any are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<String>,
     pub files: Vec<FileEntry>,
+    /// It has only the keys that a restore changed.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub undo: bool,
+    /// Of an undo backup: the keys that the restore adds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub added: Option<Box<FileEntry>>,
 }
 
 /// One file of lines.
@@ -41,14 +59,21 @@ pub struct FileEntry {
 }
 
 impl Manifest {
-    pub fn new(origin: Origin, files: Vec<FileEntry>, missing: Vec<String>) -> Self {
+    /// Of a backup that has no keys yet.
+    pub fn new(origin: Origin) -> Self {
         Self {
             format: FORMAT,
+            ended: origin.started,
             origin,
-            ended: Timestamp::now(),
-            keys: files.iter().map(|file| file.keys).sum(),
-            missing,
-            files,
+            sequence: None,
+            keys: 0,
+            locks: 0,
+            baseline: false,
+            other_clusters: Vec::new(),
+            missing: Vec::new(),
+            files: Vec::new(),
+            undo: false,
+            added: None,
         }
     }
 
@@ -71,7 +96,7 @@ impl Manifest {
             format::plural(keys as usize, "key"),
             manifest.keys
         );
-        for file in &manifest.files {
+        for file in manifest.all_files() {
             let is_plain = !file.name.contains('/') && file.name != "..";
             ensure!(
                 is_plain,
@@ -91,8 +116,17 @@ impl Manifest {
         })
     }
 
+    /// The number of keys without the locks, which come and go.
+    pub fn data_keys(&self) -> u64 {
+        self.keys.saturating_sub(self.locks)
+    }
+
+    pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
+        self.files.iter().chain(self.added.as_deref())
+    }
+
     /// Bytes of all files.
     pub fn bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.bytes).sum()
+        self.all_files().map(|file| file.bytes).sum()
     }
 }

@@ -85,10 +85,31 @@ pub fn open(path: &Path) -> anyhow::Result<Lines<Box<dyn BufRead + Send>>> {
     Ok(Lines::new(text, path.display().to_string()))
 }
 
+/// The lines of the keys that the restore of an undo backup has added.
+pub fn added(
+    backup: &Backup,
+) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Entry>> + use<>> {
+    let file = backup.manifest.added.as_ref();
+    let lines = file.map(|file| open(&backup.path.join(&file.name)));
+    Ok(lines.transpose()?.into_iter().flatten())
+}
+
+/// Whether all files have their checksums. Much faster than [`verify`], which also parses each line.
+pub fn is_intact(backup: &Backup) -> bool {
+    let sum = |file: &FileEntry| -> io::Result<String> {
+        let mut hashing = Hashing::open(&backup.path.join(&file.name))?;
+        let mut buffered = BufReader::with_capacity(BUFFER, &mut hashing);
+        io::copy(&mut buffered, &mut io::sink())?;
+        Ok(hashing.sum())
+    };
+    let mut files = backup.manifest.all_files();
+    files.all(|file| sum(file).is_ok_and(|sum| sum == file.sha256))
+}
+
 /// Reads every file of a backup and compares it with the manifest. `done` gets the number of keys read.
 pub fn verify(backup: &Backup, mut done: impl FnMut(u64)) -> anyhow::Result<()> {
     let mut keys = 0;
-    for file in &backup.manifest.files {
+    for file in backup.manifest.all_files() {
         let path = backup.path.join(&file.name);
         ensure!(path.exists(), "{} is missing", path.display());
         let verified = verify_file(&path, file, |more| done(keys + more));
@@ -99,11 +120,7 @@ pub fn verify(backup: &Backup, mut done: impl FnMut(u64)) -> anyhow::Result<()> 
 }
 
 fn verify_file(path: &Path, file: &FileEntry, mut done: impl FnMut(u64)) -> anyhow::Result<()> {
-    let hashing = Hashing {
-        file: File::open(path)?,
-        hash: digest::Context::new(&SHA256),
-    };
-    let compressed = BufReader::with_capacity(BUFFER, hashing);
+    let compressed = BufReader::with_capacity(BUFFER, Hashing::open(path)?);
     let mut text = BufReader::with_capacity(BUFFER, MultiGzDecoder::new(compressed));
     let mut keys = 0;
     for entry in Lines::new(&mut text, file.name.clone()) {
@@ -111,8 +128,7 @@ fn verify_file(path: &Path, file: &FileEntry, mut done: impl FnMut(u64)) -> anyh
         keys += 1;
         done(keys);
     }
-    let hashing = text.into_inner().into_inner().into_inner();
-    let sum = hex(hashing.hash.finish().as_ref());
+    let sum = text.into_inner().into_inner().into_inner().sum();
     ensure!(sum == file.sha256, "its checksum differs from the manifest");
     ensure!(
         keys == file.keys,
@@ -127,6 +143,19 @@ fn verify_file(path: &Path, file: &FileEntry, mut done: impl FnMut(u64)) -> anyh
 struct Hashing {
     file: File,
     hash: digest::Context,
+}
+
+impl Hashing {
+    fn open(path: &Path) -> io::Result<Self> {
+        Ok(Self {
+            file: File::open(path)?,
+            hash: digest::Context::new(&SHA256),
+        })
+    }
+
+    fn sum(self) -> String {
+        hex(self.hash.finish().as_ref())
+    }
 }
 
 impl Read for Hashing {

@@ -10,18 +10,17 @@ use std::{
 
 use anyhow::Context;
 use flate2::{Compression, write::GzEncoder};
+use jiff::{Timestamp, ToSpan};
 use ring::digest::{self, SHA256};
 
 use super::{
+    catalog::{Backup, create_private},
     entry::Entry,
-    manifest::{self, FileEntry, Manifest, Origin},
+    layout::{self, ADDED, Kind, MANIFEST},
+    manifest::{FileEntry, Manifest},
 };
 use crate::format::hex;
 
-/// Suffix of a directory that is not complete.
-pub const PARTIAL: &str = ".partial";
-/// Prefix of a backup with gaps.
-const INCOMPLETE: &str = "incomplete-";
 /// A file ends after so much text, bytes.
 const FILE_BYTES: u64 = 1 << 30;
 /// Of an open file, bytes.
@@ -31,9 +30,12 @@ const BUFFER: usize = 256 * 1024;
 #[derive(Debug)]
 pub struct Writer {
     dir: PathBuf,
+    /// In its name.
+    time: Timestamp,
     /// Locked, so that another run does not remove the directory as a leftover.
     _lock: File,
     open: Option<Part>,
+    added: Option<Part>,
     files: Vec<FileEntry>,
     keys: u64,
     is_finished: bool,
@@ -77,9 +79,14 @@ impl Write for Hashed {
 }
 
 impl Writer {
-    /// Creates the directory `path` with the suffix [`PARTIAL`].
-    pub fn create(path: &Path) -> anyhow::Result<Self> {
-        let dir = partial(path);
+    /// Begins a backup in `parent`, which is created if necessary.
+    pub fn create(parent: &Path, started: Timestamp) -> anyhow::Result<Self> {
+        create_private(parent)?;
+        let mut time = started;
+        while !layout::is_free(parent, time) {
+            time = time.checked_add(1.second())?;
+        }
+        let dir = parent.join(layout::partial_name(time));
         let created = DirBuilder::new().mode(0o700).create(&dir);
         created.with_context(|| format!("cannot create {}", dir.display()))?;
         let lock = File::open(&dir)?;
@@ -87,8 +94,10 @@ impl Writer {
         let _ = lock.try_lock();
         Ok(Self {
             dir,
+            time,
             _lock: lock,
             open: None,
+            added: None,
             files: Vec::new(),
             keys: 0,
             is_finished: false,
@@ -105,14 +114,23 @@ impl Writer {
         added.with_context(|| format!("cannot write {}", self.dir.display()))
     }
 
+    /// Writes a line to the file of added keys.
+    pub fn note_added(&mut self, entry: &Entry) -> anyhow::Result<()> {
+        let line = entry.to_line()? + "\n";
+        let written = match &mut self.added {
+            Some(part) => part.write(&line),
+            none => Part::create(&self.dir, ADDED.to_owned())
+                .and_then(|part| none.insert(part).write(&line)),
+        };
+        written.with_context(|| format!("cannot write {}", self.dir.display()))
+    }
+
     fn write(&mut self, line: &str) -> io::Result<()> {
         let mut part = match self.open.take() {
             Some(part) => part,
-            None => Part::create(&self.dir, self.files.len() + 1)?,
+            None => Part::create(&self.dir, layout::lines_name(self.files.len() + 1))?,
         };
-        part.out.write_all(line.as_bytes())?;
-        part.text_bytes += line.len() as u64;
-        part.keys += 1;
+        part.write(line)?;
         self.keys += 1;
         if part.text_bytes >= FILE_BYTES {
             self.files.push(part.end()?);
@@ -122,39 +140,34 @@ impl Writer {
         Ok(())
     }
 
-    /// Syncs everything and gives the directory its final name.
-    pub fn finish(
-        mut self,
-        origin: Origin,
-        missing: Vec<String>,
-    ) -> anyhow::Result<(PathBuf, Manifest)> {
-        let finished = self.complete(origin, missing);
+    /// Completes the manifest with the files, syncs everything, and gives the directory its final name.
+    pub fn finish(mut self, kind: Kind, manifest: Manifest) -> anyhow::Result<Backup> {
+        let finished = self.complete(kind, manifest);
         finished.with_context(|| format!("cannot write {}", self.dir.display()))
     }
 
-    fn complete(
-        &mut self,
-        origin: Origin,
-        missing: Vec<String>,
-    ) -> anyhow::Result<(PathBuf, Manifest)> {
+    fn complete(&mut self, kind: Kind, manifest: Manifest) -> anyhow::Result<Backup> {
         if let Some(part) = self.open.take() {
             self.files.push(part.end()?);
         }
-        let manifest = Manifest::new(origin, std::mem::take(&mut self.files), missing);
-        let mut file = create_file(&self.dir.join(manifest::FILE))?;
+        let added = self.added.take().map(Part::end).transpose()?;
+        let manifest = Manifest {
+            ended: Timestamp::now(),
+            keys: self.keys,
+            files: std::mem::take(&mut self.files),
+            undo: kind == Kind::Undo,
+            added: added.map(Box::new),
+            ..manifest
+        };
+        let mut file = create_file(&self.dir.join(MANIFEST))?;
         file.write_all((serde_json::to_string_pretty(&manifest)? + "\n").as_bytes())?;
         file.sync_all()?;
         sync_dir(&self.dir)?;
-        let mut path = complete(&self.dir);
-        if !manifest.missing.is_empty() {
-            // it is never the latest backup, and never a reason to remove one
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            path = path.with_file_name(format!("{INCOMPLETE}{name}"));
-        }
+        let path = self.dir.with_file_name(kind.name(self.time));
         fs::rename(&self.dir, &path)?;
         self.is_finished = true;
         sync_dir(path.parent().unwrap_or(Path::new(".")))?;
-        Ok((path, manifest))
+        Ok(Backup { path, manifest })
     }
 }
 
@@ -162,14 +175,13 @@ impl Drop for Writer {
     fn drop(&mut self) {
         if !self.is_finished {
             // what cannot be removed is not complete, and the next backup removes it
-            let _ = fs::remove_dir_all(&self.dir);
+            let _ = layout::remove_partial(&self.dir);
         }
     }
 }
 
 impl Part {
-    fn create(dir: &Path, number: usize) -> io::Result<Self> {
-        let name = format!("{number:05}.jsonl.gz");
+    fn create(dir: &Path, name: String) -> io::Result<Self> {
         let out = Hashed {
             file: io::BufWriter::with_capacity(BUFFER, create_file(&dir.join(&name))?),
             hash: digest::Context::new(&SHA256),
@@ -181,6 +193,13 @@ impl Part {
             text_bytes: 0,
             keys: 0,
         })
+    }
+
+    fn write(&mut self, line: &str) -> io::Result<()> {
+        self.out.write_all(line.as_bytes())?;
+        self.text_bytes += line.len() as u64;
+        self.keys += 1;
+        Ok(())
     }
 
     fn end(self) -> io::Result<FileEntry> {
@@ -195,17 +214,6 @@ impl Part {
             sha256: hex(hash.finish().as_ref()),
         })
     }
-}
-
-/// The name of `path` while it is written.
-pub fn partial(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(PARTIAL);
-    name.into()
-}
-
-fn complete(partial: &Path) -> PathBuf {
-    partial.with_extension("")
 }
 
 fn create_file(path: &Path) -> io::Result<File> {

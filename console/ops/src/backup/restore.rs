@@ -1,26 +1,32 @@
 //! Writes the keys of a backup or an import into a cluster.
 //!
-//! Whatever is replaced or deleted is saved first, in a complete backup. Only the versions in it are replaced, so a
-//! write that a client makes later is left alone.
+//! Whatever is replaced or deleted is saved first, in an undo backup. Only the versions in it are replaced, so a
+//! write that a client makes later is left alone. So are locks.
 
-use std::{
-    collections::HashSet,
-    path::{Path, PathBuf},
-    pin::pin,
-};
+mod compare;
 
-use anyhow::{Context, bail, ensure};
+use std::{collections::HashSet, path::Path, pin::pin};
+
+use anyhow::ensure;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use ringmaster_client::Client;
-use ringmaster_shared::{api::data::BATCH_MAX, id::ClusterId, key::Key};
-use tokio::task::{block_in_place, spawn_blocking};
+use ringmaster_shared::{
+    api::{data::BATCH_MAX, health::StatusResponse},
+    id::ClusterId,
+    key::Key,
+};
+use tokio::task::spawn_blocking;
 
-use super::{observer::Observer, save::verify};
+pub use self::compare::Difference;
+use super::{
+    observer::Observer,
+    save::verify,
+    undo::{Recorder, Undo},
+};
 use crate::{
-    archive::{self, Backup, Entry, Input, Origin, UNDO, Writer},
-    bulk::{AT_ONCE, Cluster, Found, Saved, Tally, is_same},
-    format,
+    archive::{self, Backup, Choice, Entry, Input},
+    bulk::{AT_ONCE, Cluster, Connected, Saved, Tally},
 };
 
 /// Bytes of the entries of one request.
@@ -37,38 +43,45 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Why this plan must not use a backup that was found in `named`, if so.
-    pub fn refusal(
-        &self,
-        backup: &Backup,
-        named: &Path,
-        cluster: &ClusterId,
-    ) -> Option<&'static str> {
-        if self.delete && !backup.manifest.missing.is_empty() {
-            return Some("--delete would delete the keys that this backup could not read");
-        }
-        let is_other = backup.manifest.origin.cluster_id != *cluster;
-        (is_other && (self.delete || self.overwrite) && backup.path != named)
-            .then_some("the latest backup is of another cluster; to use it, name its own directory")
+    /// Whether it may replace or delete values, and so needs an undo backup.
+    pub fn is_destructive(&self) -> bool {
+        self.overwrite || self.delete
     }
-}
 
-/// The differences between an input and a cluster.
-#[derive(Debug, Default)]
-pub struct Difference {
-    pub equal: u64,
-    pub missing: u64,
-    pub differ: u64,
-    /// Only in the cluster.
-    pub new: Option<u64>,
+    /// Why this plan must not use the chosen backup, if so.
+    pub fn refusal(&self, choice: &Choice, cluster: &ClusterId) -> Option<String> {
+        let backup = &choice.backup;
+        let doubt = if self.delete && !backup.manifest.missing.is_empty() {
+            return Some("--delete would delete the keys that this backup could not read".into());
+        } else if self.delete && backup.is_undo() {
+            return Some(
+                "an undo backup has only the changed keys, and --delete would delete all others; \
+                 --overwrite alone goes back"
+                    .into(),
+            );
+        } else if backup.manifest.origin.cluster_id != *cluster {
+            "the latest backup is of another cluster"
+        } else if choice.suspects.is_some() {
+            "newer backups were passed over"
+        } else {
+            return None;
+        };
+        let path = backup.path.display();
+        (self.is_destructive() && !choice.is_named)
+            .then(|| format!("{doubt}; to replace or delete keys, name the backup itself: {path}"))
+    }
 }
 
 /// Loads a backup into a cluster that has just been created. Returns the number of keys.
 pub async fn load(client: &Client, dir: &Path, observer: Observer) -> anyhow::Result<u64> {
-    let backup = Backup::find(dir)?;
-    verify(&backup, observer).await?;
-    let (cluster, input) = (Cluster::new(client, observer.notice), Input::Backup(backup));
-    let restore = Restore::new(cluster, input, Plan::default(), observer).await?;
+    let choice = Choice::of(dir, None, Timestamp::now())?;
+    if let Some(suspects) = &choice.suspects {
+        (observer.notice)(&format!("loading {}: {suspects}", choice.backup.name()));
+    }
+    verify(&choice, observer).await?;
+    let connected = Cluster::connect(client, observer.notice).await?;
+    let input = Input::Backup(choice.backup);
+    let restore = Restore::new(connected, input, Plan::default(), observer).await?;
     let Tally { added, refused, .. } = restore.write(&Saved::default()).await?;
     ensure!(refused.is_empty(), "refused: {}", refused.join("; "));
     Ok(added)
@@ -77,29 +90,37 @@ pub async fn load(client: &Client, dir: &Path, observer: Observer) -> anyhow::Re
 pub struct Restore {
     cluster: Cluster,
     id: ClusterId,
+    status: StatusResponse,
     input: Input,
+    /// The input, if it is an undo backup.
+    undone: Option<Backup>,
     pub plan: Plan,
     observer: Observer,
 }
 
-/// Versions that are replaced or deleted, in a backup of their own below `dir`.
-struct Undo<'a> {
-    dir: &'a Path,
-    writer: Option<Writer>,
-    saved: Saved,
+/// A restore whose undo backup is complete, and that has changed nothing yet.
+#[derive(Debug, Default)]
+pub struct Prepared {
+    pub undo: Undo,
+    left_alone: Tally,
 }
 
 impl Restore {
     /// An error if no key of the input has the prefix of the plan.
     pub async fn new(
-        cluster: Cluster,
+        connected: Connected,
         input: Input,
         plan: Plan,
         observer: Observer,
     ) -> anyhow::Result<Self> {
-        let id = cluster.id().await?;
+        let undone = match &input {
+            Input::Backup(backup) if backup.is_undo() => Some(backup.clone()),
+            _ => None,
+        };
         if !plan.prefix.is_empty() {
-            let (mut entries, prefix) = (input.entries()?, plan.prefix.clone());
+            let added = undone.as_ref().map(archive::added).transpose()?;
+            let mut entries = input.entries()?.chain(added.into_iter().flatten());
+            let prefix = plan.prefix.clone();
             let has = move || entries.any(|entry| entry.is_ok_and(|e| e.key.starts_with(&prefix)));
             ensure!(
                 spawn_blocking(has).await?,
@@ -108,138 +129,77 @@ impl Restore {
             );
         }
         Ok(Self {
-            cluster,
-            id,
+            cluster: connected.cluster,
+            id: connected.id,
+            status: connected.status,
             input,
+            undone,
             plan,
             observer,
         })
     }
 
-    /// Changes nothing. `each` gets "missing", "differ" or "new", and the key.
-    pub async fn preview(&self, each: impl Fn(&str, &str)) -> anyhow::Result<Difference> {
-        self.compare(each, None).await
+    /// Whether it deletes the new keys. Of an undo backup, those are the keys that its restore has added.
+    pub fn deletes(&self) -> bool {
+        self.plan.delete || (self.plan.overwrite && self.undone.is_some())
     }
 
-    /// Also returns the backup below `undo_dir` of what was replaced or deleted, if anything was.
-    pub async fn apply(&self, undo_dir: &Path) -> anyhow::Result<(Tally, Option<PathBuf>)> {
-        let origin = Origin {
-            cluster_id: self.id.clone(),
-            started: Timestamp::now(),
-        };
-        let mut undo = Undo {
-            dir: undo_dir,
-            writer: None,
-            saved: Saved::default(),
-        };
-        if self.plan.overwrite || self.plan.delete {
-            self.compare(|_, _| {}, Some(&mut undo)).await?;
+    /// Changes nothing. `each` gets "missing", "differ", "new" or "lock", and the key.
+    pub async fn preview(&self, each: impl Fn(&str, &str)) -> anyhow::Result<Difference> {
+        self.compare(&each, None).await
+    }
+
+    /// Fails if the token would not allow the run.
+    pub async fn ensure_allowed(&self, difference: &Difference) -> anyhow::Result<()> {
+        let access = self.status.access.as_ref();
+        let has_login = access.is_some_and(|access| access.login && access.enforced);
+        match &difference.first_change {
+            Some(key) if has_login => self.cluster.ensure_may_write(key).await,
+            _ => Ok(()),
         }
-        let (mut tally, mut undo_path) = (Tally::default(), None);
-        if let Some(writer) = undo.writer {
-            let (path, manifest) = block_in_place(|| writer.finish(origin, Vec::new()))?;
-            let keys = format::plural(manifest.keys as usize, "key");
-            (self.observer.notice)(&format!(
-                "backed up {keys} that will be replaced or deleted to {}",
-                path.display()
-            ));
-            if self.plan.delete {
-                tally += self.delete(&path, &undo.saved).await?;
-            }
-            undo_path = Some(path);
+    }
+
+    /// Writes the undo backup into `undo_dir`, which a destructive plan needs.
+    pub async fn prepare(&self, undo_dir: Option<&Path>) -> anyhow::Result<Prepared> {
+        let Some(dir) = undo_dir else {
+            return Ok(Prepared::default());
+        };
+        let mut recorder = Recorder::new(dir, self.id.clone());
+        let difference = self.compare(&|_, _| {}, Some(&mut recorder)).await?;
+        self.ensure_allowed(&difference).await?;
+        Ok(Prepared {
+            undo: recorder.finish()?,
+            // the writes find the refused keys again
+            left_alone: Tally {
+                refused: Vec::new(),
+                ..difference.left_alone
+            },
+        })
+    }
+
+    pub async fn apply(&self, prepared: &Prepared) -> anyhow::Result<Tally> {
+        let (Undo { backup, saved }, mut tally) = (&prepared.undo, prepared.left_alone.clone());
+        if let Some(undo) = backup.as_ref().filter(|_| self.deletes()) {
+            tally += self.delete(undo, saved).await?;
         }
-        let mut written = self.write(&undo.saved).await?;
+        let mut written = self.write(saved).await?;
         if self.plan.overwrite {
             // all others were saved
-            written.changed = std::mem::take(&mut written.kept);
+            written.changed += std::mem::take(&mut written.kept);
         }
         tally += written;
-        Ok((tally, undo_path))
-    }
-
-    /// Counts the differences; saves what the plan replaces or deletes.
-    async fn compare(
-        &self,
-        each: impl Fn(&str, &str),
-        mut undo: Option<&mut Undo<'_>>,
-    ) -> anyhow::Result<Difference> {
-        let Self {
-            cluster,
-            input,
-            plan,
-            ..
-        } = self;
-        let mut difference = Difference::default();
-        let mut progress = self.observer.counting("compared", input.keys());
-        let mut known = HashSet::new();
-        let mut done = 0;
-        let reads = batches(input, &plan.prefix)?.map_ok(|entries| async move {
-            let found = cluster.current(&entries).await?;
-            anyhow::Ok((entries, found))
-        });
-        let mut reads = pin!(reads.try_buffered(AT_ONCE));
-        while let Some((entries, found)) = reads.try_next().await? {
-            done += entries.len() as u64;
-            progress(done);
-            for (entry, found) in entries.into_iter().zip(found) {
-                if plan.compare_all {
-                    known.extend(Key::new(&entry.key).map(|key| key.hash()));
-                }
-                match found {
-                    Found::Values(values, _) if is_same(&values, &entry.values) => {
-                        difference.equal += 1;
-                    }
-                    Found::Values(values, context) => {
-                        difference.differ += 1;
-                        each("differ", &entry.key);
-                        if let Some(undo) = undo.as_mut().filter(|_| plan.overwrite) {
-                            let key = entry.key;
-                            undo.add(&Entry { key, values }, &context)?;
-                        }
-                    }
-                    Found::Nothing(_) => {
-                        difference.missing += 1;
-                        each("missing", &entry.key);
-                    }
-                    Found::Unreadable(why) => bail!("cannot read {:?}: {why}", entry.key),
-                }
-            }
-        }
-        if plan.compare_all && (plan.delete || undo.is_none()) {
-            let mut new = 0;
-            let is_new = |key: &String| Key::new(key).is_ok_and(|key| !known.contains(&key.hash()));
-            let mut pages = pin!(cluster.keys(&plan.prefix));
-            while let Some(mut keys) = pages.try_next().await? {
-                keys.retain(is_new);
-                new += keys.len() as u64;
-                for key in &keys {
-                    each("new", key);
-                }
-                let Some(undo) = undo.as_mut() else {
-                    continue;
-                };
-                for batch in keys.chunks(BATCH_MAX) {
-                    for (key, found) in batch.iter().zip(cluster.get(batch).await?) {
-                        if let Found::Values(values, context) = found {
-                            let key = key.clone();
-                            undo.add(&Entry { key, values }, &context)?;
-                        }
-                    }
-                }
-            }
-            difference.new = Some(new);
-        }
-        Ok(difference)
+        Ok(tally)
     }
 
     /// Writes what is absent, and replaces what is saved.
     async fn write(&self, saved: &Saved) -> anyhow::Result<Tally> {
         let mut progress = self.observer.counting("restored", self.input.keys());
         let (mut tally, mut done) = (Tally::default(), 0);
-        let writes = batches(&self.input, &self.plan.prefix)?.map_ok(|entries| async move {
-            let count = entries.len() as u64;
-            anyhow::Ok((count, self.cluster.restore(&self.id, entries, saved).await?))
-        });
+        let writes =
+            batches(self.input.entries()?, &self.plan.prefix).map_ok(|entries| async move {
+                let count = entries.len() as u64;
+                anyhow::Ok((count, self.cluster.restore(&self.id, entries, saved).await?))
+            });
         let mut writes = pin!(writes.try_buffered(AT_ONCE));
         while let Some((count, written)) = writes.try_next().await? {
             done += count;
@@ -250,7 +210,7 @@ impl Restore {
     }
 
     /// Deletes the saved keys that the input does not have.
-    async fn delete(&self, undo: &Path, saved: &Saved) -> anyhow::Result<Tally> {
+    async fn delete(&self, undo: &Backup, saved: &Saved) -> anyhow::Result<Tally> {
         let Self {
             cluster,
             input,
@@ -262,9 +222,9 @@ impl Restore {
             .entries()?
             .map(move |entry| entry.map(|entry| hash(&entry)));
         let known: HashSet<u64> = spawn_blocking(|| known.collect::<anyhow::Result<_>>()).await??;
-        let undo = Input::Backup(Backup::find(undo)?);
+        let undo = Input::Backup(undo.clone()).entries()?;
         let (mut tally, mut progress) = (Tally::default(), (self.observer.begin)("deleted"));
-        let deletes = batches(&undo, &plan.prefix)?.map_ok(|entries| {
+        let deletes = batches(undo, &plan.prefix).map_ok(|entries| {
             let is_new = |entry: &Entry| !known.contains(&hash(entry));
             let keys: Vec<String> = entries
                 .into_iter()
@@ -289,31 +249,16 @@ impl Restore {
     }
 }
 
-impl Undo<'_> {
-    fn add(&mut self, entry: &Entry, context: &str) -> anyhow::Result<()> {
-        if self.writer.is_none() {
-            let writer = archive::create(self.dir, UNDO);
-            let writer =
-                writer.context("what will be replaced or deleted cannot be saved first")?;
-            self.writer = Some(writer);
-        }
-        self.saved.add(&entry.key, context);
-        let writer = self.writer.as_mut();
-        block_in_place(|| writer.map_or(Ok(()), |writer| writer.add(entry)))
-    }
-}
-
 /// The entries with a prefix, in groups that fit into one request.
 fn batches(
-    input: &Input,
+    entries: impl Iterator<Item = anyhow::Result<Entry>>,
     prefix: &str,
-) -> anyhow::Result<impl Stream<Item = anyhow::Result<Vec<Entry>>> + use<>> {
-    let prefix = prefix.to_owned();
+) -> impl Stream<Item = anyhow::Result<Vec<Entry>>> {
     let is_wanted = move |entry: &anyhow::Result<Entry>| match entry {
-        Ok(entry) => entry.key.starts_with(&prefix),
+        Ok(entry) => entry.key.starts_with(prefix),
         Err(_) => true,
     };
-    let mut entries = input.entries()?.filter(is_wanted).peekable();
+    let mut entries = entries.filter(is_wanted).peekable();
     let next = move || {
         // each value of a key is a write of its own
         let (mut batch, mut values, mut bytes) = (Vec::new(), 0, 0);
@@ -334,7 +279,7 @@ fn batches(
         }
         (!batch.is_empty()).then_some(Ok(batch))
     };
-    Ok(stream::iter(std::iter::from_fn(next)))
+    stream::iter(std::iter::from_fn(next))
 }
 
 #[cfg(test)]
@@ -362,7 +307,7 @@ mod tests {
         };
         let lines: Vec<String> = (0..1000).map(line).collect();
         let input = input(&lines).expect("valid");
-        let batches = batches(&input, "").expect("readable");
+        let batches = batches(input.entries().expect("readable"), "");
         let batches: Vec<Vec<Entry>> = batches.try_collect().await.expect("readable");
         let values = |batch: &Vec<Entry>| batch.iter().map(|entry| entry.values.len()).sum();
         let values: Vec<usize> = batches.iter().map(values).collect();

@@ -1,11 +1,8 @@
 //! Creates, prunes and verifies backups, and exports keys. A backup has the keys of one cluster only.
 
-use std::{
-    path::Path,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use tokio::{
@@ -13,50 +10,63 @@ use tokio::{
     task::{block_in_place, spawn_blocking},
 };
 
-use super::observer::Observer;
+use super::{
+    observer::Observer,
+    retention::{self, Created, Draft},
+};
 use crate::{
-    archive::{self, Backup, Catalog, Entry, Origin},
-    bulk::{Cluster, Extent, Page},
+    archive::{self, Backup, Catalog, Choice, Entry, Origin},
+    bulk::{Cluster, Connected, Extent, Page},
+    format,
 };
 
 /// Reasons for missing keys that the manifest lists.
 const MISSING_MAX: usize = 1000;
 
-/// Reads at most `rate` bytes each second. With `incomplete`, the manifest lists what cannot be read.
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// Read at most so many bytes each second.
+    pub rate: Option<u64>,
+    /// List what cannot be read in the manifest, instead of failing.
+    pub incomplete: bool,
+    /// Trust the backup, whatever keys it lacks.
+    pub new_baseline: bool,
+}
+
 pub async fn create(
     client: &Client,
     catalog: &Catalog,
-    rate: Option<u64>,
-    incomplete: bool,
+    options: Options,
     observer: Observer,
-) -> anyhow::Result<Backup> {
-    let cluster = Cluster::new(client, observer.notice);
+) -> anyhow::Result<Created> {
     loop {
+        let Connected { cluster, id, .. } = Cluster::connect(client, observer.notice).await?;
         let origin = Origin {
-            cluster_id: cluster.id().await?,
+            cluster_id: id.clone(),
             started: Timestamp::now(),
         };
-        let mut writer = catalog.create()?;
+        let dir = catalog.dir().to_owned();
+        let open = move || Draft::begin(&dir, origin, options.new_baseline);
+        let mut draft = spawn_blocking(open).await??;
         let (mut meter, mut missing) = ((observer.begin)("saved"), Vec::new());
         let (began, mut bytes) = (Instant::now(), 0);
         let save = async |page: Page| {
-            block_in_place(|| page.entries.iter().try_for_each(|entry| writer.add(entry)))?;
-            meter(writer.keys(), page.done);
+            block_in_place(|| page.entries.iter().try_for_each(|entry| draft.add(entry)))?;
+            meter(draft.keys(), page.done);
             missing.extend(page.missing);
             missing.truncate(MISSING_MAX);
             bytes += page.entries.iter().map(Entry::bytes).sum::<usize>();
-            if let Some(rate) = rate {
+            if let Some(rate) = options.rate {
                 let due = Duration::from_secs_f64(bytes as f64 / rate as f64);
                 tokio::time::sleep(due.saturating_sub(began.elapsed())).await;
             }
             anyhow::Ok(true)
         };
-        read(&cluster, "", incomplete, save).await?;
+        read(&cluster, "", options.incomplete, save).await?;
         drop(meter);
         // the nodes may have been merged into another cluster, with other keys
-        if cluster.id().await? == origin.cluster_id {
-            let (path, manifest) = block_in_place(|| writer.finish(origin, missing))?;
-            return Ok(Backup { path, manifest });
+        if cluster.is_still(&id).await? {
+            return block_in_place(|| draft.finish(missing));
         }
         (observer.notice)("the nodes have joined another cluster; beginning again");
     }
@@ -76,7 +86,7 @@ pub async fn export(
         }
         Ok(block_in_place(|| write(&text)))
     };
-    let cluster = Cluster::new(client, observer.notice);
+    let cluster = Cluster::connect(client, observer.notice).await?.cluster;
     let exported = read(&cluster, prefix, false, each).await;
     exported.context("the export is incomplete")
 }
@@ -105,32 +115,39 @@ async fn read(
     Ok(())
 }
 
-/// Keeps the latest `keep` backups of the cluster. If `new` has less than half the keys of another one, the cluster may
-/// have lost data: then nothing is removed, and the largest backup is returned.
-pub async fn prune(catalog: &Catalog, new: &Backup, keep: usize) -> anyhow::Result<Option<Backup>> {
-    let backups = catalog.of_cluster(&new.manifest)?;
-    let largest = backups.iter().max_by_key(|backup| backup.manifest.keys);
-    let larger = largest.filter(|largest| new.manifest.keys < largest.manifest.keys / 2);
-    if larger.is_some() {
-        return Ok(larger.cloned());
+/// Keeps the latest `keep` good backups of the cluster, beginning with the regular backup `new`.
+pub async fn prune(
+    catalog: &Catalog,
+    new: &Backup,
+    keep: usize,
+    observer: Observer,
+) -> anyhow::Result<()> {
+    let (dir, new) = (catalog.dir().to_owned(), new.clone());
+    let prune = move || retention::prune(&dir, &new, keep, Timestamp::now(), observer.notice);
+    spawn_blocking(prune).await?
+}
+
+/// Reads all files of the chosen backup. The error about a damaged one names the older ones.
+pub async fn verify(choice: &Choice, observer: Observer) -> anyhow::Result<()> {
+    let backup = choice.backup.clone();
+    let total = backup.manifest.all_files().map(|file| file.keys).sum();
+    let verify = move || archive::verify(&backup, observer.counting("verified", total));
+    let verified = spawn_blocking(verify).await?;
+    match &choice.older {
+        Some(older) => verified.with_context(|| format!("use an older backup ({older})")),
+        None => verified,
     }
-    spawn_blocking(move || archive::remove_old(&backups, keep)).await??;
-    Ok(None)
 }
 
-/// Compares all files with their checksums.
-pub async fn verify(backup: &Backup, observer: Observer) -> anyhow::Result<()> {
-    let (backup, total) = (backup.clone(), backup.manifest.keys);
-    spawn_blocking(move || archive::verify(&backup, observer.counting("verified", total))).await?
-}
-
-/// Verifies the backup in `dir`, or the latest of those in it. The error about a damaged one names the older ones.
-pub async fn verify_latest(dir: &Path, observer: Observer) -> anyhow::Result<Backup> {
-    let backup = Backup::find(dir)?;
-    let Err(damage) = verify(&backup, observer).await else {
-        return Ok(backup);
-    };
-    let older = backup.older()?;
-    ensure!(!older.is_empty(), damage);
-    Err(damage.context(format!("use an older backup ({})", older.join(", "))))
+/// Why a backup does not count as younger than `max`, if so.
+pub fn age_fault(backup: &Backup, max: Duration, now: Timestamp) -> Option<String> {
+    let (name, started) = (backup.name(), backup.manifest.origin.started);
+    if archive::is_in_future(started, now) {
+        let ahead = format::age(format::between(now, started));
+        return Some(format!(
+            "{name} is dated {ahead} in the future; correct the clock, and make a new backup"
+        ));
+    }
+    let age = format::between(started, now);
+    (age > max).then(|| format!("the latest backup is {} old", format::age(age)))
 }

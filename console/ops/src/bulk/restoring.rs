@@ -5,7 +5,7 @@
 //! continues where it ended.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
 };
 
@@ -18,12 +18,13 @@ use ringmaster_shared::{
     api::data::{BatchPut, BatchPutRequest},
     error::ErrorCode,
     id::ClusterId,
+    json_text::JsonText,
     key::Key,
 };
 use serde::de::IgnoredAny;
 
 use super::{Cluster, reading::Found};
-use crate::archive::Entry;
+use crate::{archive::Entry, backup::is_lock};
 
 /// The siblings of one key may be as large as a whole request.
 const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -62,11 +63,24 @@ pub struct Tally {
     pub kept: u64,
     /// Left alone: a client has changed the key since its value was saved.
     pub changed: u64,
+    /// Left alone: the key is a lock, in the input or in the cluster.
+    pub locks: BTreeSet<String>,
     /// Refused by the cluster, with the reason.
     pub refused: Vec<String>,
 }
 
 impl Tally {
+    /// Whether a restore writes such an entry. Counts it if not.
+    pub fn admits(&mut self, entry: &Entry) -> bool {
+        if let Err(why) = Key::new(&entry.key) {
+            self.refused.push(format!("{:?}: {why}", entry.key));
+            return false;
+        }
+        let is_lock = is_lock(&entry.key, &entry.values);
+        self.locks.extend(is_lock.then(|| entry.key.clone()));
+        !is_lock
+    }
+
     /// An entry that the cluster has. `tried` is `None` if it had it before.
     fn count(&mut self, tried: Option<&Tried>) {
         match tried {
@@ -86,6 +100,7 @@ impl std::ops::AddAssign for Tally {
         self.deleted += other.deleted;
         self.kept += other.kept;
         self.changed += other.changed;
+        self.locks.extend(other.locks);
         self.refused.extend(other.refused);
     }
 }
@@ -135,13 +150,7 @@ impl Cluster {
         saved: &Saved,
     ) -> anyhow::Result<Tally> {
         let mut tally = Tally::default();
-        entries.retain(|entry| match Key::new(&entry.key) {
-            Ok(_) => true,
-            Err(why) => {
-                tally.refused.push(format!("{:?}: {why}", entry.key));
-                false
-            }
-        });
+        entries.retain(|entry| tally.admits(entry));
         // keys whose write may have been stored
         let mut tried: HashMap<String, Tried> = HashMap::new();
         let mut backoff = self.retry.begin();
@@ -155,6 +164,10 @@ impl Cluster {
                     (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
                     (Found::Values(found, _), _) if is_same(&found, &entry.values) => {
                         tally.count(before);
+                        continue;
+                    }
+                    (Found::Values(found, _), None) if is_lock(&entry.key, &found) => {
+                        tally.locks.insert(entry.key);
                         continue;
                     }
                     (Found::Values(found, context), Some(before))
@@ -233,6 +246,22 @@ impl Cluster {
             }
         }
         Ok(tally)
+    }
+
+    /// Fails if the token must not write `key`. Stores nothing: a node checks the token, and then refuses the context.
+    pub async fn ensure_may_write(&self, key: &str) -> anyhow::Result<()> {
+        let entries = vec![BatchPut {
+            key: key.to_owned(),
+            value: JsonText::string(""),
+            context: Some("invalid".to_owned()),
+        }];
+        let request = BatchPutRequest { entries };
+        let results = self.client.write(|node| node.put_batch(&request)).await;
+        let results = results.unwrap_or_else(|error| vec![Err(error)]);
+        match results.into_iter().find_map(Result::err) {
+            Some(error) if error.is(ErrorCode::NotAllowed) => Err(anyhow!(error.why().to_owned())),
+            _ => Ok(()),
+        }
     }
 
     /// Deletes a key in exactly the version that was saved; returns whether it was.
@@ -359,7 +388,6 @@ mod tests {
     use std::sync::{Arc, Mutex};
 
     use fake_node::{FakeNode, ok};
-    use ringmaster_shared::json_text::JsonText;
     use serde_json::{Value, json};
 
     use super::*;

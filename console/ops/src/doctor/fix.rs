@@ -123,9 +123,7 @@ pub enum Operation {
 
 impl Operation {
     fn command_line(&self, Connection { endpoint, access }: &Connection) -> String {
-        // a CA file implies TLS
-        let needs_scheme = access.https && access.ca_file.is_none();
-        let scheme = if needs_scheme { "https://" } else { "" };
+        let scheme = scheme(access);
         let mut words = vec!["ringmaster".to_owned()];
         words.extend(self.arguments(scheme));
         let endpoints = match self {
@@ -134,10 +132,7 @@ impl Operation {
             Self::Merge { .. } => None,
             _ => endpoint.clone(),
         };
-        words.extend(endpoints.map(|at| format!("--endpoint {scheme}{at}")));
-        let (ca_file, token_file) = access_files(access);
-        words.extend(ca_file.map(|file| format!("--ca-file {file}")));
-        words.extend(token_file.map(|file| format!("--token-file {file}")));
+        words.extend(connection_flags(endpoints.as_deref(), access));
         if *self == Self::SaveRing {
             words.push("> ring.json".to_owned());
         }
@@ -196,6 +191,23 @@ impl Connection {
             access: link.access.clone(),
         }
     }
+}
+
+/// The flags with which another command of the console reaches `endpoints`, a list with commas.
+pub fn connection_flags(endpoints: Option<&str>, access: &Access) -> Vec<String> {
+    let (ca_file, token_file) = access_files(access);
+    let flags = [
+        endpoints.map(|at| format!("--endpoint {}{at}", scheme(access))),
+        ca_file.map(|file| format!("--ca-file {file}")),
+        token_file.map(|file| format!("--token-file {file}")),
+    ];
+    flags.into_iter().flatten().collect()
+}
+
+fn scheme(access: &Access) -> &'static str {
+    // a CA file implies TLS
+    let needs_scheme = access.https && access.ca_file.is_none();
+    if needs_scheme { "https://" } else { "" }
 }
 
 /// A request with `curl` and the `access` of this console. `target` is `host:port/path`, and may end in a pipe.

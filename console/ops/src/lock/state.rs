@@ -68,6 +68,19 @@ pub(super) struct Release {
     pub released_locks: Vec<String>,
 }
 
+/// Whether `lock` has written this value. Stricter than [`State`]: a value with further fields belongs to a client.
+pub(crate) fn is_lock_value(value: &JsonText) -> bool {
+    let text = value.as_str();
+    let is_claim = |lock: Lock| {
+        let is_id = lock.id.len() == 16 && lock.id.bytes().all(|b| b.is_ascii_hexdigit());
+        is_id && serde_json::to_value(lock).is_ok_and(|own| own == value.to_value())
+    };
+    // serde also reads a struct from an array
+    text.starts_with('{')
+        && (serde_json::from_str(text).is_ok_and(is_claim)
+            || serde_json::from_str::<Release>(text).is_ok())
+}
+
 /// The key, as a quorum read has returned it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {

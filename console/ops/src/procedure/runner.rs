@@ -35,6 +35,7 @@ use crate::{
     snapshot::{Snapshot, Target},
 };
 use canary::Canary;
+pub(crate) use canary::KEY as CANARY_KEY;
 
 /// Limits of the pause between two checks of a gate.
 const POLL_MIN: Duration = Duration::from_millis(5);

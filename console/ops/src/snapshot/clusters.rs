@@ -6,7 +6,10 @@ use futures_util::future::join_all;
 use ringmaster_client::Client;
 
 /// A slower endpoint is left out of [`of_endpoints`].
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
+/// The advice of a verb that refuses endpoints of several clusters.
+pub const NAME_ONE: &str =
+    "Name the nodes of one with --endpoint; `ringmaster doctor` proposes how to merge them";
 
 /// Groups nodes, each given with its cluster ID, and keeps their order.
 pub fn by_cluster<'a, T>(
@@ -44,6 +47,13 @@ pub async fn of_endpoints(client: &Client) -> Option<String> {
             at.clone(),
         ))
     });
+    describe_endpoints(nodes)
+}
+
+/// Like [`of_endpoints`], for endpoints that are given with their cluster IDs.
+pub(crate) fn describe_endpoints<'a>(
+    nodes: impl IntoIterator<Item = (&'a str, String)>,
+) -> Option<String> {
     let (count, list) = several_clusters(nodes, |id, at| format!("{at} to {id}"))?;
     Some(format!("the endpoints belong to {count} clusters: {list}"))
 }

@@ -16,9 +16,12 @@ pub struct BackupArgs {
     /// Directory of the backups; created if necessary
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
-    /// Then remove the oldest backups of this cluster, and keep this many
+    /// Then remove the oldest backups of this cluster, and keep this many good ones
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
     pub keep: Option<u16>,
+    /// Trust this backup although it lacks most keys of earlier ones: once, after a deliberate mass delete
+    #[arg(long)]
+    pub new_baseline: bool,
     /// Read at most so many bytes each second, such as 20MiB
     #[arg(long, value_name = "SIZE", value_parser = size)]
     pub rate: Option<u64>,
@@ -34,7 +37,7 @@ pub struct VerifyArgs {
     /// A backup, or a directory of backups, of which the latest is read
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
-    /// Exit 1 if it is older than this, such as 26h
+    /// Exit 1 if it is older than this or dated in the future, such as 26h
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub max_age: Option<SignedDuration>,
     #[command(flatten)]
@@ -43,7 +46,7 @@ pub struct VerifyArgs {
 
 /// Write the keys of a backup that do not exist.
 ///
-/// What clients write at the same time is not lost. An interrupted restore is run again.
+/// What clients write at the same time is not lost. Locks are left alone. An interrupted restore is run again.
 #[derive(Debug, Clone, Args)]
 pub struct RestoreArgs {
     /// A backup, or a directory of backups, of which the latest is used
@@ -58,6 +61,9 @@ pub struct RestoreArgs {
     /// Also delete keys that the backup does not have, after saving them in the same way
     #[arg(long)]
     pub delete: bool,
+    /// Where to put undo-TIME [default: beside the backup; if that is read-only, ~/.local/state/ringmaster]
+    #[arg(long, value_name = "DIR")]
+    pub undo_dir: Option<PathBuf>,
     /// Name each key that is missing, differs or is new, instead of counting them
     #[arg(long, conflicts_with = "yes")]
     pub list: bool,
@@ -86,6 +92,9 @@ pub struct ImportArgs {
     /// Also replace values that differ, after saving them in the directory undo-TIME
     #[arg(long)]
     pub overwrite: bool,
+    /// Where to put undo-TIME [default: the current directory; if that is read-only, ~/.local/state/ringmaster]
+    #[arg(long, value_name = "DIR")]
+    pub undo_dir: Option<PathBuf>,
     /// Store all values of etcd and Consul as raw bytes
     #[arg(long)]
     pub raw: bool,

@@ -2,8 +2,9 @@
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    archive::{self, Backup, Catalog},
-    backup, format,
+    archive::{Backup, Catalog},
+    backup::{self, Created, Options},
+    format,
 };
 use serde_json::json;
 
@@ -15,24 +16,28 @@ use crate::{
 
 pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
     let catalog = Catalog::lock(&args.dir)?;
-    let new = backup::create(client, &catalog, args.rate, args.incomplete, OBSERVER).await?;
-    let mut exit = exit::OK;
-    if let Some(gaps) = new.manifest.gaps() {
-        report!("{} is incomplete: {gaps}", new.path.display());
-        exit = exit::FAILED;
-    } else if let Some(keep) = args.keep
-        && let Some(larger) = backup::prune(&catalog, &new, keep.into()).await?
-    {
-        report!(
-            "kept all old backups: this one has {}, {} has {}. If that is right, remove the larger ones by hand",
-            format::plural(new.manifest.keys as usize, "key"),
-            archive::name(&larger.path),
-            format::count(larger.manifest.keys)
-        );
-        exit = exit::FAILED;
+    let options = Options {
+        rate: args.rate,
+        incomplete: args.incomplete,
+        new_baseline: args.new_baseline,
+    };
+    let Created { backup, suspicion } = backup::create(client, &catalog, options, OBSERVER).await?;
+    print(&backup, args.output.output)?;
+    if let Some(gaps) = backup.manifest.gaps() {
+        report!("{} is incomplete: {gaps}", backup.path.display());
+        return Ok(exit::FAILED);
     }
-    print(&new, args.output.output)?;
-    Ok(exit)
+    if let Some(why) = suspicion {
+        let dir = format::shell_word(&args.dir.to_string_lossy());
+        report!("this backup is suspect: {why}; kept all old backups");
+        report!("if the keys were lost, restore them: ringmaster restore {dir}");
+        report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
+        return Ok(exit::FAILED);
+    }
+    if let Some(keep) = args.keep {
+        backup::prune(&catalog, &backup, keep.into(), OBSERVER).await?;
+    }
+    Ok(exit::OK)
 }
 
 pub(super) fn print(Backup { path, manifest }: &Backup, output: Output) -> anyhow::Result<()> {

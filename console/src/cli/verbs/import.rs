@@ -10,7 +10,7 @@ use ringmaster_ops::{
     format,
 };
 
-use super::restore::{NAMED, apply, preview};
+use super::restore::{NAMED, apply, preview, undo_directory};
 use crate::{
     cli::{
         args::ImportArgs,
@@ -30,16 +30,17 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
     let file = args.file.clone();
     let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
     let is_whole = report_skipped(&skipped);
-    let cluster = Cluster::new(client, notice);
+    let cluster = Cluster::connect(client, notice).await?;
     let plan = Plan {
         overwrite: args.overwrite,
         ..Plan::default()
     };
+    let undo_dir = undo_directory(&plan, args.undo_dir.as_deref(), Path::new("."))?;
     let restore = Restore::new(cluster, input, plan, OBSERVER).await?;
     if args.yes {
-        apply(&restore, Path::new("."), args.output.output).await?;
+        apply(client, &restore, undo_dir.as_deref(), args.output.output).await?;
     } else {
-        preview(&restore, args.output.output).await?;
+        preview(&restore, undo_dir.as_deref(), args.output.output).await?;
     }
     Ok(exit::ok_if(is_whole))
 }

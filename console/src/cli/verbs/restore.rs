@@ -1,16 +1,17 @@
 //! `ringmaster restore`: counts the differences between a backup and the cluster, and with `--yes` writes the keys.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
-    archive::{Backup, Input},
+    archive::{Backup, Choice, Input, is_in_future},
     backup::{
         restore::{Plan, Restore},
-        verify,
+        undo, verify,
     },
-    bulk::Cluster,
+    bulk::{Cluster, Tally},
+    doctor::fix::connection_flags,
     format,
 };
 use ringmaster_shared::id::ClusterId;
@@ -30,33 +31,42 @@ use crate::{
 pub(super) const NAMED: usize = 20;
 
 pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
-    let cluster = Cluster::new(client, notice);
-    let backup = Backup::find(&args.dir)?;
-    let id = cluster.id().await?;
-    describe(&backup, &id)?;
+    let cluster = Cluster::connect(client, notice).await?;
+    let choice = Choice::of(&args.dir, Some(&cluster.id), Timestamp::now())?;
+    describe(&choice, &cluster.id);
     let plan = Plan {
         prefix: args.prefix.clone(),
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,
     };
-    if let Some(why) = plan.refusal(&backup, &args.dir, &id) {
+    if let Some(why) = plan.refusal(&choice, &cluster.id) {
         return Err(CliError::refused(why));
     }
-    verify(&backup, OBSERVER).await?;
-    let (is_whole, output) = (backup.manifest.missing.is_empty(), args.output.output);
-    let dir = backup.path.parent().unwrap_or(Path::new(".")).to_owned();
+    let undo_dir = undo_directory(&plan, args.undo_dir.as_deref(), &choice.backup.parent())?;
+    verify(&choice, OBSERVER).await?;
+    let (backup, output) = (choice.backup, args.output.output);
+    let is_whole = backup.manifest.missing.is_empty();
     let restore = Restore::new(cluster, Input::Backup(backup), plan, OBSERVER).await?;
     if args.yes {
-        apply(&restore, &dir, output).await?;
+        apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {
-        restore
-            .preview(|difference, key| print_key(difference, key, output))
-            .await?;
+        let each = |difference: &str, key: &str| print_key(difference, key, output);
+        fail_if_refused(&restore.preview(each).await?.left_alone, "would be")?;
     } else {
-        preview(&restore, output).await?;
+        preview(&restore, undo_dir.as_deref(), output).await?;
     }
     Ok(exit::ok_if(is_whole))
+}
+
+/// `None` if the plan only adds keys.
+pub(super) fn undo_directory(
+    plan: &Plan,
+    named: Option<&Path>,
+    usual: &Path,
+) -> anyhow::Result<Option<PathBuf>> {
+    let dir = plan.is_destructive().then(|| undo::directory(named, usual));
+    dir.transpose()
 }
 
 fn print_key(difference: &str, key: &str, output: Output) {
@@ -71,30 +81,41 @@ fn print_key(difference: &str, key: &str, output: Output) {
 }
 
 /// The latest backup may be younger than the mistake that it is to undo, so others are named.
-fn describe(backup: &Backup, cluster: &ClusterId) -> anyhow::Result<()> {
-    let manifest = &backup.manifest;
-    let age = format::between(manifest.origin.started, Timestamp::now());
+fn describe(choice: &Choice, cluster: &ClusterId) {
+    let Backup { path, manifest } = &choice.backup;
+    let (started, now) = (manifest.origin.started, Timestamp::now());
+    let age = if is_in_future(started, now) {
+        "dated in the future".to_owned()
+    } else {
+        format!("{} old", format::age(format::between(started, now)))
+    };
     let of = match &manifest.origin.cluster_id {
         id if id == cluster => "this cluster".to_owned(),
         other => format!("another cluster, {other},"),
     };
-    report!(
-        "{} has {} of {of} and is {} old",
-        backup.path.display(),
-        format::plural(manifest.keys as usize, "key"),
-        format::age(age)
-    );
-    let older = backup.older()?;
-    if !older.is_empty() {
-        report!("older backups: {}", older.join(", "));
+    let keys = format::plural(manifest.keys as usize, "key");
+    report!("{} has {keys} of {of} and is {age}", path.display());
+    match &choice.suspects {
+        Some(suspects) => report!("chose it because {suspects}"),
+        None if choice.is_named => {}
+        None => report!("chose it because it is the latest backup of that cluster"),
+    }
+    for warning in &choice.warnings {
+        report!("{warning}");
+    }
+    if let Some(older) = &choice.older {
+        report!("older backups: {older}");
     }
     if let Some(gaps) = manifest.gaps() {
         report!("it is incomplete: {gaps}");
     }
-    Ok(())
 }
 
-pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
+pub(super) async fn preview(
+    restore: &Restore,
+    undo_dir: Option<&Path>,
+    output: Output,
+) -> Result<()> {
     let (plan, difference) = (&restore.plan, restore.preview(|_, _| {}).await?);
     let (equal, missing) = (difference.equal, difference.missing);
     let (differ, new) = (difference.differ, difference.new);
@@ -105,14 +126,23 @@ pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
         format!("differ   {}", count(differ)),
     ];
     lines.extend(new.map(|new| format!("new      {}", count(new))));
-    let document = json!({"equal": equal, "missing": missing, "differ": differ, "new": new});
+    let mut document = json!({"equal": equal, "missing": missing, "differ": differ, "new": new});
+    let left_alone = &difference.left_alone;
+    if !left_alone.locks.is_empty() {
+        document["locks"] = json!(left_alone.locks);
+    }
+    if !left_alone.refused.is_empty() {
+        document["refused"] = json!(left_alone.refused);
+    }
     output.print(&document, lines)?;
+    restore.ensure_allowed(&difference).await?;
+    report_locks(left_alone, "it will leave");
     if output == Output::Json {
-        return Ok(());
+        return fail_if_refused(left_alone, "would be");
     }
     let mut will = vec![("write", missing)];
     will.extend(plan.overwrite.then_some(("replace", differ)));
-    will.extend(new.filter(|_| plan.delete).map(|new| ("delete", new)));
+    will.extend(new.filter(|_| restore.deletes()).map(|new| ("delete", new)));
     will.retain(|(_, keys)| *keys > 0);
     let will: Vec<String> = will
         .iter()
@@ -120,6 +150,9 @@ pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
         .collect();
     if !will.is_empty() {
         report!("with --yes it will {}", will.join(", "));
+        if let Some(dir) = undo_dir {
+            report!("it will first write an undo backup to {}", dir.display());
+        }
     } else if differ == 0 {
         report!("there is nothing to do");
     }
@@ -133,14 +166,29 @@ pub(super) async fn preview(restore: &Restore, output: Output) -> Result<()> {
             )
         );
     }
-    Ok(())
+    fail_if_refused(left_alone, "would be")
 }
 
-pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) -> Result<()> {
-    let (plan, (tally, undo)) = (&restore.plan, restore.apply(undo_dir).await?);
+pub(super) async fn apply(
+    client: &Client,
+    restore: &Restore,
+    undo_dir: Option<&Path>,
+    output: Output,
+) -> Result<()> {
+    let prepared = restore.prepare(undo_dir).await?;
+    let undo = prepared.undo.backup.as_ref().map(|undo| &undo.path);
+    // before the first change, as the way back matters most after a failure
+    if let Some(undo) = undo {
+        let undo = format::shell_word(&undo.to_string_lossy());
+        let endpoints = format::shell_word(&client.endpoints().join(","));
+        let flags = connection_flags(Some(&endpoints), client.access()).join(" ");
+        report!("to go back: ringmaster restore {undo} --overwrite --yes {flags}");
+    }
+    let (plan, tally) = (&restore.plan, restore.apply(&prepared).await?);
     let document = json!({
         "equal": tally.equal, "added": tally.added, "replaced": tally.replaced, "deleted": tally.deleted,
         "kept": tally.kept, "changed": tally.changed, "refused": tally.refused, "undo": undo,
+        "locks": tally.locks,
     });
     let count = format::count;
     let mut lines = vec![
@@ -150,7 +198,7 @@ pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) ->
     if plan.overwrite {
         lines.push(format!("replaced  {}", count(tally.replaced)));
     }
-    if plan.delete {
+    if restore.deletes() {
         lines.push(format!("deleted   {}", count(tally.deleted)));
     }
     output.print(&document, lines)?;
@@ -162,16 +210,38 @@ pub(super) async fn apply(restore: &Restore, undo_dir: &Path, output: Output) ->
         let changed = format::plural(tally.changed as usize, "key");
         report!("left {changed} alone that clients changed in the meantime");
     }
-    if let Some(undo) = undo {
-        let undo = format::shell_word(&undo.to_string_lossy());
-        report!("to go back: ringmaster restore {undo} --overwrite --yes");
+    report_locks(&tally, "left");
+    fail_if_refused(
+        &tally,
+        if tally.refused.len() == 1 {
+            "was"
+        } else {
+            "were"
+        },
+    )
+}
+
+fn report_locks(tally: &Tally, verb: &str) {
+    if tally.locks.is_empty() {
+        return;
     }
+    let named = tally.locks.iter().take(NAMED);
+    let mut named: Vec<String> = named.map(|key| format::shell_word(key)).collect();
+    named.extend((tally.locks.len() > NAMED).then(|| "more with --output json".to_owned()));
+    report!(
+        "{verb} {} alone, because locks belong to running processes: {}",
+        format::plural(tally.locks.len(), "lock"),
+        named.join(", ")
+    );
+}
+
+fn fail_if_refused(tally: &Tally, verb: &str) -> Result<()> {
     for why in tally.refused.iter().take(NAMED) {
         report!("refused {why}");
     }
     if tally.refused.is_empty() {
         return Ok(());
     }
-    let refused = format::plural_of(tally.refused.len(), "key was", "keys were");
-    Err(CliError::failed(format!("{refused} refused")))
+    let keys = format::plural(tally.refused.len(), "key");
+    Err(CliError::failed(format!("{keys} {verb} refused")))
 }

@@ -1,29 +1,38 @@
-//! `ringmaster verify`: fails if a backup is damaged, incomplete or too old.
+//! `ringmaster verify`: fails if a backup is damaged, incomplete or too old, or if the latest ones are suspect.
 
-use jiff::Timestamp;
-use ringmaster_ops::{backup::verify_latest, format};
+use jiff::{SignedDuration, Timestamp};
+use ringmaster_ops::{
+    archive::Choice,
+    backup::{age_fault, verify},
+};
 
 use super::backup::print;
 use crate::{
-    cli::{
-        args::VerifyArgs,
-        error::{CliError, Result},
-        long_work::OBSERVER,
-    },
+    cli::{args::VerifyArgs, error::Result, long_work::OBSERVER},
     exit::{self, Exit},
     output::report,
 };
 
 pub async fn run(args: &VerifyArgs) -> Result<Exit> {
-    let backup = verify_latest(&args.dir, OBSERVER).await?;
-    print(&backup, args.output.output)?;
-    let age = format::between(backup.manifest.origin.started, Timestamp::now());
-    let is_too_old = args.max_age.is_some_and(|max| age > max.unsigned_abs());
-    if is_too_old {
-        report!("the latest backup is {} old", format::age(age));
+    let now = Timestamp::now();
+    let choice = Choice::of(&args.dir, None, now)?;
+    verify(&choice, OBSERVER).await?;
+    let backup = &choice.backup;
+    print(backup, args.output.output)?;
+    for warning in &choice.warnings {
+        report!("{warning}");
     }
-    match backup.manifest.gaps() {
-        Some(gaps) => Err(CliError::failed(format!("it is incomplete: {gaps}"))),
-        None => Ok(exit::ok_if(!is_too_old)),
+    let max_age = args.max_age.map(SignedDuration::unsigned_abs);
+    let (suspects, gaps) = (choice.suspects.as_ref(), backup.manifest.gaps());
+    let faults = [
+        suspects.map(|why| {
+            format!("{why}. Restore the keys, or accept the loss with `backup --new-baseline`")
+        }),
+        max_age.and_then(|max| age_fault(backup, max, now)),
+        gaps.map(|gaps| format!("it is incomplete: {gaps}")),
+    ];
+    for fault in faults.iter().flatten() {
+        report!("{fault}");
     }
+    Ok(exit::ok_if(faults.iter().all(Option::is_none)))
 }

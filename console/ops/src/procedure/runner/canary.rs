@@ -12,7 +12,7 @@ use ringmaster_shared::{
 use crate::snapshot::Target;
 
 /// Deleted at the end of a run.
-pub(super) const KEY: &str = "ringmaster:canary";
+pub(crate) const KEY: &str = "ringmaster:canary";
 /// How many nodes are asked to delete it.
 const ATTEMPTS: usize = 3;
 

@@ -1,0 +1,127 @@
+//! Which backup a path means, and why.
+
+use std::path::Path;
+
+use anyhow::bail;
+use jiff::Timestamp;
+use ringmaster_shared::id::ClusterId;
+
+use super::{
+    catalog::Backup,
+    history::{History, Listed},
+    layout::MANIFEST,
+};
+use crate::format;
+
+/// Backups that a message names.
+const NAMED: usize = 20;
+
+#[derive(Debug)]
+pub struct Choice {
+    pub backup: Backup,
+    /// The operator named the backup itself, and not its directory.
+    pub is_named: bool,
+    /// Describes the newer backups that were passed over as suspect, if there are any.
+    pub suspects: Option<String>,
+    /// What else was passed over.
+    pub warnings: Vec<String>,
+    /// The names of the older backups that are not suspect, the latest first.
+    pub older: Option<String>,
+}
+
+impl Choice {
+    /// The backup at `path`, or the latest trusted one in it. For a `cluster` to restore into, its own backups come
+    /// first, and then those of the cluster that it has replaced.
+    pub fn of(path: &Path, cluster: Option<&ClusterId>, now: Timestamp) -> anyhow::Result<Self> {
+        let named = path.join(MANIFEST).exists().then(|| Backup::open(path));
+        let unusable = match named {
+            Some(Ok(backup)) => return Ok(Self::named(backup, now)),
+            Some(Err(why)) => Some(why),
+            None => None,
+        };
+        let history = History::read(path, now)?;
+        // beside backups, that manifest belongs to another job
+        if let Some(why) = unusable.filter(|_| history.all.is_empty()) {
+            return Err(why);
+        }
+        let preferred = cluster.and_then(|cluster| {
+            let own = history.trusted().find(|own| own.cluster() == cluster);
+            own.or_else(|| history.predecessor(cluster))
+        });
+        let chosen = preferred.or_else(|| history.trusted().next());
+        let at = chosen.and_then(|chosen| position(&history, &chosen.backup));
+        if let Some(damaged) = history.unreadable.last()
+            && at.is_none_or(|at| damaged.position > at)
+        {
+            match names(history.trusted()) {
+                Some(older) => bail!("use an older backup ({older}): {}", damaged.why),
+                None => bail!("{}", damaged.why),
+            }
+        }
+        let Some(at) = at else {
+            let dir = path.display();
+            match names(history.all.iter().rev()) {
+                Some(all) => bail!("{dir} has only suspect backups; to use one, name it: {all}"),
+                None => bail!("there is no complete backup in {dir}"),
+            }
+        };
+        Ok(Self {
+            backup: history.all[at].backup.clone(),
+            is_named: false,
+            suspects: suspects(&history.all[at + 1..]),
+            warnings: warnings(&history, at),
+            older: older(&history, at),
+        })
+    }
+
+    fn named(backup: Backup, now: Timestamp) -> Self {
+        // the operator may have access to this backup only
+        let history = History::read(&backup.parent(), now).unwrap_or_default();
+        Self {
+            older: position(&history, &backup).and_then(|at| older(&history, at)),
+            backup,
+            is_named: true,
+            suspects: None,
+            warnings: Vec::new(),
+        }
+    }
+}
+
+fn position(history: &History, backup: &Backup) -> Option<usize> {
+    let name = backup.name();
+    let mut all = history.all.iter();
+    all.position(|listed| listed.backup.path.ends_with(&name))
+}
+
+fn older(history: &History, at: usize) -> Option<String> {
+    names(history.all[..at].iter().rev().filter(|b| !b.is_suspect))
+}
+
+fn suspects(newer: &[Listed]) -> Option<String> {
+    let suspects: Vec<&Listed> = newer.iter().filter(|newer| newer.is_suspect).collect();
+    let latest = &suspects.last()?.backup;
+    Some(format!(
+        "{} most keys; the latest, {}, has {}",
+        format::plural_of(suspects.len(), "newer backup lacks", "newer backups lack"),
+        latest.name(),
+        format::plural(latest.manifest.keys as usize, "key")
+    ))
+}
+
+fn warnings(history: &History, at: usize) -> Vec<String> {
+    let misdated = names(history.all[..at].iter().filter(|b| b.is_misdated));
+    let others = names(history.all[at + 1..].iter().rev().filter(|b| !b.is_suspect));
+    let misdated = misdated.map(|all| format!("passed over backups dated in the future: {all}"));
+    let others = others.map(|all| format!("passed over newer backups of other clusters: {all}"));
+    let unreadable = history.unreadable.iter().map(|old| old.why.clone());
+    unreadable.chain(misdated).chain(others).collect()
+}
+
+/// `None` if there is no backup.
+fn names<'a>(mut backups: impl Iterator<Item = &'a Listed>) -> Option<String> {
+    let first = backups.by_ref().take(NAMED);
+    let mut names: Vec<String> = first.map(|listed| listed.backup.name()).collect();
+    let more = backups.count();
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| names.join(", "))
+}

@@ -1,0 +1,157 @@
+//! The backups of a directory in the order in which they were made, and which of them are suspect.
+//!
+//! The order is that of `sequence` in the manifests, a hybrid logical clock: the Unix time, but above that of every
+//! backup in the directory. So a wrong clock cannot reorder backups, and those without a sequence fit in by their time.
+//!
+//! A backup is suspect if it lacks most keys of an earlier one: its cluster may have lost its data. `backup` decides
+//! that and states it in the name. The counts are compared here again, for backups of 0.2.0 and for merged directories.
+
+use std::{io::ErrorKind, path::Path};
+
+use jiff::{SignedDuration, Timestamp};
+use ringmaster_shared::id::ClusterId;
+
+use super::{
+    catalog::Backup,
+    layout::{self, Kind, MANIFEST},
+};
+
+/// The clocks of two machines may differ by this much.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_mins(5);
+
+/// A regular or a suspect backup.
+#[derive(Debug)]
+pub struct Listed {
+    pub backup: Backup,
+    pub is_suspect: bool,
+    /// It has no sequence and is dated in the future, so it counts as the oldest.
+    pub is_misdated: bool,
+}
+
+impl Listed {
+    pub fn cluster(&self) -> &ClusterId {
+        &self.backup.manifest.origin.cluster_id
+    }
+}
+
+/// A backup whose manifest is missing, damaged or of a later format.
+#[derive(Debug)]
+pub struct Unreadable {
+    pub why: String,
+    /// The number of readable backups before it.
+    pub position: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct History {
+    /// The oldest first.
+    pub all: Vec<Listed>,
+    pub unreadable: Vec<Unreadable>,
+    pub next_sequence: i64,
+}
+
+/// Whether a backup with `keys` is suspect after one with `before`.
+pub fn has_shrunk(keys: u64, before: u64) -> bool {
+    keys < before.div_ceil(2)
+}
+
+pub fn is_in_future(time: Timestamp, now: Timestamp) -> bool {
+    time.duration_since(now) > CLOCK_SKEW
+}
+
+impl History {
+    pub fn read(dir: &Path, now: Timestamp) -> anyhow::Result<Self> {
+        let mut history = Self {
+            next_sequence: now.as_second(),
+            ..Self::default()
+        };
+        let mut found = Vec::new();
+        for path in layout::subdirectories(dir)? {
+            let Some((kind @ (Kind::Regular | Kind::Suspect), time)) =
+                Kind::parse(&layout::name(&path))
+            else {
+                continue;
+            };
+            if is_foreign(&path) {
+                continue;
+            }
+            let opened = Backup::open(&path);
+            let sequence = opened.as_ref().ok().and_then(|b| b.manifest.sequence);
+            let is_misdated = sequence.is_none() && is_in_future(time, now);
+            let sequence = sequence.unwrap_or(time.as_second());
+            history.next_sequence = history.next_sequence.max(sequence.saturating_add(1));
+            found.push(((!is_misdated, sequence, path), kind, is_misdated, opened));
+        }
+        found.sort_by(|a, b| a.0.cmp(&b.0));
+        for (_, kind, is_misdated, opened) in found {
+            match opened {
+                Ok(backup) => history.all.push(Listed {
+                    backup,
+                    is_suspect: kind == Kind::Suspect,
+                    is_misdated,
+                }),
+                Err(why) => history.unreadable.push(Unreadable {
+                    why: format!("{why:#}"),
+                    position: history.all.len(),
+                }),
+            }
+        }
+        for at in 0..history.all.len() {
+            let has_shrunk = history.has_shrunk_at(at);
+            history.all[at].is_suspect |= has_shrunk;
+        }
+        Ok(history)
+    }
+
+    fn has_shrunk_at(&self, at: usize) -> bool {
+        let (manifest, cluster) = (&self.all[at].backup.manifest, self.all[at].cluster());
+        let mut earlier = self.all[..at].iter();
+        let own = earlier.rfind(|other| !other.is_suspect && other.cluster() == cluster);
+        let before = own.or_else(|| {
+            let other = self.predecessor(cluster);
+            other.filter(|other| !manifest.other_clusters.contains(other.cluster()))
+        });
+        let before = before.map_or(0, |before| before.backup.manifest.data_keys());
+        !manifest.baseline && has_shrunk(manifest.data_keys(), before)
+    }
+
+    /// The backups that are not suspect, the latest first.
+    pub fn trusted(&self) -> impl Iterator<Item = &Listed> {
+        self.all.iter().rev().filter(|listed| !listed.is_suspect)
+    }
+
+    /// The backups of the clusters that `cluster` may have replaced, the oldest first. A cluster that has been backed
+    /// up since the first backup of `cluster` merely shares the directory.
+    pub fn of_former_clusters(&self, cluster: &ClusterId) -> Vec<&Listed> {
+        let first = self.all.iter().position(|own| own.cluster() == cluster);
+        let (before, since) = self.all.split_at(first.unwrap_or(self.all.len()));
+        let is_former = |old: &&Listed| since.iter().all(|new| new.cluster() != old.cluster());
+        before.iter().filter(is_former).collect()
+    }
+
+    /// The latest trusted backup of a cluster that `cluster` may have replaced.
+    pub fn predecessor(&self, cluster: &ClusterId) -> Option<&Listed> {
+        let mut former = self.of_former_clusters(cluster).into_iter();
+        former.rfind(|listed| !listed.is_suspect)
+    }
+
+    /// The largest trusted backup of a cluster since its latest baseline.
+    pub fn largest(&self, cluster: &ClusterId) -> Option<&Backup> {
+        let own = self.trusted().filter(|own| own.cluster() == cluster);
+        let mut own: Vec<&Backup> = own.map(|own| &own.backup).collect();
+        if let Some(baseline) = own.iter().position(|own| own.manifest.baseline) {
+            own.truncate(baseline + 1);
+        }
+        // of equal ones the latest
+        let own = own.into_iter().rev();
+        own.max_by_key(|own| own.manifest.data_keys())
+    }
+}
+
+/// Another job may name its directories after the time, too.
+fn is_foreign(dir: &Path) -> bool {
+    [MANIFEST, &layout::lines_name(1)].iter().all(|name| {
+        let found = dir.join(name).symlink_metadata();
+        found.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    })
+}

@@ -1,0 +1,211 @@
+//! Compares an input with the cluster. The plan and the run use this same pass; the run also records its undo backup.
+
+use std::{collections::HashSet, pin::pin};
+
+use anyhow::bail;
+use futures_util::{StreamExt, TryStreamExt};
+use ringmaster_client::admin::Content;
+use ringmaster_shared::{api::data::BATCH_MAX, key::Key};
+
+use super::{Restore, batches};
+use crate::{
+    archive::{self, Backup, Entry},
+    backup::{
+        is_lock,
+        undo::{self, Recorder},
+    },
+    bulk::{AT_ONCE, Found, Tally, is_same},
+};
+
+/// The differences between an input and a cluster.
+#[derive(Debug, Default)]
+pub struct Difference {
+    pub equal: u64,
+    pub missing: u64,
+    pub differ: u64,
+    /// Only in the cluster.
+    pub new: Option<u64>,
+    /// Locks, keys that the cluster refuses, and added keys that a client has changed since.
+    pub left_alone: Tally,
+    /// A key that the run writes or deletes.
+    pub(super) first_change: Option<String>,
+}
+
+struct Comparison<'a, 'dir> {
+    restore: &'a Restore,
+    each: &'a dyn Fn(&str, &str),
+    recorder: Option<&'a mut Recorder<'dir>>,
+    difference: Difference,
+}
+
+impl Restore {
+    pub(super) async fn compare(
+        &self,
+        each: &dyn Fn(&str, &str),
+        recorder: Option<&mut Recorder<'_>>,
+    ) -> anyhow::Result<Difference> {
+        let needs_new = self.plan.compare_all && (self.deletes() || recorder.is_none());
+        let mut comparison = Comparison {
+            restore: self,
+            each,
+            recorder,
+            difference: Difference::default(),
+        };
+        let known = comparison.input(needs_new).await?;
+        if needs_new {
+            comparison.difference.new = Some(0);
+            match &self.undone {
+                Some(undone) => comparison.added_keys(undone).await?,
+                None => comparison.unknown_keys(&known).await?,
+            }
+        }
+        for key in &comparison.difference.left_alone.locks {
+            each("lock", key);
+        }
+        Ok(comparison.difference)
+    }
+
+    /// Why the cluster would refuse the values. Nodes of 0.2.0 do not report their limit.
+    fn too_large(&self, entry: &Entry) -> Option<String> {
+        let limit = self.status.node.uniform.get("limits.value_bytes")?;
+        let limit: usize = limit.parse().ok()?;
+        let (key, bytes) = (&entry.key, entry.values.iter().map(Content::bytes).max()?);
+        (bytes > limit)
+            .then(|| format!("{key:?}: the value has {bytes} bytes, {limit} are allowed"))
+    }
+}
+
+impl Comparison<'_, '_> {
+    /// With `collects`, it returns the hashes of the input's keys.
+    async fn input(&mut self, collects: bool) -> anyhow::Result<HashSet<u64>> {
+        let restore = self.restore;
+        let mut progress = restore.observer.counting("compared", restore.input.keys());
+        let (mut known, mut done) = (HashSet::new(), 0);
+        let batches = batches(restore.input.entries()?, &restore.plan.prefix);
+        let reads = batches.map(|entries| {
+            let mut skipped = Tally::default();
+            let admitted = entries.map(|mut entries| {
+                if collects {
+                    let keys = entries.iter().flat_map(|entry| Key::new(&entry.key));
+                    known.extend(keys.map(|key| key.hash()));
+                }
+                entries.retain(|entry| skipped.admits(entry));
+                entries
+            });
+            async move {
+                let entries = admitted?;
+                let found = restore.cluster.current(&entries).await?;
+                anyhow::Ok((entries, found, skipped))
+            }
+        });
+        {
+            let mut reads = pin!(reads.buffered(AT_ONCE));
+            while let Some((entries, found, skipped)) = reads.try_next().await? {
+                done += entries.len() as u64;
+                progress(done);
+                self.difference.left_alone += skipped;
+                for (entry, found) in entries.into_iter().zip(found) {
+                    self.entry(entry, found)?;
+                }
+            }
+        }
+        Ok(known)
+    }
+
+    fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
+        let (difference, overwrites) = (&mut self.difference, self.restore.plan.overwrite);
+        let old = match found {
+            Found::Unreadable(why) => bail!("cannot read {:?}: {why}", entry.key),
+            Found::Values(values, _) if is_same(&values, &entry.values) => {
+                difference.equal += 1;
+                return Ok(());
+            }
+            Found::Values(values, _) if is_lock(&entry.key, &values) => {
+                difference.left_alone.locks.insert(entry.key);
+                return Ok(());
+            }
+            Found::Values(values, context) => {
+                difference.differ += 1;
+                (self.each)("differ", &entry.key);
+                if !overwrites {
+                    return Ok(());
+                }
+                Some((values, context))
+            }
+            Found::Nothing(_) => {
+                difference.missing += 1;
+                (self.each)("missing", &entry.key);
+                None
+            }
+        };
+        let refused = self.restore.too_large(&entry);
+        difference.left_alone.refused.extend(refused);
+        let first_change = &mut difference.first_change;
+        first_change.get_or_insert_with(|| entry.key.clone());
+        match (&mut self.recorder, old) {
+            (Some(recorder), Some((values, context))) => {
+                recorder.save(&Entry { values, ..entry }, &context)
+            }
+            (Some(recorder), None) => recorder.note_added(&entry),
+            (None, _) => Ok(()),
+        }
+    }
+
+    /// The keys that only the cluster has. Their values are read, because locks do not count.
+    async fn unknown_keys(&mut self, known: &HashSet<u64>) -> anyhow::Result<()> {
+        let restore = self.restore;
+        let mut pages = pin!(restore.cluster.keys(&restore.plan.prefix));
+        while let Some(mut keys) = pages.try_next().await? {
+            keys.retain(|key| Key::new(key).is_ok_and(|key| !known.contains(&key.hash())));
+            for batch in keys.chunks(BATCH_MAX) {
+                for (key, found) in batch.iter().zip(restore.cluster.get(batch).await?) {
+                    self.new_key(key.clone(), found)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The keys that the restore of an undo backup has added, and that still have the restored values.
+    async fn added_keys(&mut self, undone: &Backup) -> anyhow::Result<()> {
+        let restore = self.restore;
+        let mut batches = pin!(batches(archive::added(undone)?, &restore.plan.prefix));
+        while let Some(lines) = batches.try_next().await? {
+            let found = restore.cluster.current(&lines).await?;
+            for (line, found) in lines.into_iter().zip(found) {
+                match &found {
+                    Found::Values(values, _)
+                        if !is_same(&undo::added(&line.key, values).values, &line.values) =>
+                    {
+                        self.difference.left_alone.changed += 1;
+                    }
+                    _ => self.new_key(line.key, found)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn new_key(&mut self, key: String, found: Found) -> anyhow::Result<()> {
+        let (difference, deletes) = (&mut self.difference, self.restore.deletes());
+        match found {
+            Found::Nothing(_) => return Ok(()),
+            Found::Unreadable(why) if deletes => bail!("cannot read {key:?}: {why}"),
+            Found::Values(values, _) if is_lock(&key, &values) => {
+                difference.left_alone.locks.extend(deletes.then_some(key));
+                return Ok(());
+            }
+            Found::Values(values, context) if deletes => {
+                difference.first_change.get_or_insert_with(|| key.clone());
+                if let Some(recorder) = &mut self.recorder {
+                    let key = key.clone();
+                    recorder.save(&Entry { key, values }, &context)?;
+                }
+            }
+            Found::Values(..) | Found::Unreadable(_) => {}
+        }
+        *difference.new.get_or_insert(0) += 1;
+        (self.each)("new", &key);
+        Ok(())
+    }
+}
