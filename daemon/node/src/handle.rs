@@ -50,6 +50,7 @@ use crate::{
         metrics::{Metrics, rates::Summary},
         paths::{FailedPath, Paths},
         pauses::PauseLog,
+        reached::Reached,
         uniform,
         usage::UsageMeter,
         view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
@@ -87,6 +88,7 @@ pub struct Node {
     pub(crate) figures: Mutex<KnownFigures>,
     pub(crate) paths: Mutex<Paths>,
     pub(crate) pauses: Mutex<PauseLog>,
+    pub(crate) reached: Mutex<Reached>,
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
     program: Program,
@@ -162,6 +164,7 @@ impl Node {
         let mut history = HealthHistory::default();
         let first = view::build(&facts, &look, &mut history);
         Ok(Arc::new(Self {
+            reached: Mutex::new(Reached::at_start(&facts.address)),
             facts,
             config,
             identity,
@@ -282,6 +285,11 @@ impl Node {
         let reachable = reachable.filter(|m| is_reachable(m) && !is_cut(&m.state.id));
         let reachable: BTreeSet<NodeId> = reachable.map(|m| m.state.id.clone()).collect();
         partition_counts(&topology, &reachable).quorum == 0
+    }
+
+    /// Whether some members have not reached this process by its advertised name yet.
+    pub fn awaits_members(&self) -> bool {
+        self.reached.lock().is_awaited()
     }
 
     /// 0 before any topology is known.

@@ -13,7 +13,7 @@ mod tests;
 
 use std::sync::{Arc, Weak};
 
-use axum::{extract::Request as HttpRequest, response::Response as HttpResponse};
+use axum::{extract::Request as HttpRequest, http::HeaderMap, response::Response as HttpResponse};
 use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::{
@@ -21,6 +21,7 @@ use ringd_replication::{
 };
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
+    peers::handshake::{HEADER_NODE, HEADER_TARGET},
     tls::Tls,
     written::{Written, WrittenMarks},
 };
@@ -101,6 +102,20 @@ impl PeerServer {
             gossip.report_foreign_node(&caller_id, &theirs);
         }
         let stop = self.stop.clone();
-        accept(&handshake, request, || Dispatch::new(self), stop)
+        let dialled_by = dialled_by(request.headers());
+        let accepted = || {
+            if let (Some(node), Some(member)) = (self.node.upgrade(), dialled_by) {
+                node.reached.lock().connected(member);
+            }
+            Dispatch::new(self)
+        };
+        accept(&handshake, request, accepted, stop)
     }
+}
+
+/// The member that dialled this very node. A caller without a target may have dialled the previous owner of this
+/// IP address.
+fn dialled_by(headers: &HeaderMap) -> Option<NodeId> {
+    headers.get(HEADER_TARGET)?;
+    NodeId::new(headers.get(HEADER_NODE)?.to_str().ok()?).ok()
 }

@@ -42,7 +42,7 @@ use crate::{
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
-    status::{announce, figures, load_log, paths::prober, poller},
+    status::{announce, figures, load_log, paths::prober, poller, reached},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -317,6 +317,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     node.spawn_until_stopped(remembered::persist(node.clone(), running.clone()));
     node.spawn_until_stopped(figures::keep_current(node.clone(), running.clone()));
     node.spawn_until_stopped(prober::run(node.clone(), running.clone()));
+    node.spawn_until_stopped(reached::wait(node.clone(), running.clone()));
     node.spawn_until_stopped(auto_merge::watch_foreign(node.clone(), running.clone()));
     let message = format!(
         "{} runs at {} (version {}, generation {})",

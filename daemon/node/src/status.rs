@@ -9,6 +9,7 @@ pub mod metrics;
 pub mod paths;
 pub(crate) mod pauses;
 pub(crate) mod poller;
+pub(crate) mod reached;
 pub(crate) mod uniform;
 pub(crate) mod usage;
 pub mod view;
