@@ -367,10 +367,7 @@ fn spawn(
     let mut child = command
         .spawn()
         .with_context(|| format!("cannot start the daemon {}", ringd.display()))?;
-    let target = Target {
-        id: NodeId::new(&name)?,
-        address: format!("localhost:{port}"),
-    };
+    let target = Target::new(NodeId::new(&name)?, format!("localhost:{port}"));
     // taken out, because `Child::wait` closes it
     let stdin = child.stdin.take();
     Ok(DemoNode {

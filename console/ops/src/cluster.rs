@@ -51,6 +51,8 @@ use ringmaster_shared::{
     quorum::PartitionCounts,
     topology::Topology,
 };
+
+use crate::{link::same_address, snapshot::Target};
 use serde::{Deserialize, Serialize};
 
 use crate::reach::Reach;
@@ -95,7 +97,10 @@ impl<T> Known<T> {
 /// The status of one node, requested directly.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeRecord {
+    /// The address that it advertises.
     pub address: String,
+    /// The addresses at which it answered the latest request.
+    pub answers_at: Vec<String>,
     /// Its last status; kept when the node stops answering.
     pub status: Option<Known<StatusResponse>>,
     /// Why the last request failed; `None` if it succeeded.
@@ -123,6 +128,23 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
+    /// The endpoint at which it answers, if it does not at its advertised address: behind a forwarded port or NAT.
+    pub fn stand_in(&self) -> Option<&str> {
+        let mut all = self.answers_at.iter();
+        let is_direct = all.any(|at| same_address(at, &self.address));
+        let first = self.answers_at.first().filter(|_| !is_direct);
+        first.map(String::as_str)
+    }
+
+    /// Where this console reaches it.
+    pub fn target(&self, id: &NodeId) -> Target {
+        Target {
+            id: id.clone(),
+            address: self.stand_in().unwrap_or(&self.address).to_owned(),
+            advertised: self.address.clone(),
+        }
+    }
+
     /// Its status, if the node currently answers.
     pub fn answer(&self, now_ms: u64) -> Option<&StatusResponse> {
         let known = self.status.as_ref().filter(|s| !s.is_stale(now_ms))?;

@@ -309,6 +309,7 @@ pub fn settle(cluster: &mut Cluster) {
         let answer = known(status(cluster, i));
         let error = (!up).then(|| NodeError::new("connection refused", NOW_MS - 14_000));
         let knowledge = NodeRecord {
+            answers_at: Vec::new(),
             address: member.address.clone(),
             status: Some(answer),
             error,

@@ -5,6 +5,7 @@
 
 pub mod clusters;
 mod dashboard;
+mod locate;
 pub mod visibility;
 
 use std::collections::BTreeSet;
@@ -43,8 +44,21 @@ pub struct Snapshot {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
     pub id: NodeId,
-    /// `host:port`
+    /// `host:port` at which this console reaches it.
     pub address: String,
+    /// `host:port` at which the other nodes reach it. It differs behind forwarded ports and NAT.
+    pub advertised: String,
+}
+
+impl Target {
+    /// A member at its advertised address.
+    pub fn new(id: NodeId, address: String) -> Self {
+        Self {
+            id,
+            advertised: address.clone(),
+            address,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -85,9 +99,30 @@ impl From<&str> for NoView {
 impl Snapshot {
     /// Asks the endpoints, and then the members of their newest ring. An error only if no endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
+        Self::take_again(client, &[]).await
+    }
+
+    /// [`Self::take`], with the members of an earlier snapshot at the addresses found for them. They keep these while
+    /// they restart.
+    pub async fn take_again(client: &Client, earlier: &[Target]) -> Result<Self, ClientError> {
         let mut snapshot = Self::of_endpoints(client).await;
         snapshot.newest()?;
+        for target in &mut snapshot.targets {
+            let is_same = |t: &&Target| t.id == target.id && t.advertised == target.advertised;
+            if let Some(found) = earlier.iter().find(is_same) {
+                target.address.clone_from(&found.address);
+            }
+        }
+        snapshot.locate(client).await;
         snapshot.ask_members(client, snapshot.targets.clone()).await;
+        Ok(snapshot)
+    }
+
+    /// Like [`Self::take`], but asks a member only to find its address.
+    pub async fn locate_members(client: &Client) -> Result<Self, ClientError> {
+        let mut snapshot = Self::of_endpoints(client).await;
+        snapshot.newest()?;
+        snapshot.locate(client).await;
         Ok(snapshot)
     }
 
@@ -196,7 +231,8 @@ impl Snapshot {
     }
 
     /// A member counts only if that very node answers at its address, because orders go there.
-    pub fn view_of(&self, Target { id, address }: &Target) -> Result<&ClusterResponse, String> {
+    pub fn view_of(&self, target: &Target) -> Result<&ClusterResponse, String> {
+        let Target { id, address, .. } = target;
         let mut views = self.views();
         let own = views.find(|(at, view)| *at == address.as_str() && view.status.node.id == *id);
         own.map(|(_, view)| view).ok_or_else(|| {
@@ -287,9 +323,7 @@ impl Snapshot {
 
 /// The members of the newest ring, without asking them. An error only if no endpoint answers.
 pub async fn find_targets(client: &Client) -> Result<Vec<Target>, ClientError> {
-    let snapshot = Snapshot::of_endpoints(client).await;
-    snapshot.newest()?;
-    Ok(snapshot.targets)
+    Ok(Snapshot::locate_members(client).await?.targets)
 }
 
 /// Has a node probe its paths; returns those that fail. None if it cannot be asked.
@@ -342,10 +376,8 @@ where
 pub fn members_of(ring: &RingResponse, gossip: &MembersResponse) -> Vec<Target> {
     let target = |node: &RingNode| {
         let listed = gossip.cluster_members.get(&node.id);
-        Target {
-            id: node.id.clone(),
-            address: listed.map_or(&node.address, |m| &m.address).clone(),
-        }
+        let address = listed.map_or(&node.address, |m| &m.address);
+        Target::new(node.id.clone(), address.clone())
     };
     let mut targets: Vec<Target> = ring.nodes.iter().map(target).collect();
     targets.sort();

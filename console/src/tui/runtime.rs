@@ -12,7 +12,7 @@ use std::{
 };
 
 use crossterm::event::{Event, EventStream};
-use futures_util::StreamExt;
+use futures_util::{StreamExt, future::join_all};
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
@@ -430,9 +430,9 @@ async fn plan_merge(client: Client, sides: Sides, sender: mpsc::Sender<Msg>) {
 
 /// Gives an order to all `targets` at once.
 async fn give(client: Client, order: NodeOrder, targets: Vec<Target>, sender: mpsc::Sender<Msg>) {
-    let results = order
-        .send_to(&client, targets.into_iter().map(|t| (t.id, Ok(t.address))))
-        .await;
+    let addresses = join_all(targets.iter().map(|t| t.confirmed_address(&client))).await;
+    let ids = targets.into_iter().map(|t| t.id);
+    let results = order.send_to(&client, ids.zip(addresses)).await;
     let _ = sender.send(Msg::Ordered(results)).await;
 }
 

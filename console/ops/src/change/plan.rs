@@ -25,14 +25,27 @@ pub async fn plan(client: &Client, change: &Change) -> Result<(PlanResponse, Cli
     let answer =
         one_by_one.read(|node| async move { Ok((node.plan(change).await?, node.address())) });
     let (mut plan, planner) = answer.await?;
-    let quick = client
-        .with_timeout(ANSWER_TIME)
-        .with_endpoints(&[planner.to_owned()]);
+    let quick = client.with_timeout(ANSWER_TIME);
+    let quick = quick.with_endpoints(&endpoints_beside(&quick, planner).await);
     // the node has just answered; if it is slow now, its plan counts as it is
     if let Ok(snapshot) = Snapshot::take_with_paths(&quick).await {
         plan.obstacles.extend(obstacle(&snapshot, change));
     }
     Ok((plan, one_by_one))
+}
+
+/// The planner and the other endpoints of its cluster. Behind forwarded ports, members answer only there.
+async fn endpoints_beside(client: &Client, planner: &str) -> Vec<String> {
+    let asked = Snapshot::of_endpoints(client).await;
+    let clusters = || {
+        asked
+            .views()
+            .map(|(at, v)| (at, &v.status.cluster.cluster_id))
+    };
+    let own = clusters().find(|(at, _)| *at == planner).map(|(_, id)| id);
+    let others = clusters().filter(|(at, id)| *at != planner && Some(*id) == own);
+    let all = std::iter::once(planner).chain(others.map(|(at, _)| at));
+    all.map(str::to_owned).collect()
 }
 
 fn obstacle(snapshot: &Snapshot, change: &Change) -> Option<String> {

@@ -151,7 +151,9 @@ impl Cluster {
             let node = self.nodes.entry(id.clone());
             let node = node.or_insert_with(|| NodeRecord::at(&info.address));
             if node.address != info.address {
-                // The error is about the old address.
+                // The error is about the old address, which is not polled any more.
+                node.answers_at
+                    .retain(|at| !same_address(at, &node.address));
                 node.address.clone_from(&info.address);
                 node.error = None;
             }
@@ -214,11 +216,14 @@ impl Cluster {
         match result {
             Ok(status) => {
                 self.unidentified.remove(&address);
+                self.forget_answer_at(&address);
                 let id = status.node.id.clone();
                 let stamped = second(status.timestamp).unwrap_or(at.utc);
                 let known = Stamp::new(at, interval_ms).stamped(stamped);
                 let node = self.nodes.entry(id);
                 let node = node.or_insert_with(|| NodeRecord::at(&address));
+                node.answers_at.push(address);
+                node.answers_at.sort();
                 node.status = Some(known.of(status));
                 node.error = None;
                 node.rtt_ms = Some(rtt_ms);
@@ -228,9 +233,28 @@ impl Cluster {
         }
     }
 
+    /// Returns the node that answered there last.
+    fn forget_answer_at(&mut self, address: &str) -> Option<NodeId> {
+        self.nodes.iter_mut().find_map(|(id, node)| {
+            let at = node
+                .answers_at
+                .iter()
+                .position(|at| same_address(at, address))?;
+            node.answers_at.remove(at);
+            Some(id.clone())
+        })
+    }
+
+    /// A node has failed when it answers at no address.
     fn node_failed(&mut self, address: &str, message: String, now_ms: u64) {
-        let mut nodes = self.nodes.values_mut();
-        if let Some(node) = nodes.find(|n| same_address(&n.address, address)) {
+        let answered = self.forget_answer_at(address);
+        let mut nodes = self.nodes.iter();
+        let advertiser = nodes.find(|(_, node)| same_address(&node.address, address));
+        let id = advertiser.map(|(id, _)| id.clone()).or(answered);
+        if let Some(node) = id.and_then(|id| self.nodes.get_mut(&id)) {
+            if !node.answers_at.is_empty() {
+                return;
+            }
             let since_ms = node.error.as_ref().map_or(now_ms, |error| error.since_ms);
             node.error = Some(NodeError::new(message, since_ms));
             node.rtt_ms = None;
@@ -280,6 +304,7 @@ impl NodeRecord {
     fn at(address: &str) -> Self {
         Self {
             address: address.to_owned(),
+            answers_at: Vec::new(),
             status: None,
             error: None,
             died_ms: None,

@@ -44,7 +44,7 @@ impl Plan {
                 self.bootstrap().id
             ),
         ];
-        let seed = &self.bootstrap().address;
+        let seed = &self.bootstrap().advertised;
         steps.extend(
             self.order
                 .iter()

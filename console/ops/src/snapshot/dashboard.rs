@@ -32,7 +32,12 @@ impl Cluster {
                 ring,
             })
         };
-        let targets = members_of(ring, members);
+        let mut targets = members_of(ring, members);
+        for target in &mut targets {
+            if let Some(endpoint) = self.nodes.get(&target.id).and_then(NodeRecord::stand_in) {
+                endpoint.clone_into(&mut target.address);
+            }
+        }
         let answer = |(id, node): (&NodeId, &NodeRecord)| {
             let (member, view) = (targets.iter().find(|t| t.id == *id), view(node));
             (member.is_some() || view.is_ok()).then(|| Answer {

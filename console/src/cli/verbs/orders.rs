@@ -1,7 +1,6 @@
 //! `ringmaster drain`, `resume`, `standby` and `start`: orders to single nodes.
 //!
-//! Each order goes to the address at which the members know the node, and only if that node answers
-//! there.
+//! Each order goes to an address at which that very node answers: its advertised one, or else an endpoint.
 
 use ringmaster_client::Client;
 use ringmaster_ops::{

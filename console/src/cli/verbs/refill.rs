@@ -27,14 +27,16 @@ const CODES: [ProblemCode; 2] = [ProblemCode::RefillBlocked, ProblemCode::VotesF
 
 pub async fn run(client: &Client, args: &RefillArgs) -> Result<Exit> {
     let (node, output) = (&args.node, args.output.output);
-    let snapshot = Snapshot::of_endpoints(client).await;
+    let snapshot = Snapshot::locate_members(client).await?;
     let view = snapshot.newest()?;
     let Some(member) = view.members.cluster_members.get(node) else {
         return Err(CliError::failed(format!(
             "{node} is not a member of the cluster"
         )));
     };
-    let address = &member.address;
+    let address = snapshot
+        .target(node)
+        .map_or(&member.address, |t| &t.address);
     let status: StatusResponse = client.node(address).status().await?;
     if let Some(why) = other(&status, address, node, &view.status.cluster.cluster_id) {
         return Err(CliError::refused(format!("{why}; no order was sent")));

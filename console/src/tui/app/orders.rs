@@ -84,10 +84,7 @@ fn target(ctx: &Context, id: &NodeId) -> Result<Target, String> {
     if node.answer(ctx.now_ms).is_none() {
         return Err(format!("{id} does not answer at {}", node.address));
     }
-    Ok(Target {
-        id: id.clone(),
-        address: node.address.clone(),
-    })
+    Ok(node.target(id))
 }
 
 pub(super) fn answered(ctx: &mut Context, results: &[NodeResult]) {

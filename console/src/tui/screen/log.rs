@@ -214,8 +214,10 @@ impl Log {
 /// The request for the new lines of a node.
 fn read(ctx: &Context, node: NodeId) -> Option<Effect> {
     let rows = all_members(&ctx.cluster);
+    let advertised = rows.into_iter().find(|row| row.id == node)?.address;
+    let stand_in = ctx.cluster.nodes.get(&node).and_then(|n| n.stand_in());
     Some(Effect::Log {
-        endpoint: rows.into_iter().find(|row| row.id == node)?.address,
+        endpoint: stand_in.map_or(advertised, str::to_owned),
         after: ctx.cluster.logs.get(&node).and_then(|log| log.last),
         node,
     })

@@ -161,6 +161,31 @@ fn a_node_that_stops_answering_keeps_its_last_status() {
 }
 
 #[test]
+fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
+    let mut cluster = Cluster::default();
+    cluster.apply(snapshot(0, picture()), at(0));
+    let status = picture().status;
+    let (id, advertised) = (status.node.id.clone(), status.node.address.clone());
+    let mut asked = |address: &str, answers: bool| {
+        let report = NodeReport {
+            address: address.to_owned(),
+            result: answers.then(|| status.clone()).ok_or("refused".into()),
+            rtt_ms: 2,
+            interval_ms: 2_000,
+        };
+        cluster.apply(Report::Node(Box::new(report)), at(1_000));
+        let node = &cluster.nodes[&id];
+        (node.error.is_none(), node.target(&id).address)
+    };
+    let forwarded = "gateway:9001".to_owned();
+    assert_eq!(asked(&forwarded, true), (true, forwarded.clone()));
+    assert_eq!(asked(&advertised, false), (true, forwarded.clone()));
+    assert_eq!(asked(&advertised, true), (true, advertised.clone()));
+    assert_eq!(asked(&advertised, false), (true, forwarded.clone()));
+    assert_eq!(asked(&forwarded, false), (false, advertised.clone()));
+}
+
+#[test]
 fn what_a_node_answered_before_it_died_is_outdated() {
     let mut cluster = Cluster::default();
     cluster.apply(snapshot(0, picture()), at(0));

@@ -77,7 +77,7 @@ impl Runner {
         let answers = sent.map(|(target, view)| {
             let old = view.map_or(0, |v| v.status.node.generation);
             let others = before.targets.iter().filter(|t| *t != target);
-            let others = others.map(|t| t.address.clone()).collect();
+            let others = others.map(|t| t.advertised.clone()).collect();
             let line = start_node(&orders, target, old, others);
             async move { (&target.id, line.await) }
         });

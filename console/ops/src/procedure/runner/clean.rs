@@ -177,7 +177,7 @@ impl Runner {
             let seeds = if n == 0 {
                 Vec::new()
             } else {
-                vec![bootstrap.address.clone()]
+                vec![bootstrap.advertised.clone()]
             };
             self.order(target, &Order::Start(StartOrder { seeds: Some(seeds) }))
                 .await?;

@@ -58,7 +58,7 @@ impl Runner {
                 continue;
             }
             self.open(n + 1).await?;
-            self.roll(target, &everyone).await?;
+            self.roll(target, &everyone, &snapshot.targets).await?;
         }
         self.remove_canary().await;
         Ok(format!(
@@ -90,7 +90,12 @@ impl Runner {
         Ok(())
     }
 
-    async fn roll(&mut self, target: &Target, everyone: &Client) -> Result<(), Stop> {
+    async fn roll(
+        &mut self,
+        target: &Target,
+        everyone: &Client,
+        members: &[Target],
+    ) -> Result<(), Stop> {
         self.record
             .advance([&target.id], Move::Begins(Stage::Check));
         self.snapshot_gate(everyone, |now| rolling::may_restart(now, &target.id))
@@ -112,7 +117,7 @@ impl Runner {
         let old = before.node.generation;
         let detail = self
             .gate_with_moves(&[], || async {
-                match Snapshot::take(everyone).await {
+                match Snapshot::take_again(everyone, members).await {
                     Ok(now) => {
                         let to = Move::Begins(rolling::stage(&now, &target.id, old));
                         let gate = rolling::is_back(&now, &target.id, old);

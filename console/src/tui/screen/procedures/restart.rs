@@ -61,10 +61,12 @@ pub fn confirm(state: &mut Procedures, ctx: &mut Context) {
 fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
     let members = ctx.cluster.members.as_ref();
     let target = |id: &NodeId| {
-        Some(Target {
-            id: id.clone(),
-            address: members?.value.cluster_members.get(id)?.address.clone(),
-        })
+        let listed = members?.value.cluster_members.get(id)?;
+        let mut target = Target::new(id.clone(), listed.address.clone());
+        if let Some(endpoint) = ctx.cluster.nodes.get(id).and_then(|node| node.stand_in()) {
+            endpoint.clone_into(&mut target.address);
+        }
+        Some(target)
     };
     nodes.iter().filter_map(target).collect()
 }

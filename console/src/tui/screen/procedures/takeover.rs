@@ -3,7 +3,6 @@
 use ringmaster_ops::{
     procedure::takeover,
     progress::{Job, Procedure},
-    snapshot::Target,
 };
 
 use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
@@ -17,11 +16,9 @@ pub fn ask(ctx: &mut Context, job: fn(Procedure) -> Job) {
         return ctx.notify(Tone::Info, "no other console is running a restart");
     };
     let nodes = &running.procedure.nodes;
-    let known = nodes.iter().filter_map(|id| {
-        let address = ctx.cluster.nodes.get(id)?.address.clone();
-        let id = id.clone();
-        Some(Target { id, address })
-    });
+    let known = nodes
+        .iter()
+        .filter_map(|id| Some(ctx.cluster.nodes.get(id)?.target(id)));
     let targets = known.collect();
     let job = job(running.procedure.clone());
     let (verb, (steps, effects)) = match &job {
