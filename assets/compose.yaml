@@ -1,6 +1,7 @@
 # Three nodes of Ringmaster on one machine, to try it: docker compose up
 #
 #   docker compose exec node-1 ringmaster        the console
+#   ringmaster                                   the same on this machine, at the ports 8081 to 8083
 #   curl http://localhost:8081/api/v1/status     also at 8082 and 8083
 #
 # There is neither TLS nor a login, so only this machine can connect.

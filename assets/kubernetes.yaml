@@ -47,9 +47,13 @@ spec:
   serviceName: ringd-nodes
   # More nodes join by themselves. Before you lower this, run `ringmaster leave` for the last ones.
   replicas: 3
-  # All start together: a pod that waits for others must not block them. Updates still go one by one.
+  # All start together: a pod that waits for others must not block them.
   podManagementPolicy: Parallel
-  minReadySeconds: 10
+  # With Parallel, a RollingUpdate stops a pod even while another one is down, which costs the quorum.
+  # So an update evicts the pods, under the budget above: see "Update the pods" in docs/operations/deploy.md.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null # removes the default from a StatefulSet that exists
   selector:
     matchLabels: {app.kubernetes.io/name: ringd}
   template:
@@ -100,7 +104,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-          # Both answer without TLS and token.
+          # Both answer without TLS and token. A new pod is ready when the others reach its new address.
           readinessProbe:
             httpGet: {path: /readyz, port: 8081}
             periodSeconds: 5

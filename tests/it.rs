@@ -8,4 +8,5 @@ mod contract;
 mod discovery;
 mod faults;
 mod guide;
+mod recipes;
 mod releases;

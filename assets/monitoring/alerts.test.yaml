@@ -33,6 +33,37 @@ tests:
       - {eval_time: 10m, alertname: RingdAllDown}
       - {eval_time: 10m, alertname: RingdQuorumLost}
 
+  - name: the targets of one cluster vanish
+    interval: 15s
+    input_series:
+      - series: 'up{job="ringd-a", instance="a"}'
+        values: '1x3 stale'
+      - series: 'up{job="ringd-b", instance="b"}'
+        values: '1x40'
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RingdNoTargets}
+      - eval_time: 10m
+        alertname: RingdNoTargets
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringd-a}
+            exp_annotations:
+              summary: Prometheus finds no node of ringd-a
+              runbook: monitoring.md#prometheus-and-grafana
+
+  - name: no cluster ever had a target
+    interval: 15s
+    input_series:
+      - series: 'up{job="other", instance="a"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RingdNoTargets
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Prometheus finds no node of any cluster
+              runbook: monitoring.md#prometheus-and-grafana
+
   - name: all nodes of one cluster are down, those of another one are not
     interval: 15s
     input_series:

@@ -13,6 +13,17 @@ groups:
           summary: "no node of {{ $labels.job }} answers Prometheus"
           runbook: runbook.md#quorum-lost-503
 
+      # Without a target there is no `up` either. Prometheus knows a job only by its past.
+      - alert: RingdNoTargets
+        expr: >-
+          (group by (job) (last_over_time(up{job=~"ringd.*"}[1d])) unless group by (job) (up{job=~"ringd.*"}))
+          or on () absent(up{job=~"ringd.*"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Prometheus finds no node of {{ or $labels.job "any cluster" }}'
+          runbook: monitoring.md#prometheus-and-grafana
+
       - alert: RingdDown
         expr: up{job=~"ringd.*"} == 0
         for: 2m

@@ -1,45 +1,17 @@
-//! nginx in front of a node, with its usual settings for web sockets, and a Prometheus that scrapes it.
+//! nginx in front of a node, with its usual settings for web sockets.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Child, Command, Stdio},
-};
+use std::{fs, process::Command};
 
 use reqwest::Method;
-use serde_json::Value;
 use test_support::{
     access::AccessFiles,
     client::{Api, http},
     cluster::Cluster,
     port::free_port,
+    program::Program,
     skip::missing,
     wait::{GENEROUS, eventually, same},
 };
-
-/// Ended when dropped.
-struct Running(Child);
-
-impl Running {
-    fn start(program: &str, arguments: &[String], dir: &Path) -> Self {
-        let log = || fs::File::create(dir.join("output.log")).expect("a file");
-        let child = Command::new(program)
-            .args(arguments)
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(log())
-            .stderr(log())
-            .spawn();
-        Self(child.expect("it starts"))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 fn nginx(files: &AccessFiles, port: u16, node: u16) -> String {
     let dir = files.path("").display().to_string();
@@ -77,8 +49,8 @@ async fn a_proxy_passes_on_clients_but_no_nodes() {
     let port = free_port();
     let config = files.path("nginx.conf");
     fs::write(&config, nginx(&files, port, cluster.nodes[0].port)).expect("written");
-    let arguments = ["-c".to_owned(), config.display().to_string()];
-    let _nginx = Running::start("nginx", &arguments, &files.path(""));
+    let log = files.path("output.log");
+    let _nginx = Program::start(Command::new("nginx").arg("-c").arg(config), &log);
 
     let api = Api::new(http(), port);
     let token = fs::read_to_string(files.path("admin.token")).expect("the token");
@@ -103,41 +75,4 @@ async fn a_proxy_passes_on_clients_but_no_nodes() {
     node.extend([("upgrade", "ringmaster-peer/1"), ("x-ring-node", "node-2")]);
     node.push(("x-ring-generation", "1"));
     assert_eq!(get("/internal/peer", &node).await.expect("response"), 403);
-}
-
-#[tokio::test]
-async fn prometheus_scrapes_with_a_token_that_has_no_rights() {
-    if missing("prometheus") {
-        return;
-    }
-    let files = AccessFiles::create(1);
-    files.add_token("prometheus", &[]);
-    let cluster = Cluster::start_secure(1, &files).await;
-    let (port, node) = (free_port(), cluster.nodes[0].port);
-    // as in docs/operations/access.md
-    let config = format!(
-        "scrape_configs:
-- job_name: ringd
-  scrape_interval: 1s
-  scheme: https
-  authorization: {{credentials_file: prometheus.token}}
-  tls_config: {{ca_file: certs/ca.crt}}
-  static_configs: [{{targets: ['127.0.0.1:{node}']}}]
-"
-    );
-    fs::write(files.path("prometheus.yml"), config).expect("written");
-    let arguments = [
-        "--config.file=prometheus.yml".to_owned(),
-        "--storage.tsdb.path=tsdb".to_owned(),
-        format!("--web.listen-address=127.0.0.1:{port}"),
-    ];
-    let _prometheus = Running::start("prometheus", &arguments, &files.path(""));
-    let api = Api::new(http(), port);
-    eventually("Prometheus has the metrics", GENEROUS, async || {
-        let query = "/api/v1/query?query=ringd_access_enforced";
-        let answer: Value = api.get(query).await?;
-        let value = &answer["data"]["result"][0]["value"][1];
-        same("ringd_access_enforced", &value.as_str(), &Some("1"))
-    })
-    .await;
 }

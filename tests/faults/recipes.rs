@@ -116,3 +116,22 @@ curl -s "$N/api/v1/data/mutex" | jq -r .value"#;
     let printed = client(cluster.nodes[0].port, 0, script.to_owned()).await;
     assert_eq!(printed, "KEY_NOT_FOUND\nclient-0\n");
 }
+
+#[tokio::test]
+async fn a_delayed_attempt_does_not_take_the_lock_after_its_release() {
+    let cluster = Cluster::start(1).await;
+    // the first write times out for the client, and arrives at the end
+    let script = r#"
+delayed=$(mktemp)
+curl() {
+  if [[ $* == *PUT* && ! -s $delayed ]]; then printf '%q ' "$@" >"$delayed"; return 28; fi
+  command curl "$@"
+}
+lock mutex
+unlock mutex
+eval "command curl $(cat "$delayed") -o /dev/null -w '%{http_code}\n'"
+rm "$delayed"
+curl -s "$N/api/v1/data/mutex" | jq -r .code"#;
+    let printed = client(cluster.nodes[0].port, 0, script.to_owned()).await;
+    assert_eq!(printed, "412\nKEY_NOT_FOUND\n");
+}

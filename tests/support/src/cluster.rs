@@ -136,15 +136,20 @@ impl Cluster {
     /// Starts `count` nodes that enforce access, and waits until they agree. Their clients have the operator's token.
     pub async fn start_secure(count: usize, files: &AccessFiles) -> Self {
         let mut cluster = Self::empty().await;
-        for i in 0..count {
-            let seeds = cluster.first_seed();
-            cluster.prepare(1);
-            cluster.nodes[i].enforce_access(files, i + 1);
-            cluster.nodes[i].start(&seeds);
-            cluster.finish_start(i, &seeds).await;
-        }
-        cluster.agree().await;
+        cluster.form_secure(count, files).await;
         cluster
+    }
+
+    /// [`Self::start_secure`] for a cluster without nodes.
+    pub async fn form_secure(&mut self, count: usize, files: &AccessFiles) {
+        for i in 0..count {
+            let seeds = self.first_seed();
+            self.prepare(1);
+            self.nodes[i].enforce_access(files, i + 1);
+            self.nodes[i].start(&seeds);
+            self.finish_start(i, &seeds).await;
+        }
+        self.agree().await;
     }
 
     async fn formed(mut self, count: usize, environment: &[(&str, &str)]) -> Self {

@@ -9,14 +9,19 @@ pub fn blocks(heading: &str) -> Vec<&'static str> {
 
 /// All shell blocks under the first heading with this text.
 pub fn blocks_in(page: &'static str, heading: &str) -> Vec<&'static str> {
+    fenced(page, heading, "bash")
+}
+
+/// All blocks in this language under the first heading with this text.
+pub fn fenced(page: &'static str, heading: &str, language: &str) -> Vec<&'static str> {
     let mut found = Vec::new();
     let mut rest = section(page, heading);
-    while let Some((_, from)) = rest.split_once("```bash\n") {
+    while let Some((_, from)) = rest.split_once(&format!("```{language}\n")) {
         let (block, after) = from.split_once("```").expect("the block ends");
         found.push(block);
         rest = after;
     }
-    assert!(!found.is_empty(), "no shell block under {heading:?}");
+    assert!(!found.is_empty(), "no {language} block under {heading:?}");
     found
 }
 

@@ -237,12 +237,24 @@ impl Network {
 
     /// Changes the address of a host.
     pub fn move_host(&mut self, host: usize) {
-        let before = self.address(host);
-        self.hosts[host].number += 100;
-        let after = self.address(host);
-        // in this order: the kernel deletes secondary addresses together with the first one
-        must(self.ip_inside(host, &format!("address delete {before}/24 dev {INSIDE}")));
-        must(self.ip_inside(host, &format!("address add {after}/24 dev {INSIDE}")));
+        self.renumber(&[(host, self.hosts[host].number + 100)]);
+    }
+
+    /// Gives each host the address with this last part. At first, host 0 has 1, and so on.
+    pub fn renumber(&mut self, hosts: &[(usize, usize)]) {
+        for &(host, number) in hosts {
+            let before = self.address(host);
+            self.hosts[host].number = number;
+            let after = self.address(host);
+            // in this order: the kernel deletes secondary addresses together with the first one
+            must(self.ip_inside(host, &format!("address delete {before}/24 dev {INSIDE}")));
+            must(self.ip_inside(host, &format!("address add {after}/24 dev {INSIDE}")));
+        }
+        // an address may have belonged to another host
+        for host in 0..self.hosts.len() {
+            must(self.ip_inside(host, &format!("neighbour flush dev {INSIDE}")));
+        }
+        must(ip(["neighbour", "flush", "dev", &self.bridge()]));
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::{
 /// Stops when dropped.
 pub struct CuttableProxy {
     pub port: u16,
-    targets: Arc<Mutex<VecDeque<u16>>>,
+    targets: Arc<Mutex<VecDeque<SocketAddr>>>,
     connected: watch::Sender<bool>,
     accepting: AbortHandle,
 }
@@ -24,6 +24,10 @@ pub struct CuttableProxy {
 impl CuttableProxy {
     /// Forwards connections to `127.0.0.1:target`.
     pub async fn to(target: u16) -> Self {
+        Self::to_address(local(target)).await
+    }
+
+    pub async fn to_address(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("bound").port();
         let (connected, state) = watch::channel(true);
@@ -35,7 +39,7 @@ impl CuttableProxy {
                     let target = {
                         let mut targets = current.lock().expect("unpoisoned");
                         targets.rotate_left(1);
-                        ([127, 0, 0, 1], targets[0]).into()
+                        targets[0]
                     };
                     tokio::spawn(pass(inward, target, state.clone()));
                 }
@@ -52,7 +56,7 @@ impl CuttableProxy {
 
     /// Forwards new connections to these ports of `127.0.0.1` in turn.
     pub fn lead_to(&self, targets: &[u16]) {
-        *self.targets.lock().expect("unpoisoned") = targets.to_vec().into();
+        *self.targets.lock().expect("unpoisoned") = targets.iter().copied().map(local).collect();
     }
 
     /// Closes all connections, and new ones at once.
@@ -70,6 +74,10 @@ impl Drop for CuttableProxy {
         self.cut();
         self.accepting.abort();
     }
+}
+
+fn local(port: u16) -> SocketAddr {
+    ([127, 0, 0, 1], port).into()
 }
 
 async fn pass(mut inward: TcpStream, target: SocketAddr, mut state: watch::Receiver<bool>) {

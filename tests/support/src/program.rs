@@ -1,0 +1,59 @@
+//! A program that runs beside a test, such as nginx or Prometheus.
+
+use std::{
+    fs::{self, OpenOptions},
+    path::{Path, PathBuf},
+    process::{Child, Command, Stdio},
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+/// Lines of the output shown when a test fails.
+const LOG_TAIL: usize = 40;
+
+/// Killed when dropped. If the test fails, the end of its output is printed.
+pub struct Program {
+    child: Child,
+    log: PathBuf,
+}
+
+impl Program {
+    /// Appends its output to `log`.
+    pub fn start(command: &mut Command, log: &Path) -> Self {
+        let output = || OpenOptions::new().create(true).append(true).open(log);
+        let output = || output().expect("a file for the output");
+        command
+            .stdin(Stdio::null())
+            .stdout(output())
+            .stderr(output());
+        Self {
+            child: command.spawn().expect("the program starts"),
+            log: log.to_owned(),
+        }
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).expect("the signal is sent");
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        self.child.try_wait().expect("its status").is_none()
+    }
+
+    pub fn output(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+        if std::thread::panicking() {
+            let output = self.output();
+            let lines: Vec<&str> = output.lines().collect();
+            let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
+            eprintln!("--- {}\n{}", self.log.display(), tail.join("\n"));
+        }
+    }
+}
