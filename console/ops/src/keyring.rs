@@ -1,5 +1,6 @@
 //! The keys that encrypt gossip. One node forwards each request to all others, and each writes to its disk.
 
+use anyhow::Context;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_client::{
     Client, Result,
@@ -8,6 +9,8 @@ use ringmaster_client::{
 use ringmaster_shared::api::keys::{KeysChanged, KeysOrder, KeysResponse};
 
 const KEY_BYTES: usize = 32;
+/// In one keyring.
+const KEYS_MAX: usize = 16;
 
 pub fn generate() -> String {
     STANDARD.encode(rand::random::<[u8; KEY_BYTES]>())
@@ -28,6 +31,22 @@ pub fn parse_key(text: &str) -> anyhow::Result<String> {
         "a key is {KEY_BYTES} bytes in base64 (44 characters); `ringmaster keyring generate` creates one"
     );
     Ok((*key).to_owned())
+}
+
+/// Fails if a node would refuse this keyring file. Errors do not quote it.
+pub fn check_file(file: &[u8]) -> anyhow::Result<()> {
+    let mut keys = 0;
+    for (number, line) in (1..).zip(ringmaster_shared::text::decode(file)?.lines()) {
+        if !matches!(line.trim().chars().next(), None | Some('#')) {
+            parse_key(line).with_context(|| format!("line {number}"))?;
+            keys += 1;
+        }
+    }
+    anyhow::ensure!(
+        (1..=KEYS_MAX).contains(&keys),
+        "it has {keys} keys, and needs 1 to {KEYS_MAX}"
+    );
+    Ok(())
 }
 
 pub async fn list(client: &Client) -> Result<KeysResponse> {

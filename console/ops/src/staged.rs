@@ -123,7 +123,7 @@ pub fn copy_rights(old: &Path, new: &File) -> anyhow::Result<()> {
 /// The lock is on the directory: a lock on a file would stay with the file that is replaced.
 pub fn lock(dir: &Path) -> anyhow::Result<File> {
     let locked = File::open(dir).and_then(|dir| dir.lock().map(|()| dir));
-    locked.with_context(|| cannot("lock", dir))
+    locked.with_context(|| cannot("use the directory", dir))
 }
 
 /// The file that `path` stands for, which need not exist.

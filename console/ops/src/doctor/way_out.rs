@@ -159,8 +159,9 @@ fn new_machines(ids: &[&NodeId]) -> Fix {
     let nodes: Vec<String> = ids.iter().map(|id| format!("{id}=<address>")).collect();
     Fix::Advice(format!(
         "A new machine takes over the name, with the same settings and an empty data directory. For a cluster of \
-         `init`, run `ringmaster init {}` beside its directory, and follow what it prints.",
-        nodes.join(" ")
+         `init`, run `ringmaster init {}{}` beside its directory, and follow what it prints.",
+        nodes.join(" "),
+        if ids.len() > 1 { " --at-once" } else { "" }
     ))
 }
 

@@ -14,6 +14,8 @@ use crate::{
     format::names,
 };
 
+const PORT_DEFAULT: u16 = 8081;
+const REPLICATION_FACTOR_DEFAULT: u8 = 3;
 const HEAD: &str = "# The nodes of this cluster. `ringmaster init` writes this file; change it through that command.\n";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +24,8 @@ pub(super) struct ClusterFile {
     /// In the config file of the console.
     pub name: String,
     pub replication_factor: Option<u8>,
+    /// Of the last run that changed a file.
+    pub serial: i64,
     #[serde(default)]
     pub nodes: BTreeMap<NodeId, Machine>,
 }
@@ -53,6 +57,10 @@ impl Machine {
         self.host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED.into())
     }
 
+    fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.bind().is_loopback()
+    }
+
     /// The aliases that the node has to allow: it accepts every IP address, and knows no wildcards.
     pub(super) fn allowed_hosts(&self) -> impl Iterator<Item = &str> {
         let aliases = self.aliases.iter().map(String::as_str);
@@ -76,13 +84,43 @@ impl Machine {
     }
 }
 
+/// A node as the operator names it. What is left out stays as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NamedNode {
+    pub id: NodeId,
+    pub host: String,
+    pub port: Option<u16>,
+    pub aliases: Option<Vec<String>>,
+    pub zone: Option<String>,
+}
+
+impl NamedNode {
+    fn machine(&self, before: Option<&Machine>) -> Machine {
+        let aliases = self
+            .aliases
+            .as_ref()
+            .or(before.map(|before| &before.aliases));
+        Machine {
+            host: self.host.clone(),
+            port: self
+                .port
+                .or(before.map(|before| before.port))
+                .unwrap_or(PORT_DEFAULT),
+            aliases: aliases.cloned().unwrap_or_default(),
+            zone: self.zone.clone().or_else(|| before?.zone.clone()),
+        }
+    }
+}
+
 /// What the operator asks of `init`.
 #[derive(Debug, Clone, Default)]
 pub struct Change {
-    /// Nodes that are new, or on another machine. One without a zone keeps the zone that it has.
-    pub nodes: Vec<(NodeId, Machine)>,
+    /// Nodes that are new, or on another machine.
+    pub nodes: Vec<NamedNode>,
     pub remove: Vec<NodeId>,
     pub replication_factor: Option<u8>,
+    /// Several nodes may lose their machines in one run.
+    pub at_once: bool,
 }
 
 impl ClusterFile {
@@ -99,17 +137,22 @@ impl ClusterFile {
     }
 
     pub fn changed(&self, change: &Change) -> anyhow::Result<Self> {
-        ensure_distinct(change.nodes.iter().map(|(id, _)| id))?;
+        ensure_distinct(change.nodes.iter().map(|node| &node.id))?;
         let mut new = self.clone();
         if let Some(factor) = change.replication_factor {
-            if !self.nodes.is_empty() && self.replication_factor != Some(factor) {
+            if self.nodes.is_empty() {
+                new.replication_factor = Some(factor);
+            } else if factor
+                != self
+                    .replication_factor
+                    .unwrap_or(REPLICATION_FACTOR_DEFAULT)
+            {
                 let why = "the replication factor of a cluster cannot be changed; leave out --replication-factor";
                 return refuse(why.to_owned());
             }
-            new.replication_factor = Some(factor);
         }
         for id in &change.remove {
-            if change.nodes.iter().any(|(named, _)| named == id) {
+            if change.nodes.iter().any(|node| node.id == *id) {
                 return refuse(format!(
                     "{id} is both named and removed; to move it, only name it"
                 ));
@@ -123,12 +166,23 @@ impl ClusterFile {
             }
             new.nodes.remove(id);
         }
-        for (id, machine) in &change.nodes {
-            let mut machine = machine.clone();
-            machine.zone = machine.zone.or_else(|| self.nodes.get(id)?.zone.clone());
-            new.nodes.insert(id.clone(), machine);
+        for node in &change.nodes {
+            new.nodes
+                .insert(node.id.clone(), node.machine(self.nodes.get(&node.id)));
         }
         new.check()?;
+        let stays = |id: &NodeId| {
+            new.nodes.get(id).map(Machine::address) == self.nodes.get(id).map(Machine::address)
+        };
+        let gone: Vec<&NodeId> = self.nodes.keys().filter(|id| !stays(id)).collect();
+        if gone.len() > 1 && !change.at_once {
+            return refuse(format!(
+                "{} would all leave their machines. New machines start without data, so the cluster could lose keys, \
+                 or a second one could form. Change one node, and the next when `ringmaster check` passes. If these \
+                 machines are lost already, add --at-once",
+                names(&gone)
+            ));
+        }
         Ok(new)
     }
 
@@ -137,6 +191,10 @@ impl ClusterFile {
             return refuse("a cluster needs a node; name one as NAME=HOST".to_owned());
         }
         let has_zones = self.nodes.values().any(|machine| machine.zone.is_some());
+        let remote = self
+            .nodes
+            .iter()
+            .find(|(_, machine)| !machine.is_loopback());
         let (mut addresses, mut directories) = (BTreeMap::new(), BTreeMap::new());
         for (id, machine) in &self.nodes {
             if matches!(id.as_str(), "." | "..") {
@@ -152,6 +210,11 @@ impl ClusterFile {
             if let Some(other) = addresses.insert(address.clone(), id) {
                 return refuse(format!(
                     "{other} and {id} would both be at {address}; correct the address, or take one out with --remove"
+                ));
+            }
+            if let Some((other, _)) = remote.filter(|_| machine.is_loopback()) {
+                return refuse(format!(
+                    "{other} could not reach {id} at {address}; name the address of its machine"
                 ));
             }
             if has_zones && machine.zone.is_none() {

@@ -5,14 +5,17 @@
 //! - Nothing is deleted: the directory of a removed node is renamed.
 
 mod secrets;
+mod templates;
 
 use std::{
     fs,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context;
 use jiff::Timestamp;
+use ringmaster_pki::Credentials;
 use ringmaster_shared::id::NodeId;
 use serde::Serialize;
 
@@ -21,13 +24,13 @@ use super::{
     certificates::{self, CA, CERTIFICATE, KEY, PRIVATE_DIR},
     cluster_file::{Change, ClusterFile, Machine},
     layout::{
-        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, KEYRING, PRIVATE, RINGD, RINGMASTER, SETTINGS, TLS,
-        TLS_CA, TOKENS,
+        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, KEYRING, MANIFEST, Manifest, PRIVATE, RINGD,
+        RINGMASTER, SETTINGS, TLS, TLS_CA, TOKENS,
     },
     read, refuse,
-    settings::Settings,
+    settings::Values,
     unused_name,
-    update::{self, Action, Update},
+    update::{self, Outcome, Update},
 };
 use crate::{
     certificate::Issued,
@@ -64,10 +67,11 @@ pub struct Report {
     pub config: PathBuf,
     /// The directory for a machine with the console only.
     pub console: PathBuf,
+    pub console_changed: bool,
     pub nodes: Vec<NodeReport>,
     pub removed: Vec<Removed>,
-    /// Copies that the operator has changed, and that were left as they are.
-    pub kept: Vec<PathBuf>,
+    /// Copies and settings that the operator has changed, and that were left as they are.
+    pub kept: Vec<Outcome>,
 }
 
 #[derive(Debug, Serialize)]
@@ -77,6 +81,8 @@ pub struct NodeReport {
     pub machine: Machine,
     pub directory: PathBuf,
     pub state: State,
+    /// The address before this run, if it was another one.
+    pub moved_from: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -99,6 +105,7 @@ pub struct Removed {
 
 pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     let dir = &request.dir;
+    ensure_own(dir)?;
     // a mistake in the command leaves no directory behind
     cluster_before_and_after(request)?;
     PRIVATE_DIR.create_dir(dir)?;
@@ -124,18 +131,24 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
     let console = run.plan_console(&dir.join(CONSOLE), None)?;
     let mut own = Update::of(dir, PRIVATE_DIR, false)?;
-    own.edit(
-        CONFIG,
-        &run.console_config(dir, ADMIN_TOKEN, None)?,
-        PRIVATE,
-    )?;
+    let config = templates::console(&new, ADMIN_TOKEN, None);
+    own.merge(CONFIG, config.as_bytes(), PRIVATE, |_, _| Values::new())?;
     let planned = nodes.iter().flat_map(|node| &node.updates);
-    if let Some(files) = update::conflicts(planned.chain([&console])) {
+    if let Some(files) = update::conflicts(planned.chain([&console, &own])) {
         return refuse(format!(
-            "{files}: changed by hand, and the original in {} has changed too. Make your change in the original, \
-             and delete the copy",
+            "{files}: changed by hand, and this run would change the same. Undo your change there; tokens, keys and \
+             CAs are changed at the top of {}",
             dir.display()
         ));
+    }
+    let mut new = new.clone();
+    if console.writes()
+        || nodes
+            .iter()
+            .any(|node| node.report.state != State::Unchanged)
+    {
+        // with the time, a directory that is made anew from the same secrets is not older
+        new.serial = (old.serial + 1).max(now.as_second());
     }
 
     let mut report = Report {
@@ -144,6 +157,7 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
         dir: dir.clone(),
         config: dir.join(CONFIG),
         console: dir.join(CONSOLE),
+        console_changed: console.writes(),
         nodes: Vec::new(),
         removed: Vec::new(),
         kept: Vec::new(),
@@ -153,12 +167,38 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
     }
     for node in nodes {
         let node = node.apply(&run.secrets.ca, &mut report.kept)?;
+        write_manifest(&node.directory, Some(&node.node_id), new.serial)?;
         report.nodes.push(node);
     }
     apply(console, &mut report.kept)?;
-    own.edit(CLUSTER, new.text()?.as_bytes(), PRIVATE)?;
-    own.apply()?;
+    write_manifest(&report.console, None, new.serial)?;
+    apply(own, &mut report.kept)?;
+    update::remember(&dir.join(CLUSTER), new.text()?.as_bytes())?;
     Ok(report)
+}
+
+/// Whether `dir` is the directory of a cluster.
+pub fn has_cluster(dir: &Path) -> bool {
+    dir.join(CLUSTER).exists() && dir.join(NODES).exists()
+}
+
+/// New files of root would lock the owner of the directory out.
+fn ensure_own(dir: &Path) -> anyhow::Result<()> {
+    match fs::metadata(dir).map(|found| found.uid()) {
+        Ok(owner @ 1..) if rustix::process::geteuid().is_root() => refuse(format!(
+            "{} belongs to user {owner}; run the command as that user, not as root",
+            dir.display()
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn write_manifest(dir: &Path, node_id: Option<&NodeId>, serial: i64) -> anyhow::Result<()> {
+    let manifest = Manifest {
+        node_id: node_id.cloned(),
+        serial,
+    };
+    update::remember(&dir.join(MANIFEST), toml::to_string(&manifest)?.as_bytes())
 }
 
 fn cluster_before_and_after(request: &Request) -> anyhow::Result<(ClusterFile, ClusterFile)> {
@@ -166,6 +206,19 @@ fn cluster_before_and_after(request: &Request) -> anyhow::Result<(ClusterFile, C
     let old = if let Some(file) = read(&path)? {
         ClusterFile::parse(&file).with_context(|| cannot("read", &path))?
     } else {
+        if request.dir.join(NODES).exists() {
+            return refuse(format!(
+                "{} is missing; copy it back from your copy of {dir}",
+                path.display()
+            ));
+        }
+        let absolute = std::path::absolute(&request.dir)?;
+        if let Some(around) = absolute.ancestors().find(|dir| has_cluster(dir)) {
+            let around = around.display();
+            return refuse(format!(
+                "{dir} would be a new cluster inside another; to change that one, add --dir {around}"
+            ));
+        }
         secrets::ensure_nothing_else(&request.dir)?;
         ClusterFile {
             name: cluster_name(&request.dir),
@@ -204,12 +257,10 @@ fn set_aside(dir: &Path, id: &NodeId) -> anyhow::Result<Removed> {
     })
 }
 
-/// Whether a file was written.
-fn apply(update: Update, kept: &mut Vec<PathBuf>) -> anyhow::Result<bool> {
-    let outcomes = update.apply()?.into_iter();
-    let (left, written): (Vec<_>, Vec<_>) = outcomes.partition(|file| file.action == Action::Kept);
-    kept.extend(left.into_iter().map(|file| file.path));
-    Ok(!written.is_empty())
+fn apply(update: Update, kept: &mut Vec<Outcome>) -> anyhow::Result<()> {
+    let differs = |file: &Outcome| !file.is_written() || !file.kept.is_empty();
+    kept.extend(update.apply()?.into_iter().filter(differs));
+    Ok(())
 }
 
 /// Plans the files of one run; writes nothing.
@@ -233,100 +284,99 @@ impl Run<'_> {
         let directory = self.request.dir.join(NODES).join(id.as_str());
         let (dir, before) = (directory.join(RINGD), self.old.nodes.get(id));
 
-        let path = dir.join(SETTINGS);
-        let (mut settings, from) = match read(&path)? {
-            Some(file) => (Settings::parse(&file, &path)?, before),
-            None => (Settings::new_node(id, self.new.replication_factor), None),
-        };
-        settings.move_node(from, machine);
-        settings.set_seeds(&self.new.addresses());
         let mut ringd = Update::of(&dir, PRIVATE_DIR, false)?;
-        ringd.edit(SETTINGS, &settings.bytes(), PRIVATE)?;
+        let settings = templates::node(self.new, id, machine);
+        ringd.merge(SETTINGS, settings.as_bytes(), PRIVATE, |_, _| Values::new())?;
         ringd.copy(TOKENS, &self.secrets.tokens, PRIVATE)?;
         ringd.copy(KEYRING, &self.secrets.keyring, PRIVATE)?;
         ringd.copy(TLS_CA, &self.secrets.ca, PRIVATE)?;
 
-        let hosts = machine.hosts(id);
-        let has_certificate = [CERTIFICATE, KEY]
-            .iter()
-            .all(|name| dir.join(TLS).join(name).exists());
-        let fits = has_certificate && before.is_some_and(|before| before.hosts(id) == hosts);
-        let certificate = if self.request.renew || !fits {
-            // only here is the key of the CA needed, which may be offline
-            let (authority, _) = certificates::authority(&self.request.dir, self.now)?;
-            Some(authority.issue(&hosts, self.request.days, self.now)?)
+        let updates = [ringd, self.plan_console(&directory, Some(machine))?];
+        let certificate = self.certificate(id, machine, &dir.join(TLS))?;
+        let moved_from = before
+            .map(Machine::address)
+            .filter(|address| *address != machine.address());
+        let state = if before.is_none() {
+            State::New
+        } else if moved_from.is_some() {
+            State::Moved
+        } else if certificate.is_some() || updates.iter().any(Update::writes) {
+            State::Updated
         } else {
-            None
-        };
-        let state = match before {
-            None => State::New,
-            Some(before) if before.address() != machine.address() => State::Moved,
-            Some(_) => State::Unchanged,
+            State::Unchanged
         };
         Ok(NodePlan {
-            updates: [ringd, self.plan_console(&directory, Some(machine))?],
+            updates,
             certificate,
             report: NodeReport {
                 node_id: id.clone(),
                 machine: machine.clone(),
                 directory,
                 state,
+                moved_from,
             },
         })
+    }
+
+    /// A new certificate, if the node needs one.
+    fn certificate(
+        &self,
+        id: &NodeId,
+        machine: &Machine,
+        tls: &Path,
+    ) -> anyhow::Result<Option<Issued>> {
+        let hosts = machine.hosts(id);
+        let has_names = self
+            .old
+            .nodes
+            .get(id)
+            .is_some_and(|before| before.hosts(id) == hosts);
+        if let (Some(own), Some(key), false) = (
+            read(&tls.join(CERTIFICATE))?,
+            read(&tls.join(KEY))?,
+            self.request.renew,
+        ) {
+            if let Err(refusal) = Credentials::new(&own, &key, &self.secrets.ca) {
+                return refuse(format!(
+                    "{id} could not start with {}: {}. Keep the old CA in that file until every node has a \
+                     certificate of the new one from --renew",
+                    self.request.dir.join(CA).display(),
+                    refusal.why
+                ));
+            }
+            if has_names {
+                return Ok(None);
+            }
+        }
+        // only here is the key of the CA needed, which may be offline
+        let (authority, _) = certificates::authority(&self.request.dir, self.now)?;
+        authority
+            .issue(&hosts, self.request.days, self.now)
+            .map(Some)
     }
 
     fn plan_console(&self, directory: &Path, machine: Option<&Machine>) -> anyhow::Result<Update> {
         let dir = directory.join(RINGMASTER);
         let mut update = Update::of(&dir, PRIVATE_DIR, false)?;
-        update.edit(
-            CONFIG,
-            &self.console_config(&dir, CONSOLE_TOKEN, machine)?,
-            PRIVATE,
-        )?;
+        let config = templates::console(self.new, CONSOLE_TOKEN, machine);
+        update.merge(CONFIG, config.as_bytes(), PRIVATE, |_, _| Values::new())?;
         update.copy(CA, &self.secrets.ca, PRIVATE)?;
         update.copy(CONSOLE_TOKEN, &self.secrets.console_token, PRIVATE)?;
         update.copy(BACKUP_TOKEN, &self.secrets.backup_token, PRIVATE)?;
         Ok(update)
     }
-
-    /// The console of a node asks that node first.
-    fn console_config(
-        &self,
-        dir: &Path,
-        token: &str,
-        own: Option<&Machine>,
-    ) -> anyhow::Result<Vec<u8>> {
-        let (path, name) = (dir.join(CONFIG), &self.new.name);
-        let mut config = match read(&path)? {
-            Some(file) => Settings::parse(&file, &path)?,
-            None => Settings::new_console(name, CA, token),
-        };
-        let mut endpoints = self.new.addresses();
-        endpoints.sort_by_key(|address| Some(address) != own.map(Machine::address).as_ref());
-        if !config.set_endpoints(name, &endpoints) {
-            return refuse(format!(
-                "{} has no cluster {name}; give the cluster that name again, or delete the file",
-                path.display()
-            ));
-        }
-        Ok(config.bytes())
-    }
 }
 
 impl NodePlan {
-    fn apply(mut self, ca: &[u8], kept: &mut Vec<PathBuf>) -> anyhow::Result<NodeReport> {
-        let mut has_changed = self.certificate.is_some();
+    fn apply(self, ca: &[u8], kept: &mut Vec<Outcome>) -> anyhow::Result<NodeReport> {
         for update in self.updates {
-            has_changed |= apply(update, kept)?;
+            apply(update, kept)?;
         }
         if let Some(issued) = &self.certificate {
             let tls = self.report.directory.join(RINGD).join(TLS);
             // a copy that the operator has changed stays
             let own = read(&tls.join(CA))?;
             certificates::replace(&tls, issued, own.as_deref().unwrap_or(ca))?;
-        }
-        if has_changed && self.report.state == State::Unchanged {
-            self.report.state = State::Updated;
         }
         Ok(self.report)
     }

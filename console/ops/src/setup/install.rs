@@ -1,23 +1,27 @@
 //! `install`: copies a directory of `init` to `/etc` of its machine.
 //!
 //! - Only root can change the new files, and only the node can read its secrets.
-//! - The settings belong to the machine: after the first time, only the seeds and the console's endpoints change.
-//! - The files of another node or cluster, and a file that was changed on both sides, are refused before any write.
+//! - Files and settings that were changed on the machine stay.
+//! - The directory of another node or cluster, an outdated one, and a change on both sides are refused before any write.
 
 use std::path::{Path, PathBuf};
 
-use ringmaster_shared::text;
+use anyhow::Context;
+use ringmaster_shared::{id::NodeId, text};
 use serde::Serialize;
 use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::{
     certificates::CA,
-    layout::{BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, OF_RINGD, RINGD, RINGMASTER, SETTINGS, TLS_CA},
+    layout::{
+        BACKUP_TOKEN, CONFIG, CONSOLE_TOKEN, MANIFEST, Manifest, OF_RINGD, RINGD, RINGMASTER,
+        SEEDS, SETTINGS, TLS_CA,
+    },
     read, refuse,
-    settings::Settings,
+    settings::{Settings, Values, key},
     update::{self, Outcome, Update},
 };
-use crate::staged::{self, Rights};
+use crate::staged::{self, Rights, cannot};
 
 const OVERWRITE: &str = "use --overwrite, which saves each file that it replaces as NAME.old";
 
@@ -27,43 +31,85 @@ pub struct Request {
     pub source: PathBuf,
     /// `/`, or the root of an image.
     pub root: PathBuf,
-    /// Replace what would be refused or kept, and save it. The settings stay unless they are those of another node.
+    /// Replace what would be refused, and copies that would be kept. Each replaced file is saved.
     pub overwrite: bool,
 }
 
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Serialize)]
 pub struct Report {
     /// `None` for the directory of the console.
-    pub node_id: Option<String>,
-    /// The machine had no settings of a node.
+    pub node_id: Option<NodeId>,
+    /// The machine had no settings of this node.
     pub is_first: bool,
+    /// A setting has changed that a running node does not notice. The seeds matter only at a start.
+    pub needs_restart: bool,
     /// The files that were not up to date.
     pub files: Vec<Outcome>,
-    /// Settings of the source that the machine has otherwise, and keeps.
-    pub kept_settings: Vec<String>,
 }
 
 pub fn run(request: &Request) -> anyhow::Result<Report> {
     let etc = request.root.join("etc");
     let _lock = staged::lock(&etc)?;
     let install = Install { request, etc };
-    let mut report = Report::default();
-    let mut updates = Vec::new();
-    if request.source.join(RINGD).exists() {
-        updates.push(install.plan_node(&mut report)?);
+    let manifest = install.source("", MANIFEST)?;
+    let Manifest { node_id, serial } = parse_manifest(&manifest, &request.source.join(MANIFEST))?;
+    let before = update::read_settings(&install.etc.join(RINGD).join(SETTINGS));
+    let (mut updates, mut is_first) = (Vec::new(), false);
+    if let Some(id) = &node_id {
+        let before = before?;
+        let own_id = before.as_ref().and_then(Settings::node_id);
+        is_first = own_id != Some(id.as_str());
+        updates.push(install.plan_node(id, own_id)?);
     }
     updates.push(install.plan_console()?);
+    let last = install.etc.join(RINGMASTER).join(format!(".{MANIFEST}"));
+    install.ensure_not_older(serial, &last)?;
     if let Some(files) = update::conflicts(&updates) {
         return refuse(format!(
-            "{files}: changed on this machine, and {} has another version. Make the change where you run `ringmaster \
-             init`, and copy the directory again; or {OVERWRITE}",
+            "{files}: changed on this machine, and {} has another version. If you need that change, make it also \
+             where you run `ringmaster init`, and copy the directory again. Then {OVERWRITE}",
             request.source.display()
         ));
     }
+    let mut files = Vec::new();
     for update in updates {
-        report.files.extend(update.apply()?);
+        files.extend(update.apply()?);
     }
-    Ok(report)
+    update::remember(&last, &manifest)?;
+    let settings = files.iter().filter(|file| file.path.ends_with(SETTINGS));
+    let needs_restart = !is_first
+        && settings
+            .flat_map(|file| &file.changed)
+            .any(|name| name != SEEDS);
+    Ok(Report {
+        node_id,
+        is_first,
+        needs_restart,
+        files,
+    })
+}
+
+fn parse_manifest(content: &[u8], path: &Path) -> anyhow::Result<Manifest> {
+    toml::from_slice(content).with_context(|| cannot("read", path))
+}
+
+/// For settings that `install` has not written: the values that count as unchanged at the source, and so stay.
+///
+/// The file of the package gets what it lacks. That of a node which was set up by hand gets only the seeds: TLS and
+/// gossip keys have to be turned on in steps. That of another node gets all.
+fn first_base(own: &Values, source: &Values) -> Values {
+    let mut base = source.clone();
+    match (own.get(&key("node_id")), source.get(&key("node_id"))) {
+        (None, _) => base.retain(|key, _| own.contains_key(key)),
+        (Some(own), wanted) if Some(own) != wanted => base.clear(),
+        _ => {}
+    }
+    base.remove(&key(SEEDS));
+    base.extend(
+        own.get(&key(SEEDS))
+            .map(|seeds| (key(SEEDS), seeds.clone())),
+    );
+    base
 }
 
 struct Install<'a> {
@@ -72,75 +118,65 @@ struct Install<'a> {
 }
 
 impl Install<'_> {
-    fn plan_node(&self, report: &mut Report) -> anyhow::Result<Update> {
-        let dir = self.etc.join(RINGD);
-        let (mut settings, wanted) = self.settings(RINGD, SETTINGS)?;
-        let Some(id) = wanted.node_id() else {
-            return self.not_of_init(&format!("{RINGD}/{SETTINGS} has no node_id"));
-        };
-        let other = settings.node_id().filter(|other| *other != id);
-        if let Some(other) = other.filter(|_| !self.request.overwrite) {
+    fn plan_node(&self, id: &NodeId, own_id: Option<&str>) -> anyhow::Result<Update> {
+        if let Some(other) = own_id.filter(|own| *own != id.as_str() && !self.request.overwrite) {
             return refuse(format!(
                 "this machine has the settings of {other}, and {} is for {id}. Check the directory and the machine; \
                  or {OVERWRITE}",
                 self.request.source.display()
             ));
         }
-        let is_other = other.is_some();
         self.ensure_same_cluster(RINGD, TLS_CA)?;
-        report.node_id = Some(id.to_owned());
-        report.is_first = settings.node_id() != Some(id);
-
         let group = Some(self.group_of_ringd()?);
         let readable = |mode| Rights::Exactly { mode, group };
-        let mut update = Update::of(&dir, readable(0o750), self.request.overwrite)?;
+        let mut update = Update::of(
+            &self.etc.join(RINGD),
+            readable(0o750),
+            self.request.overwrite,
+        )?;
         for name in OF_RINGD {
             update.copy(name, &self.source(RINGD, name)?, readable(0o640))?;
         }
         // last: with its settings, the node can start
-        if is_other {
-            update.overwrite(SETTINGS, &wanted.bytes(), readable(0o640))?;
-            return Ok(update);
-        }
-        if report.is_first {
-            settings.fill_in(&wanted);
-        }
-        settings.set_seeds(&wanted.seeds());
-        report.kept_settings = settings.differences(&wanted);
-        update.edit(SETTINGS, &settings.bytes(), readable(0o640))?;
+        update.merge(
+            SETTINGS,
+            &self.source(RINGD, SETTINGS)?,
+            readable(0o640),
+            first_base,
+        )?;
         Ok(update)
     }
 
     fn plan_console(&self) -> anyhow::Result<Update> {
-        let (mut config, wanted) = self.settings(RINGMASTER, CONFIG)?;
-        let Some(name) = wanted.default_cluster() else {
-            return self.not_of_init(&format!("{RINGMASTER}/{CONFIG} has no default"));
-        };
         self.ensure_same_cluster(RINGMASTER, CA)?;
-        if !config.set_endpoints(name, &wanted.endpoints(name)) {
-            config.fill_in(&wanted);
-            // the files of an earlier default are replaced
-            if self.request.overwrite {
-                config.set_default_cluster(name);
-            }
-        }
         let mode = |mode| Rights::Exactly { mode, group: None };
         let dir = self.etc.join(RINGMASTER);
         let mut update = Update::of(&dir, mode(0o755), self.request.overwrite)?;
         for (name, rights) in [(CA, 0o644), (CONSOLE_TOKEN, 0o600), (BACKUP_TOKEN, 0o600)] {
             update.copy(name, &self.source(RINGMASTER, name)?, mode(rights))?;
         }
-        update.edit(CONFIG, &config.bytes(), mode(0o644))?;
+        // another default, or another cluster of this name, is a conflict
+        update.merge(
+            CONFIG,
+            &self.source(RINGMASTER, CONFIG)?,
+            mode(0o644),
+            |_, _| Values::new(),
+        )?;
         Ok(update)
     }
 
-    /// The file of the machine, which is empty if there is none, and that of the source.
-    fn settings(&self, dir: &str, name: &str) -> anyhow::Result<(Settings, Settings)> {
-        let within = |base: &Path| base.join(dir).join(name);
-        let own = read(&within(&self.etc))?.unwrap_or_default();
-        Ok((
-            Settings::parse(&own, &within(&self.etc))?,
-            Settings::parse(&self.source(dir, name)?, &within(&self.request.source))?,
+    /// A copy that was left on the machine would bring back a revoked token or an old gossip key.
+    fn ensure_not_older(&self, serial: i64, last: &Path) -> anyhow::Result<()> {
+        let Some(own) = read(last)?.filter(|_| !self.request.overwrite) else {
+            return Ok(());
+        };
+        if serial >= parse_manifest(&own, last)?.serial {
+            return Ok(());
+        }
+        refuse(format!(
+            "{} is older than the files of this machine. Copy the directory again from where you run `ringmaster \
+             init`; or {OVERWRITE}",
+            self.request.source.display()
         ))
     }
 
@@ -168,18 +204,16 @@ impl Install<'_> {
     }
 
     fn source(&self, dir: &str, name: &str) -> anyhow::Result<Vec<u8>> {
-        match read(&self.request.source.join(dir).join(name))? {
+        let name = Path::new(dir).join(name);
+        match read(&self.request.source.join(&name))? {
             Some(content) if !content.is_empty() => Ok(content),
-            _ => self.not_of_init(&format!("{dir}/{name} is missing or empty")),
+            _ => refuse(format!(
+                "{} is not a complete directory of a machine: {} is missing or empty. Copy one that `ringmaster init` \
+                 printed, such as ring/nodes/node-1",
+                self.request.source.display(),
+                name.display()
+            )),
         }
-    }
-
-    fn not_of_init<T>(&self, why: &str) -> anyhow::Result<T> {
-        refuse(format!(
-            "{} is not a complete directory of a machine: {why}. Copy one that `ringmaster init` printed, such as \
-             ring/nodes/node-1",
-            self.request.source.display()
-        ))
     }
 
     /// Reads the file, because the functions of the system know only the groups of `/`.

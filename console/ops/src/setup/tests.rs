@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::{
     Refused,
-    cluster_file::{Change, Machine},
+    cluster_file::{Change, NamedNode},
     init, install,
 };
 
@@ -102,24 +102,19 @@ impl Site {
 
     /// Nodes by their numbers, each with the last part of its address.
     fn request(&self, nodes: &[(u8, u8)], remove: &[u8]) -> init::Request {
-        let node = |&(number, host): &(u8, u8)| {
-            let host = format!("10.0.0.{host}");
-            (
-                id(number),
-                Machine {
-                    host,
-                    port: 8081,
-                    aliases: Vec::new(),
-                    zone: None,
-                },
-            )
+        let node = |&(number, host): &(u8, u8)| NamedNode {
+            id: id(number),
+            host: format!("10.0.0.{host}"),
+            port: None,
+            aliases: None,
+            zone: None,
         };
         init::Request {
             dir: self.path("ring"),
             change: Change {
                 nodes: nodes.iter().map(node).collect(),
                 remove: remove.iter().copied().map(id).collect(),
-                replication_factor: None,
+                ..Change::default()
             },
             single: false,
             renew: false,

@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::civil::Date;
-use ringmaster_shared::text;
-use serde::Serialize;
-use toml::value::Datetime;
+use ringmaster_shared::{id::NodeId, text};
+use serde::{Deserialize, Serialize};
 
 use super::{read, refuse, sha256};
 use crate::staged::{self, Rights};
@@ -30,17 +29,18 @@ pub struct Grant {
 }
 
 /// A token as the file describes it.
-#[derive(Debug, Serialize)]
-struct Entry<'a> {
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Entry {
     sha256: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     operate: bool,
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    read: &'a [String],
-    #[serde(skip_serializing_if = "<[_]>::is_empty")]
-    write: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    read: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    write: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    expires: Option<Datetime>,
+    expires: Option<toml::Value>,
 }
 
 /// Adds a new token to a tokens file, and returns the token.
@@ -48,7 +48,10 @@ pub fn create(file: &Path, grant: &Grant) -> anyhow::Result<String> {
     let _lock = staged::lock(staged::parent(&staged::target_of(file)?))?;
     let old = read(file)?.unwrap_or_default();
     let (shown, name) = (file.display(), &grant.name);
-    if has(&old, name).with_context(|| shown.to_string())? {
+    if parse::<toml::Table>(&old)
+        .with_context(|| shown.to_string())?
+        .contains_key(name)
+    {
         return refuse(format!(
             "{shown} already has the token {name}. To replace it, create another one under a new name, and \
              remove the table of {name} when no client uses it"
@@ -67,24 +70,51 @@ fn token(random: [u8; 32]) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random))
 }
 
-fn tables(file: &[u8]) -> anyhow::Result<toml::Table> {
+fn parse<T: serde::de::DeserializeOwned>(file: &[u8]) -> anyhow::Result<T> {
+    let text = text::decode(file)?;
     // the library quotes the file, which may hold a token or a key by mistake
-    let tables = text::decode(file)?.parse();
-    tables.map_err(|_| anyhow::anyhow!("it is no tokens file (TOML with a table for each client)"))
+    toml::from_str(text).map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start));
+        let line = before.unwrap_or_default().matches('\n').count() + 1;
+        anyhow::anyhow!(
+            "line {line} does not belong in a tokens file: TOML with a table for each client, which has sha256, \
+             operate, read, write and expires"
+        )
+    })
 }
 
-/// Whether a tokens file has a token of this name.
-pub(super) fn has(file: &[u8], name: &str) -> anyhow::Result<bool> {
-    Ok(tables(file)?.contains_key(name))
+/// The tokens of a file by their names, or why a node would refuse the file. Errors show no token.
+pub(super) fn entries(file: &[u8]) -> anyhow::Result<BTreeMap<String, Entry>> {
+    let entries: BTreeMap<String, Entry> = parse(file)?;
+    let mut names = BTreeMap::new();
+    for (name, entry) in &entries {
+        ensure!(
+            NodeId::new(name).is_ok() && !name.starts_with(PREFIX),
+            "the name of a client is 1 to 64 letters, digits, '-', '_' or '.', and not its token"
+        );
+        let hash = entry.sha256.to_ascii_lowercase();
+        let is_hash = hash.len() == 64 && hash.bytes().all(|digit| digit.is_ascii_hexdigit());
+        ensure!(is_hash, "[{name}]: sha256 needs 64 hexadecimal digits");
+        let is_day = |day: &toml::Value| {
+            day.as_datetime()
+                .is_some_and(|day| day.date.is_some() && day.time.is_none())
+        };
+        ensure!(
+            entry.expires.as_ref().is_none_or(is_day),
+            "[{name}]: expires is a day without quotes, such as 2027-06-30"
+        );
+        if let Some(other) = names.insert(hash, name) {
+            anyhow::bail!("{other} and {name} have the same token");
+        }
+    }
+    Ok(entries)
 }
 
-/// Whether a tokens file has the hash of this token.
-pub(super) fn accepts(file: &[u8], token: &str) -> anyhow::Result<bool> {
-    let (tables, hash) = (tables(file)?, sha256(token.as_bytes()));
-    let mut hashes = tables
+pub(super) fn accepts(entries: &BTreeMap<String, Entry>, token: &str) -> bool {
+    let hash = sha256(token.as_bytes());
+    entries
         .values()
-        .filter_map(|table| table.get("sha256")?.as_str());
-    Ok(hashes.any(|known| known.eq_ignore_ascii_case(&hash)))
+        .any(|entry| entry.sha256.eq_ignore_ascii_case(&hash))
 }
 
 /// The file with one more table at its end.
@@ -94,9 +124,9 @@ pub(super) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Resu
     let entry = Entry {
         sha256: sha256(token.as_bytes()),
         operate: grant.operate,
-        read: &grant.read,
-        write: &grant.write,
-        expires: expires.transpose()?,
+        read: grant.read.clone(),
+        write: grant.write.clone(),
+        expires: expires.transpose()?.map(toml::Value::Datetime),
     };
     let mut added = toml::to_string(&BTreeMap::from([(&grant.name, entry)]))?;
     if !text.is_empty() {
@@ -170,9 +200,7 @@ mod tests {
             assert_eq!(entry["expires"].to_string(), "2027-06-30");
             assert!(!entry.contains_key("operate"));
             assert_eq!(read.contains_key("c"), old.contains('c'));
-            assert!(has(new.as_bytes(), "a.b").expect("valid"));
-            assert!(!has(old.as_bytes(), "a.b").expect("valid"));
         }
-        assert!(has(b"[a", "b").is_err());
+        assert!(parse::<toml::Table>(b"[a").is_err());
     }
 }

@@ -1,6 +1,7 @@
 //! Brings the files of one directory up to date, and keeps what the operator has changed there.
 //!
-//! The directory has a list of the checksums of the copies that it last got, as with the configuration files of dpkg:
+//! The directory remembers what it last got, as dpkg does for configuration files: the checksum of each copy, and the
+//! source of each file of settings. This table holds for each copy, and for each single setting:
 //!
 //! | changed in the directory | changed at the source | result |
 //! |---|---|---|
@@ -17,7 +18,12 @@ use std::{
 use anyhow::Context;
 use serde::Serialize;
 
-use super::{read, sha256, unused_name};
+use super::{
+    layout::PRIVATE,
+    read,
+    settings::{Settings, Values},
+    sha256, unused_name,
+};
 use crate::staged::{self, Rights, cannot};
 
 /// In the format of `sha256sum`.
@@ -29,6 +35,18 @@ pub struct Outcome {
     pub path: PathBuf,
     #[serde(flatten)]
     pub action: Action,
+    /// In a file of settings, those that were changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub changed: Vec<String>,
+    /// In a file of settings, those that differ from the source and stay.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kept: Vec<String>,
+}
+
+impl Outcome {
+    pub fn is_written(&self) -> bool {
+        self.action != Action::Kept
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -53,7 +71,9 @@ pub(super) struct Update {
     /// By the name of the file.
     checksums: BTreeMap<String, String>,
     steps: Vec<(Outcome, Vec<u8>, Rights)>,
-    pub conflicts: Vec<PathBuf>,
+    /// The sources of the files of settings, by the names under which they are remembered.
+    sources: Vec<(PathBuf, Vec<u8>)>,
+    conflicts: Vec<String>,
 }
 
 impl Update {
@@ -69,6 +89,7 @@ impl Update {
                 .map(|(sum, name)| (name.to_owned(), sum.to_owned()))
                 .collect(),
             steps: Vec::new(),
+            sources: Vec::new(),
             conflicts: Vec::new(),
         })
     }
@@ -81,52 +102,96 @@ impl Update {
         let action = match read(&path)? {
             None => Action::Created,
             Some(old) if old == content => return Ok(()),
-            Some(old) if last == Some(sha256(&old)) => Action::Updated,
             Some(_) if self.overwrite => Action::Overwritten {
                 saved_as: unused_name(&path),
             },
+            Some(old) if last == Some(sha256(&old)) => Action::Updated,
             Some(_) if last == Some(checksum) => Action::Kept,
             Some(_) => {
-                self.conflicts.push(path);
+                self.conflicts.push(path.display().to_string());
                 return Ok(());
             }
         };
-        self.plan(path, action, content, rights)
-    }
-
-    /// Plans a file whose new `content` was made from its old one, so that nothing of it is lost.
-    pub fn edit(&mut self, name: &str, content: &[u8], rights: Rights) -> anyhow::Result<()> {
-        let path = self.dir.join(name);
-        let action = match read(&path)? {
-            None => Action::Created,
-            Some(old) if ringmaster_shared::text::strip_bom(&old) == content => return Ok(()),
-            Some(_) => Action::Updated,
+        let outcome = Outcome {
+            path,
+            action,
+            changed: Vec::new(),
+            kept: Vec::new(),
         };
-        self.plan(path, action, content, rights)
+        self.plan(outcome, content.to_vec(), rights)
     }
 
-    /// Plans a file that takes the place of another one, which is saved.
-    pub fn overwrite(&mut self, name: &str, content: &[u8], rights: Rights) -> anyhow::Result<()> {
-        let path = self.dir.join(name);
-        let saved_as = unused_name(&path);
-        self.plan(path, Action::Overwritten { saved_as }, content, rights)
-    }
-
-    fn plan(
+    /// Plans a file of settings. For a file that this directory did not get from a source, `first_base` says from
+    /// its values and those of `source` which values count as unchanged.
+    pub fn merge(
         &mut self,
-        path: PathBuf,
-        action: Action,
-        content: &[u8],
+        name: &str,
+        source: &[u8],
         rights: Rights,
+        first_base: impl FnOnce(&Values, &Values) -> Values,
     ) -> anyhow::Result<()> {
+        let (path, last) = (
+            self.dir.join(name),
+            self.dir.join(format!(".{name}.source")),
+        );
+        let wanted =
+            Settings::parse(source).with_context(|| format!("cannot read the new {name}"))?;
+        let base = read_settings(&last)?.map(|base| base.values);
+        self.sources.push((last, source.to_vec()));
+        let Some(mut own) = read_settings(&path)? else {
+            let outcome = Outcome {
+                path,
+                action: Action::Created,
+                changed: Vec::new(),
+                kept: Vec::new(),
+            };
+            return self.plan(outcome, source.to_vec(), rights);
+        };
+        let base = base.unwrap_or_else(|| first_base(&own.values, &wanted.values));
+        let merged = own
+            .merge(&base, &wanted.values)
+            .with_context(|| cannot("change", &path))?;
+        let action = if merged.changed.is_empty() {
+            if merged.kept.is_empty() {
+                return Ok(());
+            }
+            Action::Kept
+        } else if self.overwrite {
+            Action::Overwritten {
+                saved_as: unused_name(&path),
+            }
+        } else if merged.conflicts.is_empty() {
+            Action::Updated
+        } else {
+            self.conflicts.push(format!(
+                "{} in {}",
+                merged.conflicts.join(", "),
+                path.display()
+            ));
+            return Ok(());
+        };
+        let outcome = Outcome {
+            path,
+            action,
+            changed: merged.changed,
+            kept: merged.kept,
+        };
+        self.plan(outcome, own.bytes(), rights)
+    }
+
+    fn plan(&mut self, outcome: Outcome, content: Vec<u8>, rights: Rights) -> anyhow::Result<()> {
         // a link to a missing file stops the command before its first write
-        staged::target_of(&path)?;
-        self.steps
-            .push((Outcome { path, action }, content.to_vec(), rights));
+        staged::target_of(&outcome.path)?;
+        self.steps.push((outcome, content, rights));
         Ok(())
     }
 
-    /// An interrupted update can be run again: the list is written last, and a file that is up to date is no conflict.
+    pub fn writes(&self) -> bool {
+        self.steps.iter().any(|(outcome, ..)| outcome.is_written())
+    }
+
+    /// An interrupted update can be run again: what it got is remembered last, and a file that is up to date is no
+    /// conflict.
     pub fn apply(self) -> anyhow::Result<Vec<Outcome>> {
         self.dir_rights.create_dir(&self.dir)?;
         let mut done = Vec::new();
@@ -134,9 +199,9 @@ impl Update {
             let path = &outcome.path;
             if let Action::Overwritten { saved_as } = &outcome.action {
                 let old = fs::read(path).with_context(|| cannot("read", path))?;
-                staged::replace(saved_as, &old, Rights::AtMost(0o600))?;
+                staged::replace(saved_as, &old, PRIVATE)?;
             }
-            if outcome.action != Action::Kept {
+            if outcome.is_written() {
                 self.dir_rights.create_dir(staged::parent(path))?;
                 staged::replace(path, &content, rights)?;
             }
@@ -146,20 +211,34 @@ impl Update {
             .checksums
             .iter()
             .map(|(name, sum)| [sum, "  ", name, "\n"].concat());
-        let (list, path) = (
-            lines.collect::<String>().into_bytes(),
-            self.dir.join(CHECKSUMS),
-        );
-        if !list.is_empty() && read(&path)?.as_ref() != Some(&list) {
-            staged::replace(&path, &list, Rights::AtMost(0o600))?;
+        let list: String = lines.collect();
+        if !list.is_empty() {
+            remember(&self.dir.join(CHECKSUMS), list.as_bytes())?;
+        }
+        for (path, source) in &self.sources {
+            remember(path, source)?;
         }
         Ok(done)
     }
 }
 
+/// Writes a file that only the commands read, unless it has this content.
+pub(super) fn remember(path: &Path, content: &[u8]) -> anyhow::Result<()> {
+    if read(path)?.as_deref() == Some(content) {
+        return Ok(());
+    }
+    staged::replace(path, content, PRIVATE)
+}
+
+/// `None` if there is no file.
+pub(super) fn read_settings(path: &Path) -> anyhow::Result<Option<Settings>> {
+    let parsed = read(path)?.map(|content| Settings::parse(&content));
+    parsed.transpose().with_context(|| cannot("read", path))
+}
+
 /// The conflicts of several updates, for a message; `None` if there are none.
 pub(super) fn conflicts<'a>(updates: impl IntoIterator<Item = &'a Update>) -> Option<String> {
-    let paths = updates.into_iter().flat_map(|update| &update.conflicts);
-    let paths: Vec<String> = paths.map(|path| path.display().to_string()).collect();
-    (!paths.is_empty()).then(|| paths.join(", "))
+    let all = updates.into_iter().flat_map(|update| &update.conflicts);
+    let all: Vec<&str> = all.map(String::as_str).collect();
+    (!all.is_empty()).then(|| all.join("; "))
 }

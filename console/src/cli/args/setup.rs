@@ -3,15 +3,13 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use ringmaster_ops::{certificate::DAYS_DEFAULT, setup::cluster_file::Machine};
+use ringmaster_ops::{certificate::DAYS_DEFAULT, setup::cluster_file::NamedNode};
 use ringmaster_shared::id::NodeId;
 
 use super::{
     cert::node_hosts,
     values::{OutputArgs, node_id},
 };
-
-const PORT_DEFAULT: u16 = 8081;
 
 /// Write the files of a cluster with TLS and login: a finished directory for each node
 ///
@@ -25,9 +23,9 @@ const PORT_DEFAULT: u16 = 8081;
     ringmaster init --remove node-4")]
 pub struct InitArgs {
     /// A node: NAME=HOST[:PORT][,ALIAS...][@ZONE]. The other nodes reach it at HOST, and clients also at each ALIAS.
-    /// Without =HOST the name is also the host
+    /// A node that exists keeps what is left out; a comma without an alias removes its aliases. The default port is 8081
     #[arg(value_name = "NAME=HOST", value_parser = node)]
-    pub nodes: Vec<(NodeId, Machine)>,
+    pub nodes: Vec<NamedNode>,
     /// Directory of the cluster's secrets; its name is that of the cluster in the console
     #[arg(long, value_name = "DIR", default_value = "ring")]
     pub dir: PathBuf,
@@ -43,6 +41,9 @@ pub struct InitArgs {
     /// Replicas of each key in a new cluster; without it, 3
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u8).range(1..=9))]
     pub replication_factor: Option<u8>,
+    /// Allow to replace or remove several nodes in one run, because their machines are lost
+    #[arg(long)]
+    pub at_once: bool,
     /// Allow a new cluster of one node
     #[arg(long)]
     pub single: bool,
@@ -52,14 +53,15 @@ pub struct InitArgs {
 
 /// Copy a directory of `init` to /etc of this machine; needs root
 ///
-/// It starts and restarts nothing. A later run brings certificates, tokens, keyring and seeds up to date, and keeps all
-/// other settings of this machine.
+/// It starts and restarts nothing. A later run brings what has changed in the directory, and keeps the files and settings
+/// that were changed on this machine.
 #[derive(Debug, Clone, Args)]
 pub struct InstallArgs {
     /// The directory of this machine's node, or `console` for a machine without a node
     #[arg(value_name = "DIR")]
     pub source: PathBuf,
-    /// Also replace files that were changed on this machine, or are of another node or cluster; each is saved as NAME.old
+    /// Install also what conflicts with this machine, is older, or is of another node or cluster; each replaced file is
+    /// saved as NAME.old
     #[arg(long)]
     pub overwrite: bool,
     /// Install below this directory, for example into the image of a machine
@@ -69,16 +71,26 @@ pub struct InstallArgs {
     pub output: OutputArgs,
 }
 
-fn node(text: &str) -> Result<(NodeId, Machine), String> {
-    let (text, zone) = match text.split_once('@') {
-        Some((text, zone)) if NodeId::new(zone).is_ok() => (text, Some(zone.to_owned())),
-        Some(_) => return Err("a zone is 1 to 64 letters, digits, '-', '_' or '.'".to_owned()),
-        None => (text, None),
-    };
+fn node(text: &str) -> Result<NamedNode, String> {
     let (name, hosts) = text
         .split_once('=')
-        .map_or((None, text), |(name, hosts)| (Some(name), hosts));
-    let (first, aliases) = hosts.split_once(',').unwrap_or((hosts, ""));
+        .ok_or("expected NAME=HOST, such as node-1=10.0.0.1")?;
+    let (hosts, zone) = match hosts.split_once('@') {
+        // with a dot it is rather USER@HOST
+        Some((hosts, zone)) if NodeId::new(zone).is_ok() && !zone.contains('.') => {
+            (hosts, Some(zone.to_owned()))
+        }
+        Some(_) => {
+            return Err(
+                "after @ comes a zone of letters, digits, '-' and '_'; a host has no user"
+                    .to_owned(),
+            );
+        }
+        None => (hosts, None),
+    };
+    let (first, aliases) = hosts
+        .split_once(',')
+        .map_or((hosts, None), |(first, rest)| (first, Some(rest)));
     let (host, port) = without_port(first.trim())?;
     if host.is_empty() || host.starts_with('*') {
         return Err(
@@ -86,27 +98,27 @@ fn node(text: &str) -> Result<(NodeId, Machine), String> {
                 .to_owned(),
         );
     }
-    let named = node_hosts(&format!("{}={host},{aliases}", name.unwrap_or(host)))?;
+    let named = node_hosts(&format!("{name}={host},{}", aliases.unwrap_or_default()))?;
     let mut hosts = named.hosts.iter().map(ToString::to_string);
-    let machine = Machine {
+    Ok(NamedNode {
+        id: named.node,
         host: hosts.next().unwrap_or_default(),
         port,
-        aliases: hosts.collect(),
+        aliases: aliases.map(|_| hosts.collect()),
         zone,
-    };
-    Ok((named.node, machine))
+    })
 }
 
 /// An IPv6 address has a port only behind brackets.
-fn without_port(text: &str) -> Result<(&str, u16), String> {
+fn without_port(text: &str) -> Result<(&str, Option<u16>), String> {
     match text.rsplit_once(':') {
         Some((host, port)) if host.ends_with(']') || !host.contains(':') => match port.parse() {
-            Ok(port @ 1..) => Ok((host, port)),
+            Ok(port @ 1..) => Ok((host, Some(port))),
             _ => Err(format!(
                 "{text}: expected HOST or HOST:PORT, with a port from 1 to 65535"
             )),
         },
-        _ => Ok((text, PORT_DEFAULT)),
+        _ => Ok((text, None)),
     }
 }
 
@@ -117,23 +129,26 @@ mod tests {
     #[test]
     fn nodes_are_parsed_or_refused_with_the_reason() {
         for (text, want) in [
-            ("a=10.0.0.1", "a 10.0.0.1:8081 [] None"),
+            ("a=10.0.0.1", "a 10.0.0.1 None None None"),
             (
-                "db1.example.net:9",
-                "db1.example.net db1.example.net:9 [] None",
+                "a=db1.example.net:9,",
+                "a db1.example.net Some(9) Some([]) None",
             ),
             (
-                "a=DB:9000,x.net,10.0.0.1@z",
-                r#"a db:9000 ["x.net", "10.0.0.1"] Some("z")"#,
+                "a=DB,x.net,10.0.0.1@z",
+                r#"a db None Some(["x.net", "10.0.0.1"]) Some("z")"#,
             ),
-            ("a=fd00::1", "a [fd00::1]:8081 [] None"),
-            ("a=[fd00::1]:9", "a [fd00::1]:9 [] None"),
+            ("a=fd00::1", "a fd00::1 None None None"),
+            ("a=[fd00::1]:9", "a fd00::1 Some(9) None None"),
         ] {
-            let (id, on) = node(text).expect(text);
-            assert_eq!(
-                format!("{id} {} {:?} {:?}", on.address(), on.aliases, on.zone),
-                want
-            );
+            let NamedNode {
+                id,
+                host,
+                port,
+                aliases,
+                zone,
+            } = node(text).expect(text);
+            assert_eq!(format!("{id} {host} {port:?} {aliases:?} {zone:?}"), want);
         }
         for (text, why) in [
             ("a=", "first host"),
@@ -143,7 +158,8 @@ mod tests {
             ("a=https://b", "HOST:PORT"),
             ("a=b,c:1", "leave out the port"),
             ("a=b@", "a zone"),
-            ("a=root@b c", "a zone"),
+            ("a=root@10.0.0.1", "no user"),
+            ("10.0.0.1", "NAME=HOST"),
             ("a=0.0.0.0", "all addresses"),
             ("..=a", "another name"),
         ] {

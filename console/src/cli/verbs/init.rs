@@ -11,6 +11,7 @@ use ringmaster_ops::{
     },
 };
 
+use super::install::kept;
 use crate::{
     cli::{
         args::InitArgs,
@@ -19,6 +20,7 @@ use crate::{
     },
     exit::{self, Exit},
     output::report,
+    signals::Signals,
 };
 
 pub fn run(args: &InitArgs) -> Result<Exit> {
@@ -28,18 +30,17 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
             nodes: args.nodes.clone(),
             remove: args.remove.clone(),
             replication_factor: args.replication_factor,
+            at_once: args.at_once,
         },
         single: args.single,
         renew: args.renew,
         days: args.days,
     };
+    // a run takes a moment; ended halfway and followed by another command, it could leave a wrong address behind
+    let _uninterrupted = Signals::stops()?;
     let done = init::run(&request, Timestamp::now()).map_err(CliError::of_setup)?;
-    for path in &done.kept {
-        report!(
-            "kept {}, which differs from its original in {}",
-            path.display(),
-            done.dir.display()
-        );
+    for file in &done.kept {
+        report!("{}", kept(file));
     }
     args.output.output.print(&done, lines(&done))?;
     Ok(exit::OK)
@@ -70,7 +71,32 @@ fn lines(done: &Report) -> Vec<String> {
             .filter(|node| states.contains(&node.state))
             .collect()
     };
-    let (new, updated) = (with(&[State::New, State::Moved]), with(&[State::Updated]));
+    let (new, mut updated) = (with(&[State::New, State::Moved]), with(&[State::Updated]));
+    if new.is_empty() && updated.is_empty() {
+        lines.push(
+            "nothing has changed; these steps repeat an update that a machine has missed"
+                .to_owned(),
+        );
+        updated = with(&[State::Unchanged]);
+    }
+    for (id, from) in done
+        .nodes
+        .iter()
+        .filter_map(|node| Some((&node.node_id, node.moved_from.as_ref()?)))
+    {
+        lines.push(String::new());
+        lines.push(format!(
+            "First make sure that {id} at {from} is stopped for good: systemctl disable --now ringd"
+        ));
+        lines.push(
+            "On a new machine it starts without data, and re-replicates what the other nodes have."
+                .to_owned(),
+        );
+        lines.push(
+            "To take its data along, see \"Move a node\" in docs/operations/maintenance.md."
+                .to_owned(),
+        );
+    }
     let mut step = |title: &str, commands: Vec<String>| {
         if !commands.is_empty() {
             lines.extend([String::new(), title.to_owned()]);
@@ -97,7 +123,7 @@ fn lines(done: &Report) -> Vec<String> {
     }
     if !updated.is_empty() {
         let title = format!(
-            "On {}, as root; no restart is needed:",
+            "On {}, as root; it reports if the node needs a restart:",
             machines(
                 &updated,
                 if new.is_empty() {
@@ -119,6 +145,13 @@ fn lines(done: &Report) -> Vec<String> {
             "Then, here:",
             vec![format!("export RINGMASTER_CONFIG={}", word(&config)), wait],
         );
+    }
+    if done.console_changed && !done.created {
+        lines.push(String::new());
+        lines.push(format!(
+            "On a backup server, install {} again in the same way.",
+            done.console.display()
+        ));
     }
     if done.created {
         lines.push(String::new());

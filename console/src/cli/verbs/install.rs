@@ -34,36 +34,50 @@ pub fn run(args: &InstallArgs) -> Result<Exit> {
 }
 
 fn lines(done: &Report, args: &InstallArgs) -> Vec<String> {
-    let source = args.source.display();
-    let line = |Outcome { path, action }: &Outcome| {
-        let path = path.display();
-        match action {
-            Action::Created => format!("created {path}"),
-            Action::Updated => format!("updated {path}"),
-            Action::Kept => format!("kept {path}, which was changed on this machine"),
+    let mut lines = Vec::new();
+    for file in &done.files {
+        let path = file.path.display();
+        let what = match &file.changed[..] {
+            [] => path.to_string(),
+            settings => format!("{} in {path}", settings.join(", ")),
+        };
+        match &file.action {
+            Action::Created => lines.push(format!("created {what}")),
+            Action::Updated => lines.push(format!("updated {what}")),
             Action::Overwritten { saved_as } => {
-                format!("replaced {path}; the old one is {}", saved_as.display())
+                lines.push(format!(
+                    "replaced {what}; the old file is {}",
+                    saved_as.display()
+                ));
             }
+            Action::Kept => {}
         }
-    };
-    let mut lines: Vec<String> = done.files.iter().map(line).collect();
-    if !done.kept_settings.is_empty() {
-        let settings = done.kept_settings.join(", ");
-        lines.push(format!(
-            "kept the settings of this machine, which differ from {source} in {settings}"
-        ));
+        if !file.is_written() || !file.kept.is_empty() {
+            lines.push(kept(file));
+        }
     }
-    let has_written = done.files.iter().any(|file| file.action != Action::Kept);
     lines.push(match &done.node_id {
-        _ if !has_written => "nothing to change".to_owned(),
-        None => "the console of this machine finds its cluster without flags".to_owned(),
+        _ if !done.files.iter().any(Outcome::is_written) => "nothing to change".to_owned(),
+        None => "try it with: ringmaster status".to_owned(),
         Some(id) if done.is_first => format!("start {id} with: systemctl enable --now ringd"),
-        Some(id) => format!(
-            "{id} loads certificates and tokens within 20 s, and the other files at its next start"
+        Some(id) if done.needs_restart => format!(
+            "{id} needs a restart for its settings: `ringmaster restart --rolling --yes` when all machines have theirs, \
+             or for a new address `systemctl restart ringd`"
         ),
+        Some(id) => format!("{id} needs no restart: it loads certificates and tokens within 20 s"),
     });
     lines.push(format!(
-        "the directory {source} has secrets, and is not needed any more: delete it"
+        "{} has secrets; if it is a copy, delete it",
+        args.source.display()
     ));
     lines
+}
+
+/// What the operator has changed in a file, and stays.
+pub(super) fn kept(file: &Outcome) -> String {
+    let path = file.path.display();
+    match &file.kept[..] {
+        [] => format!("kept {path}, which was changed by hand"),
+        settings => format!("kept your own {} in {path}", settings.join(", ")),
+    }
 }

@@ -1,7 +1,13 @@
 //! `ringmaster token`: creates the tokens of clients. A token is printed once and stored nowhere.
 
 use jiff::{Timestamp, tz::TimeZone};
-use ringmaster_ops::setup::tokens::{self, Grant};
+use ringmaster_ops::{
+    setup::{
+        init,
+        tokens::{self, Grant},
+    },
+    staged,
+};
 
 use crate::{
     cli::{
@@ -34,7 +40,12 @@ pub fn run(verb: &TokenVerb) -> Result<Exit> {
             "the token was not printed; remove the table of {name} from {file}, and create it again"
         )));
     }
-    report!("added {name} to {file}; copy the file to all nodes. The token is not shown again");
+    let next = if init::has_cluster(staged::parent(&args.file)) {
+        "`ringmaster init` prints how it gets to the nodes"
+    } else {
+        "copy the file to all nodes"
+    };
+    report!("added {name} to {file}; {next}. The token is not shown again");
     Ok(exit::OK)
 }
 

@@ -9,6 +9,7 @@ use ringmaster_shared::text;
 use crate::{
     keyring,
     setup::{
+        Refused,
         certificates::{self, CA, CA_KEY},
         layout::{BACKUP_TOKEN, CONSOLE_TOKEN, KEYRING, PRIVATE, TOKENS},
         read, refuse,
@@ -60,15 +61,20 @@ impl Secrets {
             console_token: file(CONSOLE_TOKEN)?,
             backup_token: file(BACKUP_TOKEN)?,
         };
-        for (name, token) in [
-            (CONSOLE_TOKEN, &secrets.console_token),
-            (BACKUP_TOKEN, &secrets.backup_token),
-        ] {
-            let (path, list) = (dir.join(name), dir.join(TOKENS));
-            let token = text::decode(token).with_context(|| cannot("read", &path))?;
-            if !tokens::accepts(&secrets.tokens, token.trim())
-                .with_context(|| cannot("read", &list))?
-            {
+        let list = dir.join(TOKENS);
+        let unusable = |name: &str, why: anyhow::Error| {
+            Refused(format!(
+                "no node could start with {}: {why:#}",
+                dir.join(name).display()
+            ))
+        };
+        let known = tokens::entries(&secrets.tokens).map_err(|why| unusable(TOKENS, why))?;
+        keyring::check_file(&secrets.keyring).map_err(|why| unusable(KEYRING, why))?;
+        for name in [ADMIN_TOKEN, CONSOLE_TOKEN, BACKUP_TOKEN] {
+            let path = dir.join(name);
+            let Some(token) = read(&path)? else { continue };
+            let token = text::decode(&token).with_context(|| cannot("read", &path))?;
+            if !tokens::accepts(&known, token.trim()) {
                 return refuse(format!(
                     "the nodes would refuse {}, because {} does not have its hash. Write a token of `ringmaster \
                      token create` into it",
@@ -130,7 +136,8 @@ pub fn create_missing(dir: &Path, now: Timestamp) -> anyhow::Result<()> {
 fn create_token(dir: &Path, file: &str, grant: &Grant) -> anyhow::Result<()> {
     let (path, list) = (dir.join(file), dir.join(TOKENS));
     let known = read(&list)?.unwrap_or_default();
-    let has_name = tokens::has(&known, &grant.name).with_context(|| cannot("read", &list))?;
+    let entries = tokens::entries(&known).with_context(|| cannot("read", &list))?;
+    let has_name = entries.contains_key(&grant.name);
     let token = match read(&path)? {
         Some(token) => text::decode(&token)
             .with_context(|| cannot("read", &path))?
@@ -150,7 +157,7 @@ fn create_token(dir: &Path, file: &str, grant: &Grant) -> anyhow::Result<()> {
             token
         }
     };
-    if !has_name && !tokens::accepts(&known, &token)? {
+    if !has_name && !tokens::accepts(&entries, &token) {
         staged::replace(
             &list,
             &tokens::with_entry(&known, &token, grant)?,

@@ -24,7 +24,10 @@ fn add_token(site: &Site, file: &str, name: &str) {
 fn a_machine_gets_files_that_only_root_changes_and_only_the_node_reads() {
     let site = Site::new();
     let done = site.install(NODE_1, false).expect("installed");
-    assert!(done.is_first && done.kept_settings.is_empty(), "{done:?}");
+    assert!(
+        done.is_first && done.files.iter().all(|file| file.kept.is_empty()),
+        "{done:?}"
+    );
     assert_eq!(
         settings(&site, SETTINGS),
         settings(&site, "ring/nodes/node-1/ringd/ringd.toml")
@@ -84,7 +87,8 @@ fn a_replaced_machine_leaves_every_seed_list_and_the_settings_of_the_others_stay
     let states: Vec<State> = done.nodes.iter().map(|node| node.state).collect();
     assert_eq!(states, [State::Updated, State::Moved, State::Updated]);
     let done = site.install(NODE_1, false).expect("updated");
-    assert_eq!(done.kept_settings, ["data_dir"]);
+    assert_eq!(done.files[0].kept, ["data_dir"]);
+    assert!(!done.needs_restart);
     assert_eq!(
         site.read(SETTINGS),
         before.replace(
@@ -106,38 +110,122 @@ fn a_replaced_machine_leaves_every_seed_list_and_the_settings_of_the_others_stay
 }
 
 #[test]
-fn names_ports_and_zones_reach_the_settings_and_the_operators_own_hosts_stay() {
+fn names_ports_and_zones_reach_the_machine_and_stay_when_a_node_is_named_again() {
     let site = Site::empty();
     let mut request = site.request(&[(1, 1)], &[]);
     request.single = true;
     request.change.replication_factor = Some(5);
-    request.change.nodes[0].1 = Machine {
+    request.change.nodes[0] = NamedNode {
+        id: id(1),
         host: "db1.example.net".to_owned(),
-        port: 9000,
-        aliases: ["old.example.net", "10.0.0.1"].map(str::to_owned).into(),
+        port: Some(9000),
+        aliases: Some(["lb.example.net", "10.0.0.1"].map(str::to_owned).into()),
         zone: Some("a".to_owned()),
     };
     init::run(&request, Timestamp::now()).expect("created");
-    let file = "ring/nodes/node-1/ringd/ringd.toml";
-    let has = |text: &str| {
-        let found = settings(&site, file);
+    let installs = |text: &str| {
+        let done = site.install(NODE_1, false).expect("installed");
+        let found = settings(&site, SETTINGS);
         for (key, value) in text.parse::<toml::Table>().expect("valid") {
             assert_eq!(found.get(&key), Some(&value), "{key}");
         }
+        done.needs_restart
     };
-    has(
+    installs(
         "bind = '0.0.0.0'\nport = 9000\nadvertise = 'db1.example.net:9000'\nzone = 'a'\nreplication_factor = 5\n\
-         allowed_hosts = ['old.example.net']\nseed_nodes = ['db1.example.net:9000']",
+         allowed_hosts = ['lb.example.net']\nseed_nodes = ['db1.example.net:9000']",
     );
-    site.write(file, &site.read(file).replace("[\"old.", "[\"lb\", \"old."));
+    site.append(
+        "ring/nodes/node-1/ringd/ringd.toml",
+        "[limits]\nfeeds = 9\n",
+    );
     site.init(&[(1, 7)], &[]).expect("moved");
-    has("bind = '10.0.0.7'\nport = 8081\nzone = 'a'\nallowed_hosts = ['lb']");
-    assert!(!settings(&site, file).contains_key("advertise"));
+    assert!(installs(
+        "bind = '10.0.0.7'\nport = 9000\nzone = 'a'\nallowed_hosts = ['lb.example.net']\nlimits.feeds = 9"
+    ));
+    assert!(!settings(&site, SETTINGS).contains_key("advertise"));
+
+    site.write(
+        SETTINGS,
+        &site
+            .read(SETTINGS)
+            .replace("bind = \"10.0.0.7\"", "bind = \"::\""),
+    );
+    site.init(&[(1, 8)], &[]).expect("moved");
+    site.refuses("bind in ", || site.install(NODE_1, false));
     site.refuses("node-2 has none", || site.init(&[(2, 2)], &[]));
     request.change.replication_factor = Some(3);
     site.refuses("cannot be changed", || {
         init::run(&request, Timestamp::now())
     });
+}
+
+#[test]
+fn a_node_that_was_set_up_by_hand_gets_only_the_seeds_and_another_default_cluster_stays() {
+    let site = Site::new();
+    site.write(
+        SETTINGS,
+        "node_id = 'node-1'\r\nseed_nodes = ['a:1'] # old\r\n",
+    );
+    site.write("root/etc/ringmaster/config.toml", "default = 'test'\n");
+    site.refuses("default in ", || site.install(NODE_1, false));
+    site.write(
+        "root/etc/ringmaster/config.toml",
+        "[clusters.test]\nendpoints = ['t:1']\n",
+    );
+    site.install(NODE_1, false).expect("installed");
+    let seeds = r#"["10.0.0.1:8081", "10.0.0.2:8081", "10.0.0.3:8081"]"#;
+    assert_eq!(
+        site.read(SETTINGS),
+        format!("node_id = 'node-1'\r\nseed_nodes = {seeds} # old\r\n")
+    );
+    let config = settings(&site, "root/etc/ringmaster/config.toml");
+    assert_eq!(config["default"].as_str(), Some("ring"));
+    assert_eq!(config["clusters"].as_table().map(toml::Table::len), Some(2));
+}
+
+#[test]
+fn an_older_copy_and_a_part_of_one_are_refused() {
+    let site = Site::new();
+    let copy = std::process::Command::new("cp")
+        .arg("-r")
+        .args([site.path(NODE_1), site.path("old")])
+        .status();
+    assert!(copy.expect("cp runs").success());
+    add_token(&site, "ring/tokens.toml", "new");
+    site.init(&[], &[]).expect("copied");
+    site.install(NODE_1, false).expect("installed");
+    site.refuses("is older", || site.install("old", false));
+    site.install("ring/console", false)
+        .expect("it is as new, although none of its files has changed");
+    fs::remove_dir_all(site.path("ring/nodes/node-1/ringd")).expect("removed");
+    site.refuses("not a complete directory", || site.install(NODE_1, false));
+}
+
+#[test]
+fn the_old_ca_can_go_only_when_the_certificates_are_of_the_new_one() {
+    let (site, new) = (Site::new(), Site::new());
+    let update = |renew| {
+        init::run(
+            &init::Request {
+                renew,
+                ..site.request(&[], &[])
+            },
+            Timestamp::now(),
+        )?;
+        site.install(NODE_1, false)
+    };
+    update(false).expect("installed");
+    site.append("ring/ca.crt", &new.read("ring/ca.crt"));
+    update(false).expect("both CAs");
+    let both = site.read("ring/ca.crt");
+    site.write("ring/ca.key", &new.read("ring/ca.key"));
+    site.write("ring/ca.crt", &new.read("ring/ca.crt"));
+    site.refuses("could not start", || update(false));
+    site.write("ring/ca.crt", &both);
+    update(true).expect("new certificates");
+    site.write("ring/ca.crt", &new.read("ring/ca.crt"));
+    update(false).expect("only the new CA");
 }
 
 #[test]
@@ -152,6 +240,23 @@ fn init_refuses_what_would_make_a_second_cluster_or_a_broken_one() {
 
     let site = Site::new();
     site.refuses("would both be at", || site.init(&[(4, 2)], &[]));
+    site.refuses("--at-once", || site.init(&[(1, 7)], &[2]));
+    let inside = init::Request {
+        dir: site.path("ring/ring"),
+        ..site.request(&[(1, 1), (2, 2)], &[])
+    };
+    site.refuses("inside another", || init::run(&inside, Timestamp::now()));
+    for (secret, added, why) in [
+        ("ring/keyring", "oops\n", "line 2"),
+        ("ring/tokens.toml", "wirte = ['']\n", "does not belong"),
+        ("ring/tokens.toml", "[x]\n", "[x]: sha256"),
+        ("ring/admin.token", "x", "would refuse"),
+    ] {
+        let content = site.read(secret);
+        site.append(secret, added);
+        site.refuses(why, || site.init(&[], &[]));
+        site.write(secret, &content);
+    }
     site.refuses("is no node", || site.init(&[], &[4]));
     site.refuses("needs a node", || site.init(&[], &[1, 2, 3]));
     for secret in [
@@ -233,7 +338,9 @@ fn install_refuses_another_node_or_cluster_and_a_file_that_was_changed_on_both_s
         .expect("overwritten");
     assert_eq!(
         site.read(SETTINGS),
-        site.read("ring/nodes/node-2/ringd/ringd.toml")
+        tuned
+            .replacen("= \"node-1", "= \"node-2", 1)
+            .replacen("= \"10.0.0.1", "= \"10.0.0.2", 1)
     );
     assert_eq!(site.read("root/etc/ringd/ringd.toml.old"), tuned);
 

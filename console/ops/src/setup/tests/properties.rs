@@ -5,6 +5,7 @@ use std::{fs::Permissions, os::unix::fs::PermissionsExt};
 use proptest::{prelude::*, sample::Index};
 
 use super::*;
+use crate::certificate::NodeHosts;
 use crate::setup::{
     certificates,
     tokens::{self, Grant},
@@ -112,8 +113,11 @@ impl Command {
             }
             Self::Certificate => {
                 let (authority, _) = certificates::authority(&site.path("ring"), now)?;
-                let (node, machine) = &site.request(&[(1, 1)], &[]).change.nodes[0];
-                let issued = authority.issue(&machine.hosts(node), 30, now)?;
+                let hosts = NodeHosts {
+                    node: id(1),
+                    hosts: Vec::new(),
+                };
+                let issued = authority.issue(&hosts, 30, now)?;
                 let ca = site.read("root/etc/ringd/tls/ca.crt");
                 certificates::replace(&site.path("root/etc/ringd/tls"), &issued, ca.as_bytes())?;
             }
@@ -225,7 +229,8 @@ proptest! {
                     site.append(&path, &format!("# mine {n}\n"));
                 }
                 Step::Rights(file, mode) => {
-                    let path = pick(file, &|_, _| true);
+                    // root refuses the directory of another user
+ let path = pick(file, &|path, _| !path.ends_with("ring"));
                     if is_root() {
                         std::os::unix::fs::chown(&path, Some(4000 + mode), Some(5000 + mode)).expect("given");
                     }
