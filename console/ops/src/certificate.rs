@@ -76,7 +76,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let (certificate, key) = (params.self_signed(&key)?.pem(), key.serialize_pem());
-        let authority = Self::read(certificate.as_bytes(), &key)?;
+        let authority = Self::read(certificate.as_bytes(), key.as_bytes())?;
         let files = Issued {
             certificate,
             key,
@@ -86,10 +86,9 @@ impl Authority {
     }
 
     /// The CA in `certificates` that belongs to `key`. There are several while a CA is replaced.
-    pub fn read(certificates: &[u8], key: &str) -> anyhow::Result<Self> {
+    pub fn read(certificates: &[u8], key: &[u8]) -> anyhow::Result<Self> {
         let all = pem::certificates(certificates).context("its certificate cannot be read")?;
-        let key =
-            pem::private_key(key.as_bytes()).context("its private key (ca.key) cannot be read")?;
+        let key = pem::private_key(key).context("its private key (ca.key) cannot be read")?;
         let own = all.iter().filter(|ca| key.belongs_to(ca));
         let own = own.max_by_key(|ca| ca.expires);
         let own = own.context("its private key (ca.key) belongs to another certificate")?;

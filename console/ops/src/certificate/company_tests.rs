@@ -11,7 +11,7 @@ fn issue(openssl: &Openssl, cas: &str, key: &str, hosts: &[&str]) -> Result<Issu
         node: id("node-1"),
         hosts: hosts.iter().map(|&host| Host::Name(host.into())).collect(),
     };
-    let authority = Authority::read(&openssl.bytes(cas), &openssl.read(key));
+    let authority = Authority::read(&openssl.bytes(cas), &openssl.bytes(key));
     let issued = authority.and_then(|ca| ca.issue(&node, 365, Timestamp::now()));
     let issued = issued.map_err(|error| format!("{error:#}"))?;
     std::fs::write(openssl.path("tls.crt"), &issued.certificate).expect("written");

@@ -79,7 +79,7 @@ pub fn authority(dir: &Path, now: Timestamp) -> anyhow::Result<(Authority, bool)
 
 fn read_authority(certificate: &Path, key: &Path) -> anyhow::Result<Authority> {
     let certificates = fs::read(certificate).with_context(|| cannot("read", certificate))?;
-    let pem = fs::read_to_string(key).with_context(|| cannot("read", key))?;
+    let pem = fs::read(key).with_context(|| cannot("read", key))?;
     Authority::read(&certificates, &pem).with_context(|| {
         let name = certificate.display();
         format!("cannot use the CA {name}")

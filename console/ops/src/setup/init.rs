@@ -147,7 +147,7 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
             .iter()
             .any(|node| node.report.state != State::Unchanged)
     {
-        // with the time, a directory that is made anew from the same secrets is not older
+        // with the time, a directory that is created again from the same secrets is not older
         new.serial = (old.serial + 1).max(now.as_second());
     }
 

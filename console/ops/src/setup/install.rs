@@ -165,7 +165,7 @@ impl Install<'_> {
         Ok(update)
     }
 
-    /// A copy that was left on the machine would bring back a revoked token or an old gossip key.
+    /// A copy that was left on the machine would restore a revoked token or an old gossip key.
     fn ensure_not_older(&self, serial: i64, last: &Path) -> anyhow::Result<()> {
         let Some(own) = read(last)?.filter(|_| !self.request.overwrite) else {
             return Ok(());
