@@ -65,11 +65,15 @@ impl Choice {
                 None => bail!("there is no complete backup in {dir}"),
             }
         };
+        let mut warnings = warnings(&history, at);
+        if cluster.is_some() {
+            warnings.extend(alternatives(&history, at));
+        }
         Ok(Self {
             backup: history.all[at].backup.clone(),
             is_named: false,
             suspects: suspects(&history.all[at + 1..]),
-            warnings: warnings(&history, at),
+            warnings,
             older: older(&history, at),
         })
     }
@@ -115,6 +119,23 @@ fn warnings(history: &History, at: usize) -> Vec<String> {
     let others = others.map(|all| format!("passed over newer backups of other clusters: {all}"));
     let unreadable = history.unreadable.iter().map(|old| old.why.clone());
     unreadable.chain(misdated).chain(others).collect()
+}
+
+/// The backups of other clusters that may be the ones that the operator wants. After a loss, the new cluster's own
+/// backup may have only a part of the keys.
+fn alternatives(history: &History, at: usize) -> impl Iterator<Item = String> {
+    let chosen = history.all[at].cluster();
+    let others = history.latest_of_each().into_iter();
+    let others = others
+        .filter(move |other| other.cluster() != chosen && other.backup.manifest.data_keys() > 0);
+    others.take(NAMED).map(|Listed { backup, .. }| {
+        format!(
+            "the directory also has {} of cluster {}; to restore those, name {}",
+            format::plural(backup.manifest.keys as usize, "key"),
+            backup.manifest.origin.cluster_id,
+            format::shell_word(&backup.path.to_string_lossy())
+        )
+    })
 }
 
 /// `None` if there is no backup.

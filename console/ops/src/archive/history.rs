@@ -6,7 +6,7 @@
 //! A backup is suspect if it lacks most keys of an earlier one: its cluster may have lost its data. `backup` decides
 //! that and states it in the name. The counts are compared here again, for backups of 0.2.0 and for merged directories.
 
-use std::{io::ErrorKind, path::Path};
+use std::{collections::HashSet, io::ErrorKind, path::Path};
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::id::ClusterId;
@@ -129,10 +129,35 @@ impl History {
         before.iter().filter(is_former).collect()
     }
 
-    /// The latest trusted backup of a cluster that `cluster` may have replaced.
+    /// The latest trusted backup of each cluster, the latest first.
+    pub fn latest_of_each(&self) -> Vec<&Listed> {
+        let mut seen = HashSet::new();
+        self.trusted()
+            .filter(|listed| seen.insert(listed.cluster()))
+            .collect()
+    }
+
+    /// The latest trusted backup of the cluster that `cluster` may have replaced. Of several that shared the directory
+    /// until then, it is the one with most keys.
     pub fn predecessor(&self, cluster: &ClusterId) -> Option<&Listed> {
-        let mut former = self.of_former_clusters(cluster).into_iter();
-        former.rfind(|listed| !listed.is_suspect)
+        let replaced_by = |cluster: &ClusterId| -> HashSet<&ClusterId> {
+            self.of_former_clusters(cluster)
+                .into_iter()
+                .map(Listed::cluster)
+                .collect()
+        };
+        let (former, mut latest) = (replaced_by(cluster), self.latest_of_each());
+        latest.retain(|listed| former.contains(listed.cluster()));
+        let earlier: HashSet<&ClusterId> = latest
+            .iter()
+            .flat_map(|listed| replaced_by(listed.cluster()))
+            .collect();
+        latest.retain(|listed| !earlier.contains(listed.cluster()));
+        // of equal ones the latest
+        latest
+            .into_iter()
+            .rev()
+            .max_by_key(|listed| listed.backup.manifest.data_keys())
     }
 
     /// The largest trusted backup of a cluster since its latest baseline.

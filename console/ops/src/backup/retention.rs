@@ -23,6 +23,8 @@ pub struct Draft {
     writer: Writer,
     manifest: Manifest,
     reference: Option<Reference>,
+    /// Why an earlier backup cannot be read, if one would be needed for the comparison.
+    unreadable: Option<String>,
 }
 
 /// The earlier backup with which a new one is compared.
@@ -52,8 +54,13 @@ impl Draft {
             }
         }
         let reference = (!baseline).then(|| Reference::of(&history, cluster));
+        let unreadable = history
+            .unreadable
+            .last()
+            .filter(|_| matches!(reference, Some(None)));
         Ok(Self {
             writer: Writer::create(dir, origin.started)?,
+            unreadable: unreadable.map(|earlier| earlier.why.clone()),
             reference: reference.flatten(),
             manifest: Manifest {
                 sequence: Some(history.next_sequence),
@@ -82,7 +89,16 @@ impl Draft {
     pub fn finish(mut self, missing: Vec<String>) -> anyhow::Result<Created> {
         let keys = self.keys() - self.manifest.locks;
         let reference = self.reference.filter(|_| missing.is_empty());
-        let suspicion = reference.and_then(|reference| reference.suspicion(keys));
+        let suspicion = reference
+            .and_then(|reference| reference.suspicion(keys))
+            .or_else(|| {
+                let why = self
+                    .unreadable
+                    .filter(|_| keys == 0 && missing.is_empty())?;
+                Some(format!(
+                    "it has no keys, and an earlier backup may have some ({why})"
+                ))
+            });
         let kind = match suspicion {
             Some(_) => Kind::Suspect,
             None if missing.is_empty() => Kind::Regular,
@@ -179,15 +195,16 @@ pub fn prune(
         notice(&format!("{}; left that backup alone", unreadable.why));
     }
     let former = history.of_former_clusters(cluster);
-    if !former.is_empty() {
-        let names: Vec<String> = former.iter().map(|old| old.backup.name()).collect();
+    // no command to remove them: such a cluster may still run, or have keys that were not restored
+    if let Some(Listed { backup: latest, .. }) = former.last() {
         let bytes = former.iter().map(|old| old.backup.manifest.bytes()).sum();
         notice(&format!(
-            "--keep leaves {} of former clusters alone ({}). To remove them: cd {} && rm -r {}",
-            format::plural(names.len(), "backup"),
+            "--keep leaves {} of former clusters alone ({}); the latest is {}, with {}. Remove them when you need none \
+             of their keys",
+            format::plural(former.len(), "backup"),
             format::bytes(bytes),
-            format::shell_word(&dir.to_string_lossy()),
-            names.join(" ")
+            latest.name(),
+            format::plural(latest.manifest.keys as usize, "key")
         ));
     }
     Ok(())

@@ -22,7 +22,7 @@ use super::{
     ringmaster init node-2=10.0.0.5\n  \
     ringmaster init --remove node-4")]
 pub struct InitArgs {
-    /// A node: NAME=HOST[:PORT][,ALIAS...][@ZONE]. The other nodes reach it at HOST, and clients also at each ALIAS.
+    /// A node: `NAME=HOST[:PORT][,ALIAS...][@ZONE]`. The other nodes reach it at HOST, and clients also at each ALIAS.
     /// A node that exists keeps what is left out; a comma without an alias removes its aliases. The default port is 8081
     #[arg(value_name = "NAME=HOST", value_parser = node)]
     pub nodes: Vec<NamedNode>,

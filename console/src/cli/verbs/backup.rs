@@ -30,7 +30,9 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
     if let Some(why) = suspicion {
         let dir = format::shell_word(&args.dir.to_string_lossy());
         report!("this backup is suspect: {why}; kept all old backups");
-        report!("if the keys were lost, restore them: ringmaster restore {dir}");
+        report!(
+            "if the keys were lost, restore them into this cluster: `restore {dir}`, with a token that may write"
+        );
         report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
         return Ok(exit::FAILED);
     }

@@ -133,6 +133,43 @@ fn clusters_that_share_a_directory_restore_their_own_backups() {
 }
 
 #[test]
+fn an_empty_cluster_beside_the_lost_one_does_not_hide_the_loss() {
+    let dir = Dir::new();
+    assert!(dir.nightly(2, 0, 0..0) && dir.nightly(1, 1, 0..20) && dir.nightly(2, 2, 0..0));
+    assert!(!dir.nightly(3, 3, 0..0));
+    assert_eq!(dir.restores(3, 4), day(1));
+}
+
+#[test]
+fn a_cluster_that_was_replaced_long_ago_is_not_restored_for_its_size() {
+    let dir = Dir::new();
+    assert!(dir.nightly(1, 0, 0..100));
+    dir.run(origin(2, 1), 0..5, 2, true);
+    assert!(!dir.nightly(3, 2, 0..0));
+    assert_eq!(dir.restores(3, 3), day(1));
+}
+
+#[test]
+fn the_backup_of_a_partly_restored_cluster_does_not_hide_the_whole_one() {
+    let dir = Dir::new();
+    let whole = dir.run(origin(1, 0), 0..20, 2, false).backup;
+    assert!(dir.nightly(2, 1, 0..11));
+    assert!(!dir.1.borrow()[0].contains("rm "), "{:?}", dir.1);
+    let warnings = dir.choice(2, 2).warnings;
+    assert!(
+        warnings[0].contains("20 keys") && warnings[0].contains(&whole.name()),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn an_empty_backup_is_suspect_after_one_that_cannot_be_read() {
+    let dir = Dir::new();
+    fs::write(dir.released(1, 0, 0..20).path.join("manifest.json"), "{").expect("written");
+    assert!(!dir.nightly(2, 1, 0..0) && dir.nightly(1, 2, 0..20));
+}
+
+#[test]
 fn backups_without_a_sequence_are_ordered_and_judged() {
     let dir = Dir::new();
     dir.released(1, 365, 0..10);

@@ -19,6 +19,8 @@ pub async fn run(args: &LockArgs, catcher: &mut Catcher) -> io::Result<Exit> {
     // of the shell that became this process, such as the `tee` of `> >(tee log)`
     let inherited = children(getpid());
     set_child_subreaper(Some(getpid()))?;
+    // if the parent has left it ignored, the system would discard the exit code
+    let _caught = Signals::of(&[Signal::CHILD])?;
     let mut continued = Signals::of(&[Signal::CONT])?;
     let mut child = Command::from(supervisor::command(args)).spawn()?;
     let id = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
