@@ -125,6 +125,30 @@ async fn the_issuing_ca_is_replaced_without_a_failed_request() {
 }
 
 #[tokio::test]
+async fn a_node_does_not_restart_into_a_certificate_that_the_others_would_refuse() {
+    let Some(company) = Company::new(1) else {
+        return;
+    };
+    let cluster = company.start().await;
+    let (api, order) = (cluster.api(0), serde_json::json!({"check_only": true}));
+    let preflight = async || {
+        let reply = api.send(Method::POST, "/api/v1/admin/restart", Some(&order));
+        reply.await.expect("a response")
+    };
+    company.install("tls.crt", "of-new.crt new.crt");
+    company.install("tls.key", "of-new.key");
+    let refused = preflight().await;
+    assert_eq!(refused.status, 409);
+    assert!(
+        refused.text().contains("new issuing CA"),
+        "{}",
+        refused.text()
+    );
+    company.install("ca.crt", "root.crt old.crt new.crt");
+    assert_eq!(preflight().await.status, 200);
+}
+
+#[tokio::test]
 async fn an_expired_root_and_an_expired_token_in_use_are_named() {
     let Some(company) = Company::new(1) else {
         return;

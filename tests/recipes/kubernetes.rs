@@ -16,6 +16,7 @@ use test_support::{
     client::{Api, Reply, builder, http},
     containers::Containers,
     markdown::fenced,
+    network::Traffic,
     program::Program,
     prometheus::Prometheus,
     skip::missing,
@@ -230,6 +231,20 @@ async fn an_update_never_stops_writes_while_dns_is_behind() {
     set.evict(2).await;
     set.write(&[0]).await;
     set.write(&[1]).await;
+}
+
+#[tokio::test]
+async fn a_pod_that_only_gossips_keeps_no_other_from_being_ready() {
+    let Some(mut set) = StatefulSet::create().await else {
+        return;
+    };
+    set.containers.network.isolate(2, Traffic::Tcp);
+    set.pods[0] = None;
+    set.start(0);
+    let look = async || holds(set.probe(0, "/readyz").await, "not ready");
+    // shorter than the node's own limit for this wait
+    eventually("the pod is ready", GENEROUS, look).await;
+    set.write(&[0]).await;
 }
 
 #[tokio::test]

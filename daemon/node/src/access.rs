@@ -145,6 +145,16 @@ impl Access {
         warnings
     }
 
+    /// Why a restart with the certificates on disk would cut this node off. `ringd --check` cannot know that, because
+    /// it lacks those in use.
+    pub fn restart_would_cut_off(&self) -> Option<String> {
+        let files = TlsFiles::read(&self.certificates.as_ref()?.path).ok()?;
+        splits_cluster(
+            &self.tls.as_ref()?.certificates(),
+            &Certificates::of(&files).ok()?,
+        )
+    }
+
     /// Records the rule for the next start.
     pub fn begin(&self, identity: &IdentityStore) -> Result<(), Failure> {
         let written = identity.set_access_enforced(self.is_enforced());
@@ -292,17 +302,25 @@ fn better(tls: &Tls, files: &TlsFiles) -> Result<Certificates, String> {
     let old = tls.certificates();
     let lapse = |certificates: &Certificates| Lapse::of(&certificates.chain, Timestamp::now());
     let in_use = lapse(&old).map(|lapse| lapse.for_nodes);
-    // cert-manager may give an issuing CA a new key on its own, which would split the cluster
-    if let Some(issuer) = old.unknown_issuer(&new).filter(|_| in_use.is_none()) {
-        return Err(format!(
-            "tls.crt is from a new issuing CA ({issuer}), which other nodes would refuse; \
-             add the old and the new issuing CA to ca.crt of all nodes"
-        ));
+    if let Some(why) = splits_cluster(&old, &new) {
+        return Err(why);
     }
     match lapse(&new) {
         Some(lapse) if Some(lapse.for_nodes) > in_use => Err(lapse.why),
         _ => Ok(new),
     }
+}
+
+/// Why other nodes would refuse `new`, although they accept `old`. cert-manager may give an issuing CA a new key on its
+/// own.
+fn splits_cluster(old: &Certificates, new: &Certificates) -> Option<String> {
+    let issuer = old.unknown_issuer(new)?;
+    Lapse::of(&old.chain, Timestamp::now()).is_none().then(|| {
+        format!(
+            "tls.crt is from a new issuing CA ({issuer}), which other nodes would refuse; \
+             add the old and the new issuing CA to ca.crt of all nodes"
+        )
+    })
 }
 
 /// Loads new files while the node runs; at once after `reload`.

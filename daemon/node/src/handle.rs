@@ -278,13 +278,17 @@ impl Node {
         let (Some(topology), Some(running)) = (self.topology.current(), self.running()) else {
             return false;
         };
+        partition_counts(&topology, &self.reachable_members(&running)).quorum == 0
+    }
+
+    /// The members that gossip considers running, and that at least some requests of this node reach.
+    pub(crate) fn reachable_members(&self, running: &Running) -> BTreeSet<NodeId> {
         let members = running.gossip.members();
         let failed = self.paths.lock().failed(&members);
         let is_cut = |id| failed.get(id).is_some_and(FailedPath::stops_all_requests);
         let reachable = members.iter();
         let reachable = reachable.filter(|m| is_reachable(m) && !is_cut(&m.state.id));
-        let reachable: BTreeSet<NodeId> = reachable.map(|m| m.state.id.clone()).collect();
-        partition_counts(&topology, &reachable).quorum == 0
+        reachable.map(|m| m.state.id.clone()).collect()
     }
 
     /// Whether some members have not reached this process by its advertised name yet.

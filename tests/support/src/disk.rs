@@ -54,13 +54,14 @@ impl SmallDisk {
         let mut options = File::options();
         let file = options.create(true).append(true).open(self.filler());
         let mut file = file.expect("created");
-        loop {
-            let stat = statvfs(&self.path).expect("a file system");
-            let free = stat.f_bavail * stat.f_frsize;
-            let more = free.saturating_sub(leave).min(MIB);
-            if more == 0 || file.write_all(&vec![1; more as usize]).is_err() {
-                return;
-            }
+        let stat = statvfs(&self.path).expect("a file system");
+        // Measured once: the node may release its ballast while the file grows, and that space is not to be taken too.
+        let mut rest = match leave {
+            0 => u64::MAX,
+            _ => (stat.f_bavail * stat.f_frsize).saturating_sub(leave),
+        };
+        while rest > 0 && file.write_all(&vec![1; rest.min(MIB) as usize]).is_ok() {
+            rest = rest.saturating_sub(MIB);
         }
     }
 

@@ -9,7 +9,6 @@ use std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use ringd_base::list;
 use ringd_gossip::view_diff;
-use ringd_replication::is_reachable;
 use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
@@ -66,20 +65,20 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
     let all_confirm = async {
         loop {
             // Each member probes a process that is new to it, so none has to be asked to connect.
-            let mut due = unconfirmed(&running, &confirmed);
+            let mut due = unconfirmed(&node, &running, &confirmed);
             due.retain(|id| node.reached.lock().has_connected(id));
             let asked = stream::iter(due).map(|id| confirm(&node, &running, id));
             let answers: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
             confirmed.extend(answers.into_iter().flatten());
             // a node without a quorum may not have found the members yet
-            if !node.lacks_all_quorums() && unconfirmed(&running, &confirmed).is_empty() {
+            if !node.lacks_all_quorums() && unconfirmed(&node, &running, &confirmed).is_empty() {
                 return;
             }
             sleep(ROUND_PAUSE).await;
         }
     };
     let is_late = timeout(WAIT_MAX, all_confirm).await.is_err();
-    let missing = unconfirmed(&running, &confirmed);
+    let missing = unconfirmed(&node, &running, &confirmed);
     if is_late && !missing.is_empty() {
         tracing::warn!(
             "{} did not reach this node at {} within {} s; /readyz stops waiting. Check DNS and firewalls with `ringmaster check`",
@@ -91,11 +90,10 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
     *node.reached.lock() = Reached::Done;
 }
 
-fn unconfirmed(running: &Running, confirmed: &HashSet<NodeId>) -> Vec<NodeId> {
-    let members = running.gossip.members();
-    let ids = members.iter().filter(|m| is_reachable(m));
-    let ids = ids.map(|m| &m.state.id);
-    ids.filter(|id| !confirmed.contains(id)).cloned().collect()
+/// A member that this node cannot reach either is not awaited: it would keep all nodes that restart from being ready.
+fn unconfirmed(node: &Node, running: &Running, confirmed: &HashSet<NodeId>) -> Vec<NodeId> {
+    let members = node.reachable_members(running).into_iter();
+    members.filter(|id| !confirmed.contains(id)).collect()
 }
 
 /// The member, if it considers this process alive. It may have marked it dead while DNS had the old address.

@@ -94,6 +94,10 @@ pub async fn restart(
     let order: RestartOrder = api.orders.optional_json(&h, b).await?;
     procedure::admit(&node, &h)?;
     starts_again(&node, &api).await?;
+    // a standby is allowed, because in a clean restart all nodes change their certificates together
+    if let Some(why) = node.access.restart_would_cut_off() {
+        return Err(conflict(&node, &format!("keeps running: {why}")));
+    }
     if order.check_only {
         return Ok(done(&node, StatusCode::OK, "could restart"));
     }
