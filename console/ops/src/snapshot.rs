@@ -326,6 +326,19 @@ pub async fn find_targets(client: &Client) -> Result<Vec<Target>, ClientError> {
     Ok(Snapshot::locate_members(client).await?.targets)
 }
 
+/// Where `targets` answer: the dashboard may not have found the forwarded port of each yet.
+pub async fn current_addresses(client: &Client, targets: Vec<Target>) -> Vec<String> {
+    let found = find_targets(client).await.unwrap_or_default();
+    let address = |target: Target| {
+        let same = found
+            .iter()
+            .find(|f| f.id == target.id && f.advertised == target.advertised);
+        let stand_in = same.filter(|found| found.address != found.advertised);
+        stand_in.map_or(target.address, |found| found.address.clone())
+    };
+    targets.into_iter().map(address).collect()
+}
+
 /// Has a node probe its paths; returns those that fail. None if it cannot be asked.
 pub(crate) async fn probe_paths(
     client: &Client,

@@ -24,7 +24,7 @@ use ringmaster_ops::{
     order::NodeOrder,
     procedure::{lease::LEASE_SECONDS, runner::Runner},
     progress::{ProcedureCommand, Progress},
-    snapshot::Target,
+    snapshot::{self, Target},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -370,11 +370,13 @@ impl Loop {
     fn command(&mut self, command: ProcedureCommand) {
         match command {
             ProcedureCommand::Start(job, targets) => {
-                let members: Vec<String> = targets.into_iter().map(|t| t.address).collect();
-                let client = self.client.with_endpoints(&members);
+                let client = self.client.clone();
                 self.begin(|progress, cancelled| {
-                    let runner = Runner::new(client, job, progress, cancelled);
-                    tokio::spawn(async { drop(runner.run().await) })
+                    tokio::spawn(async move {
+                        let members = snapshot::current_addresses(&client, targets).await;
+                        let client = client.with_endpoints(&members);
+                        Runner::new(client, job, progress, cancelled).run().await;
+                    })
                 });
             }
             ProcedureCommand::Merge { plan, into } => {

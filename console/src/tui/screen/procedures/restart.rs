@@ -62,11 +62,7 @@ fn targets(ctx: &Context, nodes: &[NodeId]) -> Vec<Target> {
     let members = ctx.cluster.members.as_ref();
     let target = |id: &NodeId| {
         let listed = members?.value.cluster_members.get(id)?;
-        let mut target = Target::new(id.clone(), listed.address.clone());
-        if let Some(endpoint) = ctx.cluster.nodes.get(id).and_then(|node| node.stand_in()) {
-            endpoint.clone_into(&mut target.address);
-        }
-        Some(target)
+        Some(Target::new(id.clone(), listed.address.clone()))
     };
     nodes.iter().filter_map(target).collect()
 }
