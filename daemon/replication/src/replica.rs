@@ -5,6 +5,7 @@
 //! - Writes are acknowledged only after they are synced.
 //! - Every response fits into a frame.
 
+mod refusals;
 pub(crate) mod rules;
 mod votes;
 
@@ -13,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use ringd_base::{identity::IdentityStore, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_rpc::frames::{FRAME_BYTES_MAX, Held, KeyAnswer, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
-use ringd_topology::{EpochGuard, EpochMismatch, TopologyHandle};
+use ringd_topology::{EpochGuard, TopologyHandle};
 use ringmaster_shared::{
     clock::Hlc,
     id::{Epoch, NodeId, PartitionId},
@@ -21,12 +22,12 @@ use ringmaster_shared::{
     version::Record,
 };
 
-use self::rules::KeyFacts;
+use self::{
+    refusals::{ReplicaRefusal, not_replica, refusal},
+    rules::KeyFacts,
+};
 use super::{
-    clock::HybridClock,
-    incoming_hints::IncomingHints,
-    key_locks::{KeyLocks, TooManyWaiters},
-    promises::Promises,
+    clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
     traffic::wire_bytes,
 };
 
@@ -57,57 +58,6 @@ pub struct LocalReplica {
     pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.
     pub grace_ms: u64,
-}
-
-/// A refusal as an error type, for use with `?`.
-struct ReplicaRefusal(Box<Response>);
-
-impl ReplicaRefusal {
-    fn with(response: Response) -> Self {
-        Self(Box::new(response))
-    }
-}
-
-impl From<StorageError> for ReplicaRefusal {
-    fn from(error: StorageError) -> Self {
-        match error {
-            StorageError::Stale { watermark } => Self::with(Response::Stale {
-                gc_watermark: watermark,
-            }),
-            StorageError::ReadOnly(_) => refusal(RefusalCode::ReadOnly, error.to_string()),
-            other => refusal(RefusalCode::Storage, other.to_string()),
-        }
-    }
-}
-
-impl From<TooManyWaiters> for ReplicaRefusal {
-    fn from(_: TooManyWaiters) -> Self {
-        refusal(
-            RefusalCode::TooBusy,
-            "too many concurrent requests for this key",
-        )
-    }
-}
-
-impl From<EpochMismatch> for ReplicaRefusal {
-    fn from(mismatch: EpochMismatch) -> Self {
-        match mismatch {
-            EpochMismatch::CallerBehind(topology) => Self::with(Response::EpochBehind {
-                topology: (*topology).clone(),
-            }),
-            EpochMismatch::CallerAhead { mine, .. } => {
-                Self::with(Response::EpochAhead { epoch: mine })
-            }
-            EpochMismatch::NoTopology => Self::with(Response::EpochAhead { epoch: 0 }),
-        }
-    }
-}
-
-fn refusal(code: RefusalCode, reason: impl Into<String>) -> ReplicaRefusal {
-    ReplicaRefusal::with(Response::Refused {
-        code,
-        reason: reason.into(),
-    })
 }
 
 impl LocalReplica {
@@ -523,13 +473,6 @@ impl LocalReplica {
 }
 
 const SKEWED: &str = "the record is stamped more than a year in the future; set the clock of the node that wrote it, or of this one";
-
-fn not_replica(partition: PartitionId) -> ReplicaRefusal {
-    refusal(
-        RefusalCode::NotReplica,
-        format!("not a replica of partition {partition}"),
-    )
-}
 
 /// Returns the records of `keys` in that order until the page is full, without missing ones. The caller
 /// continues after the last key it received.

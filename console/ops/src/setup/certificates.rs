@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
+pub use ringmaster_pki::{CA, CERTIFICATE, KEY};
 use ringmaster_shared::id::NodeId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -22,10 +23,7 @@ use crate::{
     staged::{Rights, cannot, copy_rights, parent, staged},
 };
 
-pub const CA: &str = "ca.crt";
 pub const CA_KEY: &str = "ca.key";
-pub const CERTIFICATE: &str = "tls.crt";
-pub const KEY: &str = "tls.key";
 /// The files that a node needs.
 pub const OF_NODE: [&str; 3] = [CERTIFICATE, KEY, CA];
 pub const PRIVATE_DIR: Rights = Rights::AtMost(0o700);

@@ -7,9 +7,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ringmaster_shared::{id::NodeId, text};
+use ringmaster_pki::pem;
+use ringmaster_shared::id::NodeId;
 use serde::Serialize;
-use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 
 use super::{
     certificates::CA,
@@ -186,13 +186,12 @@ impl Install<'_> {
         let Some(own) = read(&path)?.filter(|_| !self.request.overwrite) else {
             return Ok(());
         };
-        let cas = |pem: &[u8]| -> Vec<_> {
-            CertificateDer::pem_slice_iter(text::strip_bom(pem))
-                .flatten()
-                .collect()
-        };
+        let cas = |file: &[u8]| pem::certificates(file).unwrap_or_default();
         let new = cas(&self.source(dir, name)?);
-        if cas(&own).iter().any(|ca| new.contains(ca)) {
+        if cas(&own)
+            .iter()
+            .any(|ca| new.iter().any(|new| new.der() == ca.der()))
+        {
             return Ok(());
         }
         refuse(format!(

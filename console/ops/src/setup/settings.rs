@@ -11,16 +11,16 @@ use toml_edit::{DocumentMut, Item, Table, TableLike};
 /// Each value of a file, by the names of its tables and its own. Blank values are left out.
 pub type Values = BTreeMap<Vec<String>, toml::Value>;
 
-#[derive(Clone)]
 pub struct Settings {
     document: DocumentMut,
     pub values: Values,
     has_crlf: bool,
 }
 
-/// The names of the settings that a merge has looked at.
+/// The file after a merge, and the names of the settings that differed.
 #[derive(Debug, Default)]
 pub struct Merged {
+    pub content: Vec<u8>,
     /// They have the value of the source.
     pub changed: Vec<String>,
     /// Only the operator has changed them.
@@ -41,7 +41,7 @@ impl Settings {
         })
     }
 
-    pub fn bytes(&self) -> Vec<u8> {
+    fn bytes(&self) -> Vec<u8> {
         let text = self.document.to_string();
         if self.has_crlf {
             text.replace("\r\n", "\n")
@@ -58,7 +58,7 @@ impl Settings {
     }
 
     /// Takes what has changed from `base` to `source`.
-    pub fn merge(&mut self, base: &Values, source: &Values) -> anyhow::Result<Merged> {
+    pub fn merge(mut self, base: &Values, source: &Values) -> anyhow::Result<Merged> {
         let mut merged = Merged::default();
         for key in base.keys().chain(source.keys()).collect::<BTreeSet<_>>() {
             let (own, was, wanted) = (self.values.get(key), base.get(key), source.get(key));
@@ -75,12 +75,9 @@ impl Settings {
             }
             let done = set(self.document.as_table_mut(), key, wanted);
             done.with_context(|| format!("cannot set {name}"))?;
-            match wanted {
-                Some(value) => self.values.insert(key.clone(), value.clone()),
-                None => self.values.remove(key),
-            };
             merged.changed.push(name);
         }
+        merged.content = self.bytes();
         Ok(merged)
     }
 }

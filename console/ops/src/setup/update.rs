@@ -138,7 +138,7 @@ impl Update {
             Settings::parse(source).with_context(|| format!("cannot read the new {name}"))?;
         let base = read_settings(&last)?.map(|base| base.values);
         self.sources.push((last, source.to_vec()));
-        let Some(mut own) = read_settings(&path)? else {
+        let Some(own) = read_settings(&path)? else {
             let outcome = Outcome {
                 path,
                 action: Action::Created,
@@ -176,7 +176,7 @@ impl Update {
             changed: merged.changed,
             kept: merged.kept,
         };
-        self.plan(outcome, own.bytes(), rights)
+        self.plan(outcome, merged.content, rights)
     }
 
     fn plan(&mut self, outcome: Outcome, content: Vec<u8>, rights: Rights) -> anyhow::Result<()> {
