@@ -106,7 +106,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         common.endpoints = cluster.endpoints();
         common.access = Access::default();
         common.cluster = None;
-        runtime::run(Settings::new(&common, Vec::new())).await
+        Box::pin(runtime::run(Settings::new(&common, Vec::new()))).await
     };
     to_stderr(format_args!("stopping the nodes ..."));
     drop(traffic);

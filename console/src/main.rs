@@ -54,7 +54,13 @@ fn main() -> ExitCode {
 
 async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
     match cli.verb {
-        None => tui::runtime::run(config::Settings::new(&cli.common, warnings)).await,
+        None => {
+            Box::pin(tui::runtime::run(config::Settings::new(
+                &cli.common,
+                warnings,
+            )))
+            .await
+        }
         Some(args::Verb::Demo(demo)) => Box::pin(demo::run(&cli.common, demo)).await,
         Some(args::Verb::Open(args)) => tui::viewer::open(&args.file, &cli.common).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,

@@ -20,6 +20,10 @@ use crate::{id::ClusterId, key::Key, version::VersionVector};
 pub const CONTEXT_MAX_CHARS: usize = 16 * 1024;
 /// Format 1 was not bound to a cluster.
 const FORMAT: u8 = 2;
+/// Format, cluster tag and checksum.
+const HEAD_BYTES: usize = 1 + 4 + 8;
+/// Enough for a token with a few actors.
+const USUAL_BYTES: usize = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ContextError {
@@ -36,9 +40,9 @@ pub enum ContextError {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Body {
+struct Body<Seen> {
     key_hash: u64,
-    seen: VersionVector,
+    seen: Seen,
 }
 
 /// The tag identifies the cluster, which gives a better error; the checksum proves it.
@@ -51,15 +55,16 @@ fn tag_and_sum(cluster: &ClusterId, body: &[u8]) -> ([u8; 4], [u8; 8]) {
 pub fn encode(cluster: &ClusterId, key: &Key, seen: &VersionVector) -> String {
     let body = Body {
         key_hash: key.hash(),
-        seen: seen.clone(),
+        seen,
     };
-    let body = postcard::to_stdvec(&body).unwrap_or_default();
-    let (tag, sum) = tag_and_sum(cluster, &body);
-    let mut bytes = Vec::with_capacity(body.len() + 13);
-    bytes.push(FORMAT);
-    bytes.extend_from_slice(&tag);
-    bytes.extend_from_slice(&sum);
-    bytes.extend_from_slice(&body);
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    bytes.resize(HEAD_BYTES, 0);
+    // writing to memory cannot fail
+    let _ = postcard::to_io(&body, &mut bytes);
+    let (tag, sum) = tag_and_sum(cluster, &bytes[HEAD_BYTES..]);
+    bytes[0] = FORMAT;
+    bytes[1..5].copy_from_slice(&tag);
+    bytes[5..HEAD_BYTES].copy_from_slice(&sum);
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
@@ -83,7 +88,7 @@ pub fn decode(cluster: &ClusterId, key: &Key, token: &str) -> Result<VersionVect
     if *sum != our_sum {
         return Err(ContextError::Damaged);
     }
-    match postcard::take_from_bytes::<Body>(body) {
+    match postcard::take_from_bytes::<Body<VersionVector>>(body) {
         Ok((body, [])) if body.key_hash == key.hash() => Ok(body.seen),
         Ok((_, [])) => Err(ContextError::OtherKey),
         _ => Err(ContextError::Damaged),
@@ -142,6 +147,16 @@ mod tests {
         }
         let long = "A".repeat(20_000);
         assert_eq!(decode(&here, &user, &long), Err(ContextError::TooLong));
+    }
+
+    #[test]
+    fn the_format_is_that_of_released_versions() {
+        let (here, user) = (cluster(0), key("user:42"));
+        let mut body = postcard::to_stdvec(&user.hash()).expect("encodes");
+        body.extend(b"\x01\x06node-1\x09\x03");
+        let (tag, sum) = tag_and_sum(&here, &body);
+        let token = URL_SAFE_NO_PAD.encode([&[2][..], &tag, &sum, &body].concat());
+        assert_eq!(encode(&here, &user, &seen()), token);
     }
 
     #[test]

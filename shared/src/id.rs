@@ -3,6 +3,7 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Visitor};
+use smol_str::SmolStr;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -31,21 +32,19 @@ pub enum IdError {
 }
 
 /// Node ID chosen by the operator, unique in its cluster: letters, digits, `-`, `_`, `.`, at most
-/// 64 bytes. Cheap to clone.
+/// 64 bytes. Cheap to clone: a short ID is stored inline, and a long one is shared.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeId(Arc<str>);
+pub struct NodeId(SmolStr);
 
 impl NodeId {
     pub fn new(text: &str) -> Result<Self, IdError> {
         if text.is_empty() || text.len() > NODE_ID_MAX_BYTES {
             return Err(IdError::Length(text.chars().count()));
         }
-        match text
-            .chars()
-            .find(|c| !(c.is_ascii_alphanumeric() || "-_.".contains(*c)))
-        {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
+        match text.chars().find(|c| !is_allowed(*c)) {
             Some(bad) => Err(IdError::Character(bad)),
-            None => Ok(Self(text.into())),
+            None => Ok(Self(SmolStr::new(text))),
         }
     }
 
@@ -105,7 +104,7 @@ impl TryFrom<String> for NodeId {
 
 impl From<NodeId> for String {
     fn from(id: NodeId) -> Self {
-        id.0.to_string()
+        id.as_str().to_owned()
     }
 }
 

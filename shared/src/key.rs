@@ -3,9 +3,10 @@
 //! The top bits of a key's 64-bit hash are its partition, so partitions are contiguous, equal
 //! ranges of the hash space.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smol_str::SmolStr;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -21,16 +22,17 @@ pub const PARTITION_COUNT_DEFAULT: u16 = 256;
 #[error("a key needs 1 to {KEY_MAX_BYTES} bytes, this has {0}")]
 pub struct KeyError(pub usize);
 
-/// A key: 1 to 1024 bytes of UTF-8. Cheap to clone; ordered by bytes.
+/// A key: 1 to 1024 bytes of UTF-8. Ordered by bytes. Cheap to clone: a short key is stored inline, and
+/// a long one is shared.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Key(Arc<str>);
+pub struct Key(SmolStr);
 
 impl Key {
     pub fn new(text: &str) -> Result<Self, KeyError> {
         if text.is_empty() || text.len() > KEY_MAX_BYTES {
             return Err(KeyError(text.len()));
         }
-        Ok(Self(text.into()))
+        Ok(Self(SmolStr::new(text)))
     }
 
     pub fn as_str(&self) -> &str {
@@ -75,7 +77,7 @@ impl TryFrom<String> for Key {
 
 impl From<Key> for String {
     fn from(key: Key) -> Self {
-        key.0.to_string()
+        key.as_str().to_owned()
     }
 }
 

@@ -81,7 +81,7 @@ impl QuorumRequirement {
 
     /// All replicas without duplicates, in order.
     pub fn replicas(&self) -> Vec<NodeId> {
-        let mut all = Vec::new();
+        let mut all = Vec::with_capacity(self.groups.first().map_or(0, |g| g.members.len()));
         for id in self.groups.iter().flat_map(|g| &g.members) {
             if !all.contains(id) {
                 all.push(id.clone());

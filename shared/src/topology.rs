@@ -171,11 +171,14 @@ impl Topology {
     }
 
     fn ids(&self, replicas: &[u16]) -> Vec<NodeId> {
-        replicas
-            .iter()
-            .filter_map(|i| self.members.get(usize::from(*i)))
-            .map(|m| m.id.clone())
-            .collect()
+        let mut ids = Vec::with_capacity(replicas.len());
+        ids.extend(self.ids_in(replicas).cloned());
+        ids
+    }
+
+    fn ids_in(&self, replicas: &[u16]) -> impl Iterator<Item = &NodeId> {
+        let member = |i: &u16| self.members.get(usize::from(*i));
+        replicas.iter().filter_map(member).map(|m| &m.id)
     }
 
     /// Current replicas, the primary first.
@@ -239,7 +242,11 @@ impl Topology {
 
     /// Whether `node` is an old or new replica of the partition.
     pub fn is_replica(&self, partition: PartitionId, node: &NodeId) -> bool {
-        self.all_replicas(partition).contains(node)
+        let is_in = |table: &Table| {
+            let row = table.get(usize::from(partition));
+            row.is_some_and(|row| self.ids_in(row).any(|id| id == node))
+        };
+        is_in(&self.table) || self.transition.as_ref().is_some_and(|t| is_in(&t.target))
     }
 
     /// The partitions that `node` gains in the running change.
@@ -438,6 +445,13 @@ mod tests {
         assert_eq!(groups(&dual, 0, Access::Read), 2);
         assert_eq!(dual.voters().len(), 3, "joining members do not vote");
         assert_eq!(dual.all_replicas(0).len(), 4);
+        let replicas_of = |p| {
+            dual.members
+                .iter()
+                .filter(|m| dual.is_replica(p, &m.id))
+                .count()
+        };
+        assert_eq!([0, 1, 2].map(replicas_of), [4, 3, 0]);
     }
 
     #[test]

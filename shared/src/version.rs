@@ -12,13 +12,15 @@
 //! actor. A node that lost or restored its data must return as another actor, so actors have an
 //! epoch (`basho/riak_kv#679`).
 
-use std::collections::BTreeMap;
+mod counters;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{clock::Hlc, id::NodeId};
+
+pub use counters::Counters;
 
 /// Issuer of dots: a node and an epoch. The epoch changes when the node may have lost data (first
 /// start, quarantine), and when a new dot must not cover the previous ones.
@@ -37,7 +39,7 @@ pub struct Dot {
 
 /// Highest known counter of each actor. Covers all lower counters too.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VersionVector(pub BTreeMap<Actor, u64>);
+pub struct VersionVector(pub Counters);
 
 impl VersionVector {
     pub fn covers(&self, dot: &Dot) -> bool {
@@ -45,14 +47,12 @@ impl VersionVector {
     }
 
     pub fn add(&mut self, dot: &Dot) {
-        let entry = self.0.entry(dot.actor.clone()).or_default();
-        *entry = (*entry).max(dot.counter);
+        self.0.raise(&dot.actor, dot.counter);
     }
 
     pub fn join(&mut self, other: &VersionVector) {
         for (actor, n) in &other.0 {
-            let entry = self.0.entry(actor.clone()).or_default();
-            *entry = (*entry).max(*n);
+            self.0.raise(actor, *n);
         }
     }
 
@@ -148,12 +148,9 @@ impl Record {
         let mut clock = base.clock.clone();
         clock.join(covered);
         clock.add(&write.dot);
-        let mut siblings: Vec<Sibling> = base
-            .siblings
-            .iter()
-            .filter(|s| !covered.covers(&s.dot))
-            .cloned()
-            .collect();
+        let kept = base.siblings.iter().filter(|s| !covered.covers(&s.dot));
+        let mut siblings = Vec::with_capacity(base.siblings.len().max(1));
+        siblings.extend(kept.cloned());
         siblings.push(write);
         siblings.sort_by(|a, b| a.dot.cmp(&b.dot));
         Record { clock, siblings }
@@ -243,7 +240,8 @@ impl Record {
     /// Equal on all nodes for equal records. Covers clock, dots, timestamps and tombstone flags but
     /// not values, because a dot identifies exactly one value.
     pub fn fingerprint(&self) -> u64 {
-        let mut bytes = Vec::with_capacity(64);
+        let entries = self.clock.0.len() + 2 * self.siblings.len();
+        let mut bytes = Vec::with_capacity(entries * size_of::<Dot>());
         let mut text = |actor: &Actor, n: u64| {
             bytes.extend_from_slice(actor.node.as_str().as_bytes());
             bytes.push(0);
