@@ -90,10 +90,8 @@ impl Outbox {
     /// Adds one frame, waiting for room until the outbox closes. The caller sets the deadline.
     pub async fn push_wait<F: Serialize>(&self, frame: &F) -> Result<Batch, PushError> {
         loop {
+            // created before the attempt, so that no wake-up is missed
             let room = self.drained.notified();
-            tokio::pin!(room);
-            // enabled before the attempt, so that no wake-up is missed
-            room.as_mut().enable();
             match self.push(frame) {
                 Err(PushError::Full) => room.await,
                 settled => return settled,
@@ -105,8 +103,6 @@ impl Outbox {
     pub async fn written(&self, Batch(batch): Batch) {
         loop {
             let settled = self.drained.notified();
-            tokio::pin!(settled);
-            settled.as_mut().enable();
             if self.waiting.lock().settled >= batch {
                 return;
             }

@@ -29,6 +29,7 @@ use ringmaster_shared::{
     api::health::{PathFault, ProcessInfo},
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
 };
+use rustc_hash::FxHashMap;
 use tokio::{
     sync::watch,
     time::{Instant, timeout, timeout_at},
@@ -147,7 +148,7 @@ struct Inner {
     limits: PeerLimits,
     cluster: RwLock<Option<ClusterId>>,
     book: RwLock<Option<Arc<dyn AddressBook>>>,
-    slots: Mutex<HashMap<(NodeId, Class), Arc<Slot>>>,
+    slots: Mutex<FxHashMap<(NodeId, Class), Arc<Slot>>>,
     /// What each member said in its last handshake, and when.
     greetings: Mutex<HashMap<NodeId, (RemotePeer, Instant)>>,
     /// Members to which the pool could not connect, until [`Peers::take_failing`].
@@ -172,7 +173,7 @@ impl Peers {
                 limits,
                 cluster: RwLock::new(None),
                 book: RwLock::new(None),
-                slots: Mutex::new(HashMap::new()),
+                slots: Mutex::default(),
                 greetings: Mutex::default(),
                 not_connected: Mutex::default(),
                 written: RwLock::default(),

@@ -78,31 +78,35 @@ impl Handler for Dispatch {
         if let Some(refusal) = self.refusal(caller, &request) {
             return refusal;
         }
+        // Rare requests are boxed: their state would enlarge the future of every write.
+        let node = &self.node;
         match request {
             Request::Ping => Response::Pong,
             Request::Join { member, proof } => {
-                self.node.join(member, &proof, caller.directory).await
+                Box::pin(node.join(member, &proof, caller.directory)).await
             }
-            Request::Gossip { message } => self.node.push_pull(caller, message).await,
-            Request::Members => self.node.members(),
+            Request::Gossip { message } => Box::pin(node.push_pull(caller, message)).await,
+            Request::Members => node.members(),
             Request::Keyring => Response::Keyring {
-                state: self.node.encryption.as_ref().map(keys::state_of),
+                state: node.encryption.as_ref().map(keys::state_of),
             },
-            Request::ChangeKeys { encrypted } => self.node.change_keys(caller, &encrypted).await,
+            Request::ChangeKeys { encrypted } => {
+                Box::pin(node.change_keys(caller, &encrypted)).await
+            }
             Request::FetchTopology => Response::Topology {
-                topology: self.node.topology.current().map(|t| (*t).clone()),
+                topology: node.topology.current().map(|t| (*t).clone()),
             },
             Request::PushTopology { topology } => {
-                let ours = self.node.identity.cluster_id();
-                self.node.adopt(ours.as_ref(), topology).await
+                let ours = node.identity.cluster_id();
+                Box::pin(node.adopt(ours.as_ref(), topology)).await
             }
-            Request::TopologyProgress { epoch } => self.node.progress(epoch),
+            Request::TopologyProgress { epoch } => node.progress(epoch),
             Request::Register(request) => {
-                Response::Register(self.node.topology.register(request).await)
+                Response::Register(Box::pin(node.topology.register(request)).await)
             }
-            Request::Observe { marks } => self.node.observe(&marks),
-            Request::Figures => self.node.figures(),
-            Request::Formation(request) => self.node.formation(request).await,
+            Request::Observe { marks } => node.observe(&marks),
+            Request::Figures => node.figures(),
+            Request::Formation(request) => Box::pin(node.formation(request)).await,
             request => for_caller(caller, self.replica.serve(epoch, request).await),
         }
     }

@@ -10,6 +10,7 @@
 use std::{
     future::Future,
     io::ErrorKind,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -23,7 +24,7 @@ use ringmaster_shared::id::Epoch;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Semaphore, SemaphorePermit},
-    time::timeout,
+    time::{self, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -139,20 +140,31 @@ impl<H> Drop for Room<'_, H> {
 impl<H: Handler> Session<H> {
     async fn read<R: AsyncRead + Unpin>(self: &Arc<Self>, io: R) {
         let mut frames = codec::reader(io);
-        let mut patience = FIRST_FRAME;
+        // postponing a timer costs less than a new one for each frame
+        let (mut unused, mut patience) = (pin!(sleep(FIRST_FRAME)), FIRST_FRAME);
         loop {
-            let body = match timeout(patience, frames.next()).await {
-                Ok(Some(Ok(body))) => body,
+            unused.as_mut().reset(time::Instant::now() + patience);
+            let next = tokio::select! {
+                biased;
+                next = frames.next() => next,
+                () = &mut unused => {
+                    if self.pending.load(Ordering::Relaxed) > 0 {
+                        continue;
+                    }
+                    return;
+                }
+            };
+            let body = match next {
+                Some(Ok(body)) => body,
                 // an oversized frame, as opposed to a lost connection
-                Ok(Some(Err(error))) if error.kind() == ErrorKind::InvalidData => {
+                Some(Err(error)) if error.kind() == ErrorKind::InvalidData => {
                     return self.warn_invalid(&error.to_string());
                 }
-                Ok(Some(Err(error))) => {
+                Some(Err(error)) => {
                     tracing::debug!(node = %self.caller.node_id, %error, "peer connection lost");
                     return;
                 }
-                Err(_) if self.pending.load(Ordering::Relaxed) > 0 => continue,
-                Ok(None) | Err(_) => return,
+                None => return,
             };
             patience = IDLE;
             let frame = match codec::decode::<RequestFrame>(&body) {

@@ -1,13 +1,12 @@
 //! The client side of one pipelined connection.
 //!
 //! A writer task sends all queued requests at once. A reader task passes each response to the
-//! caller that waits for its ID.
+//! caller that waits for its ID. A third task checks the health of the connection, and ends the other two.
 //! - When a connection fails, all its callers fail at once.
 //! - A peer that sends nothing for [`PeerLimits::silence`] while callers wait is disconnected.
 //! - Timeouts are up to the callers, reconnecting to the pool.
 
 use std::{
-    collections::HashMap,
     pin::Pin,
     sync::{
         Arc,
@@ -20,12 +19,16 @@ use std::{
 use futures_util::StreamExt;
 use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::id::Epoch;
+use rustc_hash::FxHashMap;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{Notify, oneshot},
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout_at},
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::AbortOnDropHandle,
+};
 
 use super::{PeerLimits, RemotePeer};
 use crate::{
@@ -69,7 +72,7 @@ struct Shared {
     /// Milliseconds after `opened` at which bytes last arrived.
     active_ms: AtomicU64,
     /// Notified by the first request after [`Health::Quiet`].
-    wake_reader: Notify,
+    resume_checks: Notify,
 }
 
 struct Waiters {
@@ -77,7 +80,7 @@ struct Waiters {
     open: bool,
     /// Whether the peer ever answered; if not, the pool treats the connection as refused.
     answered: bool,
-    by_id: HashMap<u64, oneshot::Sender<Response>>,
+    by_id: FxHashMap<u64, oneshot::Sender<Response>>,
     last_used: Instant,
     /// The health check is paused until the next request.
     quiet: bool,
@@ -87,7 +90,7 @@ struct Waiters {
 }
 
 impl Connection {
-    /// Starts the reader and writer tasks on an upgraded stream.
+    /// Starts the tasks on an upgraded stream.
     pub fn start<S>(stream: S, address: String, peer: RemotePeer, limits: PeerLimits) -> Self
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
@@ -102,7 +105,7 @@ impl Connection {
             waiters: Mutex::new(Waiters {
                 open: true,
                 answered: false,
-                by_id: HashMap::new(),
+                by_id: FxHashMap::default(),
                 last_used: now,
                 quiet: false,
                 unanswered_since: None,
@@ -110,11 +113,17 @@ impl Connection {
             closed: closed.clone(),
             opened: now,
             active_ms: AtomicU64::new(0),
-            wake_reader: Notify::new(),
+            resume_checks: Notify::new(),
         });
         let (read_half, write_half) = tokio::io::split(stream);
-        tokio::spawn(write_frames(Arc::clone(&shared), write_half));
-        tokio::spawn(read_frames(Arc::clone(&shared), read_half));
+        let tasks = [
+            tokio::spawn(write_frames(Arc::clone(&shared), write_half)),
+            tokio::spawn(read_frames(Arc::clone(&shared), read_half)),
+        ];
+        tokio::spawn(supervise(
+            Arc::clone(&shared),
+            tasks.map(AbortOnDropHandle::new),
+        ));
         Self {
             shared,
             _close_when_unused: Arc::new(closed.drop_guard()),
@@ -249,7 +258,7 @@ impl Shared {
         waiters.by_id.insert(id, sender);
         waiters.last_used = now;
         if std::mem::take(&mut waiters.quiet) {
-            self.wake_reader.notify_one();
+            self.resume_checks.notify_one();
         }
         waiters.unanswered_since.get_or_insert(now);
         Ok(receiver)
@@ -315,7 +324,7 @@ impl Shared {
                 Health::Idle
             }
             None if waiters.by_id.is_empty() && unused > self.limits.silence => {
-                // set under the lock, so that the next call wakes the reader
+                // set under the lock, so that the next call resumes the checks
                 waiters.quiet = true;
                 Health::Quiet(waiters.last_used + self.limits.idle)
             }
@@ -328,21 +337,13 @@ async fn write_frames<W>(shared: Arc<Shared>, mut io: W)
 where
     W: AsyncWrite + Unpin,
 {
-    let send_all = async {
-        let mut batch = Vec::new();
-        while let Some(next) = shared.outbox.take(batch).await {
-            outbox::write(&mut io, &next).await?;
-            batch = next;
+    let mut batch = Vec::new();
+    while let Some(next) = shared.outbox.take(batch).await {
+        if let Err(error) = outbox::write(&mut io, &next).await {
+            tracing::debug!(address = %shared.address, %error, "peer connection: write failed");
+            break;
         }
-        Ok::<(), std::io::Error>(())
-    };
-    tokio::select! {
-        () = shared.closed.cancelled() => {}
-        result = send_all => {
-            if let Err(error) = result {
-                tracing::debug!(address = %shared.address, %error, "peer connection: write failed");
-            }
-        }
+        batch = next;
     }
     shared.shut_down();
 }
@@ -355,41 +356,44 @@ where
         io,
         shared: Arc::clone(&shared),
     });
-    let pause = shared.limits.silence / 10;
-    let clock = sleep(pause);
-    tokio::pin!(clock);
-    let closed = shared.closed.cancelled();
-    tokio::pin!(closed);
-    loop {
-        tokio::select! {
-            () = &mut closed => break,
-            frame = frames.next() => {
-                let Some(Ok(body)) = frame else { break };
-                match codec::decode::<ResponseFrame>(&body) {
-                    Ok(frame) => shared.deliver(frame),
-                    Err(error) => {
-                        tracing::warn!(address = %shared.address, %error, "invalid response; closing the peer connection");
-                        break;
-                    }
-                }
-            }
-            () = shared.wake_reader.notified() => clock.as_mut().reset(Instant::now() + pause),
-            () = &mut clock => match shared.health(Instant::now()) {
-                Health::Fine => clock.as_mut().reset(Instant::now() + pause),
-                Health::Quiet(until) => clock.as_mut().reset(until + pause),
-                Health::Silent => {
-                    send_keep_alive(&shared);
-                    clock.as_mut().reset(Instant::now() + pause);
-                }
-                Health::Dead => {
-                    tracing::debug!(address = %shared.address, "peer connection: silent with pending requests; closing");
-                    break;
-                }
-                Health::Idle => break,
+    while let Some(Ok(body)) = frames.next().await {
+        match codec::decode::<ResponseFrame>(&body) {
+            Ok(frame) => shared.deliver(frame),
+            Err(error) => {
+                tracing::warn!(address = %shared.address, %error, "invalid response; closing the peer connection");
+                break;
             }
         }
     }
     shared.shut_down();
+}
+
+/// A task of its own, so that reader and writer poll nothing but their socket for each frame.
+async fn supervise(shared: Arc<Shared>, _tasks: [AbortOnDropHandle<()>; 2]) {
+    shared
+        .closed
+        .run_until_cancelled(check_health(&shared))
+        .await;
+    shared.shut_down();
+}
+
+/// Returns when the connection is dead or idle.
+async fn check_health(shared: &Shared) {
+    loop {
+        sleep(shared.limits.silence / 10).await;
+        match shared.health(Instant::now()) {
+            Health::Fine => {}
+            Health::Quiet(until) => {
+                let _ = timeout_at(until, shared.resume_checks.notified()).await;
+            }
+            Health::Silent => send_keep_alive(shared),
+            Health::Dead => {
+                tracing::debug!(address = %shared.address, "peer connection: silent with pending requests; closing");
+                return;
+            }
+            Health::Idle => return,
+        }
+    }
 }
 
 fn send_keep_alive(shared: &Shared) {
