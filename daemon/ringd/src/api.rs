@@ -1,7 +1,8 @@
 //! The REST API and the live feed, one file per resource.
 //!
 //! Every response passes [`framing`], which adds the request id and the epoch, renders [errors](error::ApiError) and
-//! counts it. [`server`] owns connections and their limits.
+//! counts it. [`server`] owns connections and their limits. Reads and writes of one key take a [`shortcut`] past the
+//! router.
 
 mod accept;
 mod admin;
@@ -28,11 +29,14 @@ mod query;
 mod ring;
 mod rounds;
 pub mod server;
+mod shortcut;
 mod state;
 mod status;
 
+use std::sync::Arc;
+
 use axum::{
-    Json, Router,
+    Json,
     extract::{Request, State},
     http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
@@ -47,6 +51,7 @@ use crate::exec::Program;
 use error::not_serving;
 use forwarding::Forwarder;
 use query::{NoParameters, Query};
+use server::Routes;
 use state::ApiState;
 
 /// All paths of one node.
@@ -54,7 +59,7 @@ use state::ApiState;
     clippy::disallowed_methods,
     reason = "these two are not for clients, so the OpenAPI document leaves them out"
 )]
-pub fn router(node: &SharedNode, program: &Program) -> Router {
+pub fn router(node: &SharedNode, program: &Program) -> Routes {
     let state = ApiState::new(node.clone(), program.clone());
     let (public, document) = public().split_for_parts();
     let routes = public
@@ -66,7 +71,7 @@ pub fn router(node: &SharedNode, program: &Program) -> Router {
                 .delete(data::empty_key),
         )
         .route(PEER_PATH, any(peer));
-    let frame = framing::Frame {
+    let frame = Arc::new(framing::Frame {
         metrics: node.metrics.clone(),
         epoch: {
             let node = node.clone();
@@ -79,8 +84,9 @@ pub fn router(node: &SharedNode, program: &Program) -> Router {
         guard: browser_guard::BrowserGuard::new(&node.config),
         login: Some(login::Login::new(node.clone(), &document)),
         forwarder: Some(Forwarder::new(state.clone(), data_keys().get_openapi())),
-    };
-    framing::wrap(routes.with_state(state), frame)
+    });
+    let all = framing::wrap(routes.with_state(state.clone()), frame.clone());
+    shortcut::in_front_of(all, frame, state)
 }
 
 /// All paths for clients, with their part of the `OpenAPI` document.

@@ -10,6 +10,7 @@ pub mod text_format;
 
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
@@ -40,10 +41,26 @@ pub struct RouteLabels {
     pub route: String,
 }
 
+/// The counter and the histogram for one kind of response.
+struct Series {
+    labels: RequestLabels,
+    requests: Counter,
+    latency: Histogram,
+}
+
+impl Series {
+    fn record(&self, took: Duration) {
+        self.requests.inc();
+        self.latency.observe(took.as_secs_f64());
+    }
+}
+
 /// Shared by reference.
 pub struct Metrics {
     requests: Family<RequestLabels, Counter>,
     latency: Family<RouteLabels, Histogram, fn() -> Histogram>,
+    /// The members of both families. A lookup there would allocate and hash its labels.
+    series: RwLock<Vec<Series>>,
     in_flight: Gauge,
     elsewhere: Gauge,
     connections: Gauge,
@@ -58,6 +75,7 @@ impl Default for Metrics {
         Self {
             requests: Family::default(),
             latency: Family::new_with_constructor(|| Histogram::new(LATENCY_BUCKETS)),
+            series: RwLock::default(),
             in_flight: Gauge::default(),
             elsewhere: Gauge::default(),
             connections: Gauge::default(),
@@ -70,19 +88,30 @@ impl Default for Metrics {
 
 impl Metrics {
     pub fn answered(&self, method: &'static str, route: &str, code: u16, took: Duration) {
-        self.requests
-            .get_or_create(&RequestLabels {
-                method,
-                route: route.to_owned(),
-                code,
-            })
-            .inc();
-        self.latency
-            .get_or_create(&RouteLabels {
-                method,
-                route: route.to_owned(),
-            })
-            .observe(took.as_secs_f64());
+        let fits = |Series { labels, .. }: &&Series| {
+            labels.code == code && labels.method == method && labels.route == route
+        };
+        if let Some(series) = self.series.read().iter().find(fits) {
+            return series.record(took);
+        }
+        let route = route.to_owned();
+        let of_route = RouteLabels {
+            method,
+            route: route.clone(),
+        };
+        let labels = RequestLabels {
+            method,
+            route,
+            code,
+        };
+        let series = Series {
+            requests: self.requests.get_or_create_owned(&labels),
+            latency: self.latency.get_or_create_owned(&of_route),
+            labels,
+        };
+        series.record(took);
+        // two threads may add the same labels; both entries share one counter
+        self.series.write().push(series);
     }
 
     /// Counts one request until it is dropped, however it ends.

@@ -68,6 +68,11 @@ pub async fn answer_write(response: Response, share: impl Send + 'static) -> Api
     Ok(counted(parts, bytes, share))
 }
 
+fn is_uncounted(response: &Response) -> bool {
+    let length = response.body().size_hint().exact();
+    length.is_some_and(|bytes| bytes <= UNCOUNTED_MAX)
+}
+
 async fn whole(response: Response) -> ApiResult<(Parts, Bytes)> {
     let (parts, body) = response.into_parts();
     let bytes = body.collect().await.map_err(|e| {
@@ -90,6 +95,9 @@ impl BufferedBody {
 
     /// Passes the share on to a response that repeats the body.
     pub async fn answer(self, response: Response) -> ApiResult<Response> {
+        if is_uncounted(&response) {
+            return Ok(response);
+        }
         answer_write(response, self.share).await
     }
 }
@@ -164,8 +172,7 @@ impl BodyBudget {
     /// Counts the response to a read against the budget until the client has taken all of it, so that clients that
     /// request much and read nothing cannot fill the memory.
     pub async fn answer(&self, response: Response) -> ApiResult<Response> {
-        let length = response.body().size_hint().exact();
-        if length.is_some_and(|bytes| bytes <= UNCOUNTED_MAX) {
+        if is_uncounted(&response) {
             return Ok(response);
         }
         let (parts, bytes) = whole(response).await?;

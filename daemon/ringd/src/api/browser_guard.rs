@@ -27,6 +27,8 @@ use ringmaster_shared::{
 
 use super::error::ApiError;
 
+const CONSOLE: HeaderName = HeaderName::from_static(HEADER_CONSOLE);
+const FORWARDED_BY: HeaderName = HeaderName::from_static(HEADER_FORWARDED_BY);
 /// Characters of a refused header that the error shows.
 const SHOWN_MAX: usize = 100;
 
@@ -146,8 +148,8 @@ fn host_of(authority: &str) -> &str {
 /// Pages may set neither headers that begin with `Sec-` nor `Upgrade`.
 fn has_header_no_page_can_set(headers: &HeaderMap) -> bool {
     let is_peer = |value: &HeaderValue| value.as_bytes() == PROTOCOL.as_bytes();
-    headers.contains_key(HEADER_CONSOLE)
-        || headers.contains_key(HEADER_FORWARDED_BY)
+    headers.contains_key(CONSOLE)
+        || headers.contains_key(FORWARDED_BY)
         || headers.get(header::UPGRADE).is_some_and(is_peer)
 }
 

@@ -100,7 +100,7 @@ pub async fn read(
         let kind = HeaderValue::from_static("application/octet-stream");
         ([(header::CONTENT_TYPE, kind)], bytes.clone()).into_response()
     } else {
-        Json(value::read_answer(&key, token.clone(), &outcome, head)?).into_response()
+        value::read_answer(&key, token.clone(), &outcome, head)?.response()?
     };
     let answer = conditions::mark_read(answer, &token, siblings, form);
     api.answers.answer(answer).await
@@ -145,11 +145,10 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
 pub async fn write(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    uri: Uri,
     Query(level): Query<Level>,
-    headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> ApiResult<Response> {
+    let (Parts { uri, headers, .. }, body) = request.into_parts();
     let key = key::from_path(uri.path())?;
     let media = body::media_type(&headers)?;
     let max_bytes = node.config.limits.value_bytes;
@@ -233,8 +232,7 @@ async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<
     let (key, value) = (order.key.clone(), order.value.clone());
     let outcome = service.write(order).await?;
     let token = service.token(&key, &outcome.record.clock);
-    let answer = value::write_answer(&key, token.clone(), &outcome, value.as_ref())?;
-    let answer = Json(answer).into_response();
+    let answer = value::write_answer(&key, token.clone(), &outcome, value.as_ref())?.response()?;
     // the ETag that a read in the same form returns
     let form = match value {
         Some(Value::Raw(_)) => Form::Raw,

@@ -19,7 +19,6 @@ use axum::{
     body::{Body, HttpBody},
     extract::Request,
     http::request::Parts,
-    middleware::Next,
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
@@ -107,13 +106,10 @@ impl Forwarder {
         self.routes.contains(route)
     }
 
-    /// Answers through another node, or through `next` once this node serves.
-    pub async fn answer(&self, request: Request, next: Next) -> Response {
-        match forward_or_wait(&self.state, request).await {
-            Ok(Forwarded::Answered(answer)) => answer,
-            Ok(Forwarded::Here(request)) => next.run(request).await,
-            Err(refusal) => refusal.into_response(),
-        }
+    /// Answers through another node, or returns the request once this node serves.
+    pub async fn forward(&self, request: Request) -> Forwarded {
+        let forwarded = forward_or_wait(&self.state, request).await;
+        forwarded.unwrap_or_else(|refusal| Forwarded::Answered(refusal.into_response()))
     }
 }
 
@@ -126,7 +122,7 @@ fn serves(node: &Node) -> bool {
     open && node.running().is_some()
 }
 
-enum Forwarded {
+pub enum Forwarded {
     Answered(Response),
     /// This node serves by now.
     Here(Request),

@@ -3,6 +3,7 @@
 
 use std::{
     panic::AssertUnwindSafe,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -23,7 +24,12 @@ use ringmaster_shared::{
     id::Epoch,
 };
 
-use super::{browser_guard::BrowserGuard, error::ApiError, forwarding::Forwarder, login::Login};
+use super::{
+    browser_guard::BrowserGuard,
+    error::ApiError,
+    forwarding::{Forwarded, Forwarder},
+    login::Login,
+};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static(HEADER_REQUEST_ID);
 const RING_EPOCH: HeaderName = HeaderName::from_static(HEADER_RING_EPOCH);
@@ -41,11 +47,11 @@ pub struct Frame {
     pub forwarder: Option<Forwarder>,
 }
 
-pub fn wrap(routes: Router, frame: Frame) -> Router {
+pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
     routes
         .fallback(no_such_path)
         .method_not_allowed_fallback(wrong_method)
-        .layer(from_fn_with_state(Arc::new(frame), around))
+        .layer(from_fn_with_state(frame, around_route))
 }
 
 async fn no_such_path(method: Method, uri: Uri) -> ApiError {
@@ -69,37 +75,29 @@ async fn wrong_method(method: Method, uri: Uri) -> ApiError {
     )
 }
 
-async fn around(State(frame): State<Arc<Frame>>, mut request: Request, next: Next) -> Response {
+async fn around_route(State(frame): State<Arc<Frame>>, request: Request, next: Next) -> Response {
+    let route = request.extensions().get::<MatchedPath>().cloned();
+    let route = route.as_ref().map_or("none", MatchedPath::as_str);
+    around(&frame, route, request, |request| next.run(request)).await
+}
+
+/// Answers a request for `route`, the pattern of its path.
+pub async fn around<F: Future<Output = Response>>(
+    frame: &Frame,
+    route: &str,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Response {
     let started = Instant::now();
     let in_flight = frame.metrics.request_guard();
     let method = method_name(request.method());
-    let route = request.extensions().get::<MatchedPath>().cloned();
-    let route = route.as_ref().map_or("none", MatchedPath::as_str);
     let id = request_id(&request);
     let request_id = id.to_str().unwrap_or_default();
     // errors of inner layers name the same request
     request.headers_mut().insert(REQUEST_ID, id.clone());
-    let answer = async {
-        if let Err(refusal) = frame.guard.check(&request) {
-            return refusal.into_response();
-        }
-        let answer = async |request| match frame.forwarder.as_ref().filter(|f| f.is_needed(route)) {
-            // rare, so boxed: its state would enlarge the future of every request
-            Some(forwarder) => Box::pin(forwarder.answer(request, next)).await,
-            None => next.run(request).await,
-        };
-        match frame.login.as_ref().filter(|login| login.is_needed()) {
-            Some(login) => match login.admit(&request, route) {
-                Ok(permit) => {
-                    request.extensions_mut().insert(permit.clone());
-                    permit.run(answer(request)).await
-                }
-                Err(refusal) => refusal.close().into_response(),
-            },
-            None => answer(request).await,
-        }
-    };
-    let answer = AssertUnwindSafe(answer).catch_unwind().await;
+    let answer = AssertUnwindSafe(if_allowed(frame, route, request, handler))
+        .catch_unwind()
+        .await;
     let response = answer.unwrap_or_else(|_| {
         tracing::error!("a bug: {method} {route} panicked (request {request_id})");
         ApiError::new(
@@ -121,15 +119,15 @@ async fn around(State(frame): State<Arc<Frame>>, mut request: Request, next: Nex
     }
     let mut response = in_one_format(response, request_id);
     let headers = response.headers_mut();
-    headers.insert(REQUEST_ID, id.clone());
-    // a forwarded request keeps the epoch of its coordinator
-    headers
-        .entry(RING_EPOCH)
-        .or_insert_with(|| HeaderValue::from((frame.epoch)()));
     // without it, caches may keep some responses for any time
     headers
         .entry(header::CACHE_CONTROL)
         .or_insert(HeaderValue::from_static("no-store"));
+    // a forwarded request keeps the epoch of its coordinator
+    headers
+        .entry(RING_EPOCH)
+        .or_insert_with(|| HeaderValue::from((frame.epoch)()));
+    headers.insert(REQUEST_ID, id);
     if response.status() == StatusCode::UPGRADE_REQUIRED {
         let upgrade = HeaderValue::from_static("upgrade");
         response.headers_mut().insert(header::CONNECTION, upgrade);
@@ -144,6 +142,47 @@ async fn around(State(frame): State<Arc<Frame>>, mut request: Request, next: Nex
         Box::pin(tokio::time::sleep((frame.refusal_wait)())).await;
     }
     response
+}
+
+async fn if_allowed<F: Future<Output = Response>>(
+    frame: &Frame,
+    route: &str,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Response {
+    if let Err(refusal) = frame.guard.check(&request) {
+        return refusal.into_response();
+    }
+    let login = frame.login.as_ref().filter(|login| login.is_needed());
+    let permit = match login.map(|login| login.admit(&request, route)).transpose() {
+        Ok(permit) => permit,
+        Err(refusal) => return refusal.close().into_response(),
+    };
+    if let Some(permit) = &permit {
+        request.extensions_mut().insert(permit.clone());
+    }
+    // pinned, so that `run` takes a reference instead of a second copy
+    let answer = pin!(here_or_forwarded(frame, route, request, handler));
+    match permit {
+        Some(permit) => permit.run(answer).await,
+        None => answer.await,
+    }
+}
+
+async fn here_or_forwarded<F: Future<Output = Response>>(
+    frame: &Frame,
+    route: &str,
+    mut request: Request,
+    handler: impl FnOnce(Request) -> F,
+) -> Response {
+    if let Some(forwarder) = frame.forwarder.as_ref().filter(|f| f.is_needed(route)) {
+        // rare, so boxed: its state would enlarge the future of every request
+        match Box::pin(forwarder.forward(request)).await {
+            Forwarded::Answered(answer) => return answer,
+            Forwarded::Here(returned) => request = returned,
+        }
+    }
+    handler(request).await
 }
 
 /// Renders [`ApiError`]s, and errors that axum made by itself.
@@ -254,7 +293,7 @@ mod tests {
             login: None,
             forwarder: None,
         };
-        wrap(routes, frame)
+        wrap(routes, Arc::new(frame))
     }
 
     async fn ask(method: &str, path: &str, id: &str) -> Response {

@@ -57,7 +57,7 @@ pub fn with_repeated<T: DeserializeOwned>(
     Ok((parse(&others)?.0, values.collect()))
 }
 
-fn parse<T: DeserializeOwned>(uri: &axum::http::Uri) -> Result<Query<T>, ApiError> {
+pub fn parse<T: DeserializeOwned>(uri: &axum::http::Uri) -> Result<Query<T>, ApiError> {
     match AxumQuery::<T>::try_from_uri(uri) {
         Ok(AxumQuery(query)) => Ok(Query(query)),
         Err(rejection) => {

@@ -20,8 +20,8 @@ use std::{
 };
 
 use axum::{
-    Router,
     body::Body,
+    extract::Request,
     http::{HeaderValue, StatusCode, Version, header},
     response::Response,
 };
@@ -38,7 +38,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
 };
 use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
-use tower::ServiceExt;
+use tower::{Service, util::BoxCloneSyncService};
 
 use super::error::ApiError;
 use connection_slots::{ConnectionSlot, ConnectionSlots};
@@ -61,6 +61,9 @@ const WRITE_STALL: Duration = Duration::from_secs(30);
 
 /// This request is cancelled when its client disconnects, because it makes the node leave its cluster.
 const ENDS_WITH_CLIENT: &str = "/api/v1/admin/adopt";
+
+/// Answers the requests that the server admits. Always ready.
+pub type Routes = BoxCloneSyncService<Request, Response, Infallible>;
 
 /// Limits on connections.
 #[derive(Debug, Clone)]
@@ -89,7 +92,7 @@ impl Server {
     /// Serves at once on all of `listeners`, until `stop`.
     pub fn start(
         listeners: Vec<TcpListener>,
-        router: Router,
+        router: Routes,
         limits: &ServerLimits,
         parts: ServerParts<'_>,
         stop: CancellationToken,
@@ -122,7 +125,7 @@ impl Server {
 
 #[derive(Clone)]
 struct Acceptor {
-    router: Router,
+    router: Routes,
     places: Arc<ConnectionSlots>,
     header_timeout: Duration,
     metrics: Arc<Metrics>,
@@ -307,7 +310,7 @@ impl Acceptor {
 }
 
 async fn answer(
-    router: Router,
+    mut router: Routes,
     place: Arc<ConnectionSlot>,
     client: &SendingHalf,
     mut request: hyper::Request<Incoming>,
@@ -324,8 +327,7 @@ async fn answer(
             request.extensions_mut().insert(place);
         }
     }
-    let answer: Result<_, Infallible> = router.oneshot(request.map(Body::new)).await;
-    let Ok(mut answer) = answer;
+    let Ok(mut answer) = router.call(request.map(Body::new)).await;
     if is_over_limit {
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);
@@ -386,7 +388,7 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use axum::routing::get;
+    use axum::{Router, routing::get};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
@@ -422,7 +424,7 @@ mod tests {
             metrics: &metrics,
             tls: None,
         };
-        let server = Server::start(vec![listener], router, limits, parts, stop);
+        let server = Server::start(vec![listener], Routes::new(router), limits, parts, stop);
         Running { address, server }
     }
 

@@ -176,7 +176,7 @@ pub fn mark(mut answer: Response, token: &str, form: Form) -> Response {
         Form::Json => "",
         Form::Raw => RAW_SUFFIX,
     };
-    if let Ok(tag) = HeaderValue::from_str(&format!("\"{token}{suffix}\"")) {
+    if let Ok(tag) = HeaderValue::try_from(["\"", token, suffix, "\""].concat()) {
         answer.headers_mut().insert(header::ETAG, tag);
     }
     answer

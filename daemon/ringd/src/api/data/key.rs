@@ -6,8 +6,16 @@ use ringmaster_shared::{error::ErrorCode, key::Key};
 use crate::api::error::{ApiError, ApiResult};
 
 const PREFIX: &str = "/api/v1/data/";
+/// The route of one key.
+pub const ROUTE: &str = "/api/v1/data/{key}";
 /// The only route on which something follows the key.
 const REPLICAS: &str = "/api/v1/data/{key}/replicas";
+
+/// Whether the path matches [`ROUTE`].
+pub fn matches_route(path: &str) -> bool {
+    let segment = path.strip_prefix(PREFIX);
+    segment.is_some_and(|segment| !segment.is_empty() && !segment.contains('/'))
+}
 
 /// The key that a path of this route names, if it is valid.
 pub fn of_route(path: &str, route: &str) -> Option<String> {
@@ -62,6 +70,16 @@ fn bad_escape(segment: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_single_segment_matches_the_route() {
+        for segment in ["k", "a%2Fb", "%", "replicas"] {
+            assert!(matches_route(&format!("{PREFIX}{segment}")), "{segment}");
+        }
+        for other in ["", "/", "/k/", "//k", "/k/replicas", "k"] {
+            assert!(!matches_route(&format!("/api/v1/data{other}")), "{other}");
+        }
+    }
 
     #[test]
     fn keys_are_decoded_once_and_checked() {

@@ -93,7 +93,7 @@ fn answer(key: Key, record: &Record) -> ApiResult<RecordAnswer> {
     let values = values.filter_map(|sibling| sibling.value.as_ref());
     let values = values.map(|value| {
         Ok(ValueAnswer {
-            value: shown(value)?,
+            value: shown(value)?.into_owned(),
             raw: matches!(value, Value::Raw(_)),
         })
     });

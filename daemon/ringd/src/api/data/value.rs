@@ -3,6 +3,15 @@
 //! A JSON value is stored as the text that the client sent, without white space, and returned as that
 //! text: numbers that are too long for a float keep all their digits.
 
+mod parsable;
+
+use std::borrow::Cow;
+
+use axum::{
+    body::Body,
+    http::{HeaderValue, header},
+    response::Response,
+};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -20,10 +29,14 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use self::parsable::Parsable;
 use crate::api::{
     body::{bad_json, object},
     error::{ApiError, ApiResult},
 };
+
+/// Enough for a usual response without its key, value and context.
+const OTHER_FIELDS_BYTES: usize = 320;
 
 /// A parsed `PUT`.
 #[derive(Debug)]
@@ -58,7 +71,7 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
 /// A JSON value as it is stored.
 pub fn kept(value: &RawValue, max_bytes: usize) -> ApiResult<Value> {
     // refuses what no client could parse again (nesting, lone surrogates, overflow)
-    serde_json::from_str::<serde_json::Value>(value.get()).map_err(|e| bad_json(&e))?;
+    serde_json::from_str::<Parsable>(value.get()).map_err(|e| bad_json(&e))?;
     let text = compact(value.get());
     if text.len() > max_bytes {
         return Err(ApiError::new(
@@ -74,7 +87,7 @@ pub fn kept(value: &RawValue, max_bytes: usize) -> ApiResult<Value> {
 }
 
 /// The JSON form of a stored value.
-pub fn shown(value: &Value) -> ApiResult<Box<RawValue>> {
+pub fn shown(value: &Value) -> ApiResult<Cow<'_, RawValue>> {
     let broken = |e: serde_json::Error| {
         ApiError::new(
             ErrorCode::Internal,
@@ -82,12 +95,14 @@ pub fn shown(value: &Value) -> ApiResult<Box<RawValue>> {
         )
     };
     match value {
-        Value::Json(text) => serde_json::from_slice(text).map_err(broken),
+        Value::Json(text) => serde_json::from_slice(text)
+            .map(Cow::Borrowed)
+            .map_err(broken),
         Value::Raw(bytes) => {
             let mut text = String::from(r#"{"base64":""#);
             STANDARD.encode_string(bytes, &mut text); // nothing in it needs an escape
             text.push_str("\"}");
-            RawValue::from_string(text).map_err(broken)
+            RawValue::from_string(text).map(Cow::Owned).map_err(broken)
         }
     }
 }
@@ -102,29 +117,36 @@ fn is_raw(value: &Value) -> Option<bool> {
 
 /// `WriteResponse`, with the value as text.
 #[derive(Serialize)]
-pub struct WriteAnswer {
-    key: String,
+pub struct WriteAnswer<'a> {
+    key: &'a Key,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Box<RawValue>>,
+    value: Option<Cow<'a, RawValue>>,
     context: String,
-    responsible_node: Option<NodeId>,
-    replication_nodes: Vec<NodeId>,
+    responsible_node: Option<&'a NodeId>,
+    replication_nodes: &'a [NodeId],
     replication_result: ReplicationResult,
     timestamp: i64,
 }
 
-pub fn write_answer(
-    key: &Key,
+impl WriteAnswer<'_> {
+    pub fn response(&self) -> ApiResult<Response> {
+        let value = self.value.as_ref().map_or("", |value| value.get());
+        json_response(self, [self.key.as_str(), value, &self.context])
+    }
+}
+
+pub fn write_answer<'a>(
+    key: &'a Key,
     context: String,
-    outcome: &WriteOutcome,
-    value: Option<&Value>,
-) -> ApiResult<WriteAnswer> {
+    outcome: &'a WriteOutcome,
+    value: Option<&'a Value>,
+) -> ApiResult<WriteAnswer<'a>> {
     Ok(WriteAnswer {
-        key: key.to_string(),
+        key,
         value: value.map(shown).transpose()?,
         context,
-        responsible_node: outcome.replicas.first().cloned(),
-        replication_nodes: outcome.replicas.clone(),
+        responsible_node: outcome.replicas.first(),
+        replication_nodes: &outcome.replicas,
         replication_result: ReplicationResult {
             successful_nodes: outcome.successful.clone(),
             failed_nodes: outcome.failed.clone(),
@@ -136,46 +158,68 @@ pub fn write_answer(
 
 /// `ReadResponse`, with the values as text.
 #[derive(Serialize)]
-pub struct ReadAnswer {
-    key: String,
-    value: Box<RawValue>,
+pub struct ReadAnswer<'a> {
+    key: &'a Key,
+    value: Cow<'a, RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     raw: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    siblings: Option<Vec<SiblingAnswer>>,
+    siblings: Option<Vec<SiblingAnswer<'a>>>,
     context: String,
-    responsible_node: Option<NodeId>,
-    replication_nodes: Vec<NodeId>,
+    responsible_node: Option<&'a NodeId>,
+    replication_nodes: &'a [NodeId],
     read_result: ReadResult,
     timestamp: i64,
 }
 
 /// `SiblingInfo`, with the value as text.
 #[derive(Serialize)]
-pub struct SiblingAnswer {
+pub struct SiblingAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Box<RawValue>>,
+    value: Option<Cow<'a, RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     raw: Option<bool>,
     written_at: Timestamp,
     node_id: NodeId,
 }
 
-pub fn read_answer(
-    key: &Key,
+impl ReadAnswer<'_> {
+    pub fn response(&self) -> ApiResult<Response> {
+        json_response(self, [self.key.as_str(), self.value.get(), &self.context])
+    }
+}
+
+/// Like `axum::Json`, with a buffer that has room for the long fields from the start.
+fn json_response(answer: &impl Serialize, long_fields: [&str; 3]) -> ApiResult<Response> {
+    let long_bytes: usize = long_fields.map(str::len).iter().sum();
+    let mut text = Vec::with_capacity(long_bytes + OTHER_FIELDS_BYTES);
+    serde_json::to_writer(&mut text, answer).map_err(|e| {
+        ApiError::new(
+            ErrorCode::Internal,
+            format!("the answer cannot be written: {e}"),
+        )
+    })?;
+    let mut response = Response::new(Body::from(text));
+    let json = HeaderValue::from_static("application/json");
+    response.headers_mut().insert(header::CONTENT_TYPE, json);
+    Ok(response)
+}
+
+pub fn read_answer<'a>(
+    key: &'a Key,
     context: String,
-    outcome: &ReadOutcome,
-    value: &Value,
-) -> ApiResult<ReadAnswer> {
+    outcome: &'a ReadOutcome,
+    value: &'a Value,
+) -> ApiResult<ReadAnswer<'a>> {
     let concurrent = outcome.record.siblings.len() > 1;
     Ok(ReadAnswer {
-        key: key.to_string(),
+        key,
         value: shown(value)?,
         raw: is_raw(value),
         siblings: concurrent.then(|| siblings(&outcome.record)),
         context,
-        responsible_node: outcome.replicas.first().cloned(),
-        replication_nodes: outcome.replicas.clone(),
+        responsible_node: outcome.replicas.first(),
+        replication_nodes: &outcome.replicas,
         read_result: read_result(outcome),
         timestamp: Timestamp::now().as_second(),
     })
@@ -190,7 +234,7 @@ pub fn read_result(outcome: &ReadOutcome) -> ReadResult {
 }
 
 /// All siblings, the winner first.
-pub fn siblings(record: &Record) -> Vec<SiblingAnswer> {
+pub fn siblings(record: &Record) -> Vec<SiblingAnswer<'_>> {
     record
         .newest_first()
         .into_iter()
