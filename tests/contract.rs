@@ -16,6 +16,7 @@ mod ownership;
 mod released_data;
 mod representations;
 mod texts;
+mod threads;
 mod transport;
 mod unread_responses;
 mod web_pages;

@@ -90,6 +90,8 @@ pub struct Limits {
     /// Bytes of request bodies in memory at once.
     pub body_bytes_total: usize,
     pub feeds: usize,
+    /// Threads that serve requests; `None`: by the number of processors.
+    pub threads: Option<usize>,
     /// For a request's head to arrive.
     pub header_timeout: Duration,
     pub body_timeout: Duration,
@@ -303,6 +305,9 @@ fn limits(layers: &Layers) -> Result<Limits, Failure> {
         connections: count("limits.connections")? as usize,
         requests: count("limits.requests")? as usize,
         feeds: count("limits.feeds")? as usize,
+        threads: layers
+            .optional("limits.threads", |t| whole(t, 1, 512))?
+            .map(|n| n as usize),
         value_bytes: layers.required("limits.value_bytes", |t| bytes(t, 1, VALUE_BYTES_MAX))?
             as usize,
         body_bytes_total: layers

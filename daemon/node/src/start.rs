@@ -24,7 +24,7 @@ use ringmaster_shared::{
     event::EventCode,
     id::{ClusterId, Generation},
 };
-use tokio::sync::watch;
+use tokio::{runtime::Handle, sync::watch};
 
 use self::store::{open_store, repair_settings};
 use crate::{
@@ -58,6 +58,7 @@ pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
 pub async fn start(
     node: &SharedNode,
     udp: UdpSocket,
+    gossip_runtime: &Handle,
     seeds: Vec<String>,
 ) -> Result<Started, Failure> {
     node.control
@@ -118,7 +119,10 @@ pub async fn start(
     discard_packets(&udp).map_err(|e| Failure::Failed(format!("the UDP socket failed: {e}")))?;
     announce::update_place(node);
     let parts = gossip_parts(node, &opened, udp, cluster_id, &known);
-    let gossip = GossipHandle::start(parts, members);
+    let gossip = {
+        let _entered = gossip_runtime.enter();
+        GossipHandle::start(parts, members)
+    };
     gossip_started.send_replace(Some(gossip.clone()));
     let running = run(node, opened, gossip);
     if step == Step::Return {

@@ -2,14 +2,8 @@
 
 pub mod bind;
 mod descriptors;
+mod runtimes;
 mod shutdown;
-
-use std::{
-    io,
-    sync::Mutex,
-    thread::{self, Builder, available_parallelism},
-    time::Duration,
-};
 
 use ringd_base::{
     failpoints, failure::Failure, identity::IdentityStore, lifecycle::facts::ProcessPhase, time,
@@ -33,7 +27,9 @@ use ringd_node::{
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::Store;
 use sd_notify::NotifyState;
+use tokio::runtime::Handle;
 
+use self::runtimes::Runtimes;
 use crate::{
     api::{
         self,
@@ -49,9 +45,6 @@ const BUILD: Build = Build {
     commit: env!("RINGD_COMMIT"),
 };
 
-/// How long tasks may take to end before they are aborted.
-const LAST_WAIT: Duration = Duration::from_secs(2);
-
 /// Runs the node until it stops or restarts. With a ticket it begins in standby.
 pub fn run(
     config: &Config,
@@ -59,32 +52,12 @@ pub fn run(
     ticket: Option<StandbyTicket>,
     signals: &Signals,
 ) -> Result<End, Failure> {
-    let runtime = try_threads()
-        .and_then(|()| {
-            tokio::runtime::Builder::new_multi_thread()
-                .enable_all()
-                .thread_name("ringd")
-                .build()
-        })
+    let runtimes = Runtimes::start(config.limits.threads)
         .map_err(|e| Failure::Failed(format!("cannot create threads: {e}")))?;
-    let end = runtime.block_on(run_node(config, program, ticket, signals));
-    runtime.shutdown_timeout(LAST_WAIT);
+    let node = run_node(config, program, ticket, signals, runtimes.gossip.handle());
+    let end = runtimes.requests.block_on(node);
+    runtimes.shut_down();
     end
-}
-
-/// Fails if the system refuses the threads that every node needs: sled would wait for its own forever.
-fn try_threads() -> io::Result<()> {
-    let needed = 10 + available_parallelism().map_or(1, usize::from);
-    let gate = Mutex::new(());
-    thread::scope(|scope| {
-        let closed = gate.lock();
-        let started = (0..needed).try_for_each(|_| {
-            let thread = Builder::new().spawn_scoped(scope, || drop(gate.lock()));
-            thread.map(drop)
-        });
-        drop(closed);
-        started
-    })
 }
 
 async fn run_node(
@@ -92,6 +65,7 @@ async fn run_node(
     program: &Program,
     ticket: Option<StandbyTicket>,
     signals: &Signals,
+    gossip_runtime: &Handle,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
     // before the files are read, so that no reload falls in between
@@ -157,7 +131,7 @@ async fn run_node(
     );
     tell_supervisor(NotifyState::Ready);
     start::spawn_watchers(&node, reloads);
-    let cause = start_and_wait(&node, sockets.udp, ticket, &mut received).await;
+    let cause = start_and_wait(&node, sockets.udp, gossip_runtime, ticket, &mut received).await;
     if !matches!(cause, Cause::Replace(_)) {
         tell_supervisor(NotifyState::Stopping);
     }
@@ -180,6 +154,7 @@ fn tell_supervisor(state: NotifyState) {
 async fn start_and_wait(
     node: &SharedNode,
     udp: std::net::UdpSocket,
+    gossip_runtime: &Handle,
     ticket: Option<StandbyTicket>,
     received: &mut OrderReceiver,
 ) -> Cause {
@@ -192,7 +167,7 @@ async fn start_and_wait(
     }
     let seeds = entry::seeds_to_use(node, seeds);
     let started = tokio::select! {
-        started = start::start(node, udp, seeds) => started,
+        started = start::start(node, udp, gossip_runtime, seeds) => started,
         cause = next_cause(received) => return cause,
     };
     match started {

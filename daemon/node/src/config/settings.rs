@@ -252,6 +252,14 @@ pub static SETTINGS: &[Setting] = &[
     ),
     setting(
         LIMITS,
+        "limits.threads",
+        "N",
+        None,
+        "Threads that serve requests [default: one fewer than the processors, at least 1]",
+    )
+    .remark("Storage and gossip have threads of their own"),
+    setting(
+        LIMITS,
         "limits.value_bytes",
         "BYTES",
         Some("1048576"),
