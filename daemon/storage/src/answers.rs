@@ -69,7 +69,10 @@ pub struct StoreStats {
     pub disk_free_bytes: Option<u64>,
 }
 
-/// The result of a merge.
+/// The result of merging one record. `true`: the stored one changed.
+pub type MergeResult = Result<bool, StorageError>;
+
+/// The result of merging many records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Merged {
     pub changed: usize,

@@ -18,6 +18,7 @@ pub(super) mod applier;
 mod batch;
 pub(super) mod checkpointer;
 pub(super) mod commit_queue;
+pub(super) mod flusher;
 mod group_commit_delay;
 pub(super) mod request;
 
@@ -383,7 +384,7 @@ impl Committer {
             batch: Some(batch),
             _permits: permits,
         };
-        if self.parts.line.is_empty() {
+        if self.parts.line.is_empty() || sealed.is_quick(&self.parts.core) {
             self.parts.applier.apply_here(work);
             self.before = None;
         } else {

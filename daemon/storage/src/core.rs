@@ -2,9 +2,10 @@
 //!
 //! **Invariant.** Entries are applied to the table only after they are synced in the commit log, so
 //! readers of the table see only durable data. Only the committer and its applier (and recovery, before
-//! they start) change the table.
+//! they start) change what the table holds; a flush only moves records from the memtable to sled.
 
 pub(super) mod counting;
+mod records;
 mod size;
 mod sync_times;
 
@@ -27,9 +28,11 @@ use ringmaster_shared::{
 use super::{
     StorageError, StoreConfig, StoreStats,
     commit_log::LogOp,
+    committer::flusher::Signal,
     damaged::Damaged,
     digest::Digests,
     dirty::{self, Dirty},
+    filter::Filters,
     gc_watermarks::{self, GcWatermarks},
     hints::{self, HintTotals},
     proposals::Proposals,
@@ -37,6 +40,7 @@ use super::{
     summary::{self, Summary},
     table::{Table, TableError},
 };
+use records::RecentKeys;
 use size::SizeCache;
 use sync_times::SyncTimes;
 
@@ -46,6 +50,10 @@ pub(super) struct Core {
     /// Directory of the store.
     dir: PathBuf,
     pub table: Table,
+    pub memtable_bytes_max: usize,
+    recent_keys: RecentKeys,
+    pub filters: Filters,
+    pub flusher: Signal,
     pub digests: Digests,
     pub hint_totals: HintTotals,
     pub watermarks: GcWatermarks,
@@ -99,9 +107,14 @@ pub(super) fn split_item_key(item: &[u8]) -> Result<(PartitionId, Key), TableErr
 impl Core {
     pub fn new(table: Table, config: &StoreConfig) -> Self {
         let partition_count = config.partition_count;
+        let memtable_bytes_max = records::memtable_bytes_max(config);
         Self {
             dir: config.dir.clone(),
             table,
+            memtable_bytes_max,
+            recent_keys: RecentKeys::new(memtable_bytes_max),
+            filters: Filters::new(partition_count, config.cache_bytes / 4),
+            flusher: Signal::default(),
             digests: Digests::new(partition_count),
             hint_totals: HintTotals::default(),
             watermarks: GcWatermarks::new(partition_count),
@@ -216,14 +229,8 @@ impl Core {
     /// Applies a synced log entry to the table, the digests and the counters.
     pub fn apply(&self, op: &LogOp, lsn: u64) -> Result<(), TableError> {
         match op {
-            LogOp::Put { key, record } | LogOp::Replace { key, record, .. } => {
-                let (old, new) = self
-                    .table
-                    .records
-                    .put(&self.record_item(key), record, lsn)?;
-                self.count(key, old.as_ref(), Some(&new));
-                self.remove_if_decided(key, &record.clock)?;
-            }
+            LogOp::Put { key, record } => self.put(key, record, lsn)?,
+            LogOp::Replace { key, record, old } => self.replace(key, record, *old, lsn)?,
             LogOp::Propose { key, proposal } => self.apply_proposal(key, proposal, lsn)?,
             LogOp::Drop { partition, through } => {
                 let prefix = partition.to_be_bytes();
@@ -325,7 +332,7 @@ impl Core {
             Ok(None) | Err(TableError::Damaged(_)) => {}
             Err(failed) => return Err(failed),
         }
-        self.apply(&LogOp::Put { key, record }, lsn)
+        self.put(&key, &record, lsn)
     }
 
     fn count(&self, key: &Key, old: Option<&Meta>, new: Option<&Meta>) {

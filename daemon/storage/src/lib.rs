@@ -3,7 +3,8 @@
 //!
 //! A commit log is the source of truth ([`commit_log`]); it feeds a table in sled ([`table`]). One
 //! thread commits ([`committer`]), another applies synced batches to the table. Readers go straight to
-//! the table, so they see only synced data. [`recovery`] opens the store.
+//! the table, so they see only synced data. Its small records reach sled later, through a memtable.
+//! [`recovery`] opens the store.
 //!
 //! Versions are data here: the engine merges records, and knows nothing of the meaning of a write, the
 //! owners of a partition, or the time.
@@ -16,6 +17,7 @@ mod core;
 mod damaged;
 mod digest;
 mod dirty;
+mod filter;
 mod gc_watermarks;
 mod hinting;
 mod hints;
@@ -73,8 +75,8 @@ use self::{
 };
 
 pub use self::answers::{
-    HintPage, Merged, PendingHintPage, RecoveryReport, ScanPage, StorageError, StoreStats,
-    TombstonePage,
+    HintPage, MergeResult, Merged, PendingHintPage, RecoveryReport, ScanPage, StorageError,
+    StoreStats, TombstonePage,
 };
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
@@ -87,7 +89,7 @@ pub struct StoreConfig {
     pub partition_count: u16,
     /// Size at which a commit log segment is closed, bytes.
     pub segment_bytes: u64,
-    /// sled's page cache, bytes.
+    /// sled's page cache, bytes. The memtable takes up to an eighth more, and the filters a quarter.
     pub cache_bytes: u64,
     /// Maximum bytes of hints for one node.
     pub hint_bytes_max: u64,
@@ -103,7 +105,7 @@ pub struct StoreConfig {
 const QUEUE_REQUESTS: usize = 4096;
 /// Kibibytes of records that may wait for the committer.
 const QUEUE_KIB: u32 = 64 * 1024;
-/// [`Store::merge_many_issued`] splits longer lists into requests of about this many bytes.
+/// [`Store::merge_each`] splits longer lists into requests of about this many bytes.
 const REQUEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Cheap handle of the engine. When the last one is dropped without [`Store::close`], the engine
@@ -270,23 +272,62 @@ impl Store {
         incoming: Record,
         issued: Hlc,
     ) -> Result<bool, StorageError> {
-        let merged = self
-            .merge_many_issued(vec![(key, incoming)], issued)
-            .await?;
-        if merged.stale > 0 {
-            return Err(StorageError::Stale {
-                watermark: merged.watermark,
-            });
-        }
-        Ok(merged.changed > 0)
+        let mut results = self.merge_each(vec![(key, incoming)], issued).await;
+        results.pop().unwrap_or_else(|| Err(self.gone()))
     }
 
-    /// [`Self::merge_issued`] for many entries with one sync (a few, beyond some megabytes). Stale
-    /// entries are skipped and counted. With `issued` 0, the oldest sibling of each record counts.
-    /// After an error any part of the entries may have been stored.
+    /// [`Self::merge_issued`] for many entries with one sync (a few, beyond some megabytes). Returns a
+    /// result for each entry, in their order. With `issued` 0, the oldest sibling of each record counts.
     ///
     /// A read-only store accepts entries that change nothing: reads must be able to confirm what is
     /// stored on a full disk. It also accepts entries that add no value, such as tombstones.
+    pub async fn merge_each(
+        &self,
+        mut entries: Vec<(Key, Record)>,
+        issued: Hlc,
+    ) -> Vec<MergeResult> {
+        let mut results = Vec::new();
+        while !entries.is_empty() {
+            let (mut count, mut bytes) = (0, 0);
+            while bytes < REQUEST_BYTES_MAX
+                && let Some((key, record)) = entries.get(count)
+            {
+                bytes += weight(key, record);
+                count += 1;
+            }
+            let rest = entries.split_off(count);
+            let part = std::mem::replace(&mut entries, rest);
+            match self.merge_part(part, bytes, issued).await {
+                Ok(part) if results.is_empty() => results = part,
+                Ok(part) => results.extend(part),
+                Err(error) => results.resize(results.len() + count, Err(error)),
+            }
+        }
+        results
+    }
+
+    async fn merge_part(
+        &self,
+        entries: Vec<(Key, Record)>,
+        bytes: usize,
+        issued: Hlc,
+    ) -> Result<Vec<MergeResult>, StorageError> {
+        let core = self.core()?;
+        let request = |reply| Request::Merge {
+            entries,
+            issued,
+            reply,
+        };
+        let results = self.ask(bytes, request).await?;
+        let is_unreadable = |result: &MergeResult| matches!(result, Err(StorageError::Read { .. }));
+        if results.iter().any(is_unreadable) {
+            core.note_unreadable();
+        }
+        Ok(results)
+    }
+
+    /// [`Self::merge_each`] with one result for all: stale entries are counted, and any other refused
+    /// entry fails the call. After an error any part of the entries may have been stored.
     pub async fn merge_many_issued(
         &self,
         entries: Vec<(Key, Record)>,
@@ -294,28 +335,20 @@ impl Store {
     ) -> Result<Merged, StorageError> {
         self.core()?;
         let mut all = Merged::default();
-        let mut entries = entries.into_iter().peekable();
-        while entries.peek().is_some() {
-            let mut bytes = 0;
-            let mut part = Vec::new();
-            while bytes < REQUEST_BYTES_MAX
-                && let Some((key, record)) = entries.next()
-            {
-                bytes += weight(&key, &record);
-                part.push((key, record));
+        let mut unreadable = None;
+        for result in self.merge_each(entries, issued).await {
+            match result {
+                Ok(changed) => all.changed += usize::from(changed),
+                Err(StorageError::Stale { watermark }) => {
+                    all.stale += 1;
+                    all.watermark = all.watermark.max(watermark);
+                }
+                // an error of the whole store matters more
+                Err(error @ StorageError::Read { .. }) => drop(unreadable.get_or_insert(error)),
+                Err(error) => return Err(error),
             }
-            let entries = part;
-            let merged = self.ask(bytes, |reply| Request::Merge {
-                entries,
-                issued,
-                reply,
-            });
-            let merged = merged.await?;
-            all.changed += merged.changed;
-            all.stale += merged.stale;
-            all.watermark = all.watermark.max(merged.watermark);
         }
-        Ok(all)
+        unreadable.map_or(Ok(all), Err)
     }
 
     /// The tombstone GC watermark of a partition: writes issued at or before it are refused. Lock-free.

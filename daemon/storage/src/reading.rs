@@ -90,19 +90,16 @@ impl Store {
 
     /// The fingerprint of the stored record.
     pub fn fingerprint(&self, key: &Key) -> Result<Option<u64>, StorageError> {
-        let core = self.core()?;
-        let meta = self.read(core.table.records.meta(&core.record_item(key)))?;
-        Ok(meta.map(|m| m.fingerprint))
+        let row = self.read(self.core()?.row(key))?;
+        Ok(row.map(|row| row.meta.fingerprint))
     }
 
     pub fn get(&self, key: &Key) -> Result<Option<Record>, StorageError> {
-        let core = self.core()?;
-        self.read_of(key, core.table.records.get(&core.record_item(key)))
+        self.read_of(key, self.core()?.record(key))
     }
 
     pub fn version(&self, key: &Key) -> Result<Option<RecordVersion>, StorageError> {
-        let core = self.core()?;
-        self.read_of(key, core.table.records.version(&core.record_item(key)))
+        self.read_of(key, self.core()?.version(key))
     }
 
     fn read_of<T>(&self, key: &Key, found: Result<T, TableError>) -> Result<T, StorageError> {

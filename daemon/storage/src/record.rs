@@ -53,6 +53,9 @@ pub(super) struct Meta {
 pub(super) struct Brief {
     pub fingerprint: u64,
     pub present: bool,
+    /// The record is known to have no body. Not in the log.
+    #[serde(skip)]
+    pub is_inline: bool,
 }
 
 impl From<&Meta> for Brief {
@@ -60,15 +63,7 @@ impl From<&Meta> for Brief {
         Self {
             fingerprint: meta.fingerprint,
             present: meta.present,
-        }
-    }
-}
-
-impl From<&RecordVersion> for Brief {
-    fn from(version: &RecordVersion) -> Self {
-        Self {
-            fingerprint: version.fingerprint,
-            present: version.present,
+            is_inline: meta.body.is_none(),
         }
     }
 }
@@ -78,6 +73,7 @@ impl From<&Record> for Brief {
         Self {
             fingerprint: record.fingerprint(),
             present: is_present(record),
+            is_inline: is_inline(record),
         }
     }
 }
@@ -91,59 +87,68 @@ fn is_present(record: &Record) -> bool {
 pub(super) struct Encoded {
     pub head: Vec<u8>,
     pub body: Option<Vec<u8>>,
+    pub meta: Meta,
 }
 
-fn serialized<T: serde::Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, String> {
-    postcard::to_stdvec(value).map_err(|e| format!("cannot encode a record: {e}"))
+/// Appends `value` to `bytes`.
+fn append(bytes: Vec<u8>, value: &impl Serialize) -> Result<Vec<u8>, String> {
+    postcard::to_io(value, bytes).map_err(|e| format!("cannot encode a record: {e}"))
+}
+
+fn serialized_len(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).unwrap_or(0)
 }
 
 /// `format u8, flags u8, crc u32, fingerprint u64, hlc u64`, then for a small record
 /// `clock, siblings`, for a large one `[clock,] lsn u64, body length u32, body crc u32`.
 pub(super) fn encode(key: &[u8], record: &Record, lsn: u64) -> Result<Encoded, String> {
-    let clock = serialized(&record.clock)?;
-    let siblings = serialized(&record.siblings)?;
-    let mut flags = 0;
-    if is_present(record) {
-        flags |= PRESENT;
-    }
-    let mut rest = clock;
-    let mut body = None;
-    if rest.len() + siblings.len() <= INLINE_MAX {
-        rest.extend_from_slice(&siblings);
+    let clock_len = serialized_len(&record.clock);
+    let len = clock_len + serialized_len(&record.siblings);
+    let (fingerprint, hlc, present) = (record.fingerprint(), record.max_hlc(), is_present(record));
+    let mut head = Vec::with_capacity(FIXED + len.min(INLINE_MAX));
+    head.extend_from_slice(&[FORMAT, if present { PRESENT } else { 0 }, 0, 0, 0, 0]);
+    head.extend_from_slice(&fingerprint.to_le_bytes());
+    head.extend_from_slice(&hlc.0.to_le_bytes());
+    let (mut body, mut body_ref) = (None, None);
+    if len <= INLINE_MAX {
+        head = append(append(head, &record.clock)?, &record.siblings)?;
     } else {
-        flags |= HAS_BODY;
-        let body_bytes = if rest.len() <= VECTOR_INLINE_MAX {
-            siblings
+        head[1] |= HAS_BODY;
+        let mut bytes = Vec::with_capacity(len);
+        if clock_len <= VECTOR_INLINE_MAX {
+            head = append(head, &record.clock)?;
         } else {
-            flags |= VECTOR_IN_BODY;
-            let mut both = std::mem::take(&mut rest);
-            both.extend_from_slice(&siblings);
-            both
-        };
-        let len = u32::try_from(body_bytes.len()).map_err(|_| "the record is larger than 4 GiB")?;
-        rest.extend_from_slice(&lsn.to_le_bytes());
-        rest.extend_from_slice(&len.to_le_bytes());
-        rest.extend_from_slice(&crc32fast::hash(&body_bytes).to_le_bytes());
-        body = Some(body_bytes);
+            head[1] |= VECTOR_IN_BODY;
+            bytes = append(bytes, &record.clock)?;
+        }
+        let bytes = append(bytes, &record.siblings)?;
+        let len = u32::try_from(bytes.len()).map_err(|_| "the record is larger than 4 GiB")?;
+        let crc = crc32fast::hash(&bytes);
+        head.extend_from_slice(&lsn.to_le_bytes());
+        head.extend_from_slice(&len.to_le_bytes());
+        head.extend_from_slice(&crc.to_le_bytes());
+        (body, body_ref) = (Some(bytes), Some(BodyRef { lsn, len, crc }));
     }
-    let mut head = Vec::with_capacity(FIXED + rest.len());
-    head.extend_from_slice(&[FORMAT, flags, 0, 0, 0, 0]);
-    head.extend_from_slice(&record.fingerprint().to_le_bytes());
-    head.extend_from_slice(&record.max_hlc().0.to_le_bytes());
-    head.extend_from_slice(&rest);
     let crc = checksum(key, &head).to_le_bytes();
     head[CRC_AT..CRC_AT + 4].copy_from_slice(&crc);
-    Ok(Encoded { head, body })
+    let meta = Meta {
+        fingerprint,
+        hlc,
+        present,
+        body: body_ref,
+        stored_len: (head.len() + body.as_ref().map_or(0, Vec::len)) as u64,
+    };
+    Ok(Encoded { head, body, meta })
 }
 
 /// The length that [`encode`] would produce, in bytes.
 pub(super) fn encoded_len(record: &Record) -> u64 {
-    let size = |r: postcard::Result<usize>| r.unwrap_or(0) as u64;
-    let clock =
-        postcard::serialize_with_flavor(&record.clock, postcard::ser_flavors::Size::default());
-    let siblings =
-        postcard::serialize_with_flavor(&record.siblings, postcard::ser_flavors::Size::default());
-    FIXED as u64 + size(clock) + size(siblings)
+    (FIXED + serialized_len(&record.clock) + serialized_len(&record.siblings)) as u64
+}
+
+/// Whether [`encode`] would produce no body.
+pub(super) fn is_inline(record: &Record) -> bool {
+    encoded_len(record) <= (FIXED + INLINE_MAX) as u64
 }
 
 fn checksum(key: &[u8], head: &[u8]) -> u32 {
@@ -255,6 +260,8 @@ mod tests {
         assert!(encoded.head.len() <= FIXED + INLINE_MAX);
         let meta = meta(b"key", &encoded.head).expect("sound");
         assert_eq!(meta.stored_len, total as u64);
+        assert_eq!(meta, encoded.meta);
+        assert_eq!(is_inline(record), encoded.body.is_none());
         assert_eq!(
             encoded_len(record) + meta.body.map_or(0, |_| BODY_REF as u64),
             meta.stored_len

@@ -12,6 +12,7 @@
 //! - It may panic on damaged files, so panics are caught while it opens.
 
 mod files;
+mod memtable;
 mod rows;
 
 use std::{
@@ -144,6 +145,7 @@ impl Table {
     }
 
     fn make_durable(&self, lsn: u64) -> Result<(), TableError> {
+        self.records.flush_through(lsn)?;
         self.db.insert(MARKER, &lsn.to_le_bytes())?;
         for tree in self.trees() {
             tree.sync_files()?;
@@ -154,9 +156,10 @@ impl Table {
         Ok(())
     }
 
-    /// What sled does periodically: hands its data to the kernel and syncs no bodies.
+    /// What the flusher and sled do in time: hands all data to the kernel and syncs no bodies.
     #[cfg(any(test, feature = "testing"))]
     pub fn flush(&self) {
+        self.records.flush_through(u64::MAX).expect("flushed");
         self.db.flush().expect("flushed");
     }
 

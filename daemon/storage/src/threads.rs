@@ -14,14 +14,14 @@ use super::{
     commit_log::CommitLog,
     committer::{
         Committer, Parts, applier::Applier, checkpointer::Checkpointer, commit_queue::CommitQueue,
-        request::Ticket,
+        flusher::Flusher, request::Ticket,
     },
     core::Core,
     space::guard::{Change, Guard},
 };
 
-/// Starts the threads: one commits, and stops the others when it ends; one applies batches, one makes
-/// checkpoints, one monitors the disk.
+/// Starts the threads: one commits, and stops the others when it ends; one applies batches, one flushes
+/// the memtable, one makes checkpoints, one monitors the disk.
 pub(super) fn start(
     config: &StoreConfig,
     core: &Arc<Core>,
@@ -57,6 +57,11 @@ pub(super) fn start(
             move || last.end(),
         )?
     };
+    let flusher = Flusher {
+        core: Arc::clone(core),
+        applier: Arc::clone(&applier),
+    };
+    let flushing = spawn("storage-flush", core, move || flusher.run(), || {})?;
     let checkpoints = {
         let (work, last) = (Arc::clone(&checkpointer), Arc::clone(&checkpointer));
         let name = "storage-checkpoint";
@@ -73,14 +78,15 @@ pub(super) fn start(
         };
         spawn("storage-space", core, work, || {})?
     };
-    let guard = Arc::clone(guard);
+    let (shared, guard) = (Arc::clone(core), Arc::clone(guard));
     let last = move || {
         applier.end();
+        shared.flusher.end();
         checkpointer.end();
         guard.stop();
     };
     let committing = spawn("storage", core, move || committer.run(), last)?;
-    Ok(vec![committing, applying, checkpoints, watching])
+    Ok(vec![committing, applying, flushing, checkpoints, watching])
 }
 
 /// Starts a thread. A panic in it stops the engine, and `last` runs in any case.

@@ -306,7 +306,7 @@ pub static SETTINGS: &[Setting] = &[
         "storage.cache_bytes",
         "BYTES",
         Some("67108864"),
-        "Page cache of the table",
+        "Page cache of the table. Its memtable takes up to an eighth more, and its Bloom filters a quarter",
     ),
     setting(
         STORAGE,

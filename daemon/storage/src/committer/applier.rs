@@ -18,8 +18,14 @@ use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::{key::Key, version::Record};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::batch::{Batch, Place};
+use super::{
+    batch::{Batch, Place},
+    flusher,
+};
 use crate::{commit_log::LogOp, core::Core, space::guard::Guard, table::TableError, weight};
+
+/// So many records enter the memtable in about the time of a thread switch and a sync.
+const QUICK_ENTRIES_MAX: usize = 128;
 
 /// The log entries of a batch, and the index of each key's record in them.
 pub(super) struct Sealed {
@@ -47,6 +53,15 @@ impl Sealed {
             _ => false,
         };
         is_large(op) && !self.changes_more_than_records()
+    }
+
+    /// Whether applying it costs less than handing it over: it has a few records, all for the memtable.
+    pub fn is_quick(&self, core: &Core) -> bool {
+        let fits = |op: &LogOp| match op {
+            LogOp::Replace { key, record, old } => core.is_for_memtable(key, record, *old),
+            _ => false,
+        };
+        self.ops.len() <= QUICK_ENTRIES_MAX && self.ops.iter().all(fits)
     }
 
     /// Whether it changes records in a way that [`Self::record`] does not show.
@@ -156,8 +171,8 @@ impl Applier {
         self.wake.notify_all();
     }
 
-    /// Applies the batch on the committer's thread, after the previous one. If no request is queued,
-    /// there is nothing to do in parallel, and a thread switch would only cost time.
+    /// Applies the batch on the committer's thread, after the previous one. If no request is queued or
+    /// the batch is quick, a thread switch would only cost time.
     pub(super) fn apply_here(&self, work: Work) {
         let slot = self.settled();
         let ended = slot.ended;
@@ -218,29 +233,34 @@ impl Applier {
         if let Some(batch) = work.batch {
             batch.answer();
         }
+        flusher::wake_if_due(&self.core);
     }
 
     /// Applies these entries. `false`: the engine has stopped.
     fn apply_entries(&self, numbered: &[(u64, &LogOp)]) -> bool {
-        numbered.iter().all(|(lsn, op)| {
-            if self.core.poisoned().is_some() {
-                return false;
-            }
-            let mut applied = self.core.apply(op, *lsn);
-            if let Err(TableError::Full(_)) = applied {
-                // it is synced and must be applied: the reserve is for that
-                let _room = self.guard.room();
-                self.guard.out_of_space();
-                applied = self.core.apply(op, *lsn);
-            }
-            if let Err(e) = &applied {
-                self.core.poison(&format!(
-                    "cannot write the table: {}; check the disk, then start the node again",
-                    e.why()
-                ));
-            }
-            applied.is_ok()
-        })
+        let mut entries = numbered.iter();
+        entries.all(|(lsn, op)| self.write_table(|| self.core.apply(op, *lsn)))
+    }
+
+    /// Writes synced entries to the table, or stops the engine. `false`: it has stopped.
+    pub(super) fn write_table(&self, write: impl Fn() -> Result<(), TableError>) -> bool {
+        if self.core.poisoned().is_some() {
+            return false;
+        }
+        let mut written = write();
+        if let Err(TableError::Full(_)) = written {
+            // they are synced and must be written: the reserve is for that
+            let _room = self.guard.room();
+            self.guard.out_of_space();
+            written = write();
+        }
+        if let Err(e) = &written {
+            self.core.poison(&format!(
+                "cannot write the table: {}; check the disk, then start the node again",
+                e.why()
+            ));
+        }
+        written.is_ok()
     }
 }
 
@@ -302,7 +322,10 @@ mod tests {
         core.table.records.spoil(&core.record_item(&key("large")));
         apply(&applier, batch);
         for answer in [&mut small, &mut same] {
-            assert!(matches!(answer.try_recv(), Ok(Ok(_))));
+            assert!(matches!(
+                answer.try_recv().expect("answered").as_deref(),
+                Ok([Ok(_)])
+            ));
         }
         for answer in [&mut large, &mut both] {
             let answer = answer.try_recv();
@@ -335,7 +358,7 @@ mod tests {
         assert!(!guard.is_read_only());
         apply(&applier, batch);
         let answer = answer.try_recv();
-        assert!(matches!(answer, Ok(Ok(_))), "{answer:?}");
+        assert_eq!(answer, Ok(Ok(vec![Ok(true)])));
         assert_eq!(core.poisoned(), None);
         assert!(guard.is_read_only(), "no more writes are accepted");
         let stored = core.table.records.get(&core.record_item(&key("large")));

@@ -21,9 +21,12 @@ use self::{
     join::{joined, supersedes},
     waiting::{Answer, Touched, Waiter, accepted},
 };
-use super::{applier::Sealed, request::Request};
+use super::{
+    applier::Sealed,
+    request::{Reply, Request},
+};
 use crate::{
-    Merged, StorageError, commit_log::LogOp, core::Core, record::Brief, table::TableError,
+    MergeResult, StorageError, commit_log::LogOp, core::Core, record::Brief, table::TableError,
 };
 
 /// What the batch does to a record so far.
@@ -117,10 +120,7 @@ impl Batch {
                 entries,
                 issued,
                 reply,
-            } => {
-                let merged = self.merge_all(entries, issued);
-                accepted(reply, merged, Answer::Merged)
-            }
+            } => self.merge_all(entries, issued, reply),
             Request::Propose {
                 key,
                 proposal,
@@ -246,32 +246,28 @@ impl Batch {
         record.is_deleted() || (keeps_siblings && current().is_some_and(has_all_values))
     }
 
+    /// A refused entry does not keep the others from being stored. If all are refused, so is the request,
+    /// at once.
     fn merge_all(
         &mut self,
         entries: Vec<(Key, Record)>,
         issued: Hlc,
-    ) -> Result<Merged, StorageError> {
-        let mut merged = Merged::default();
-        let mut refused = None;
-        for (key, incoming) in entries {
-            match self.merge(key, incoming, issued, &mut merged) {
-                // one unreadable record must not keep the others from being stored
-                Err(error @ StorageError::Read { .. }) => drop(refused.get_or_insert(error)),
-                // nor a value the deletes
-                Err(error @ StorageError::ReadOnly(_)) => refused = Some(error),
-                other => other?,
-            }
+        reply: Reply<Vec<MergeResult>>,
+    ) -> Option<Answer> {
+        self.ops.reserve(entries.len());
+        self.records.reserve(entries.len());
+        let merge = |(key, incoming)| self.merge(key, incoming, issued);
+        let results: Vec<MergeResult> = entries.into_iter().map(merge).collect();
+        let waits =
+            |result: &MergeResult| matches!(result, Ok(_) | Err(StorageError::Stale { .. }));
+        if results.iter().any(waits) {
+            return Some(Answer::Merged(reply, results));
         }
-        refused.map_or(Ok(merged), Err)
+        drop(reply.send(Ok(results)));
+        None
     }
 
-    fn merge(
-        &mut self,
-        key: Key,
-        incoming: Record,
-        issued: Hlc,
-        merged: &mut Merged,
-    ) -> Result<(), StorageError> {
+    fn merge(&mut self, key: Key, incoming: Record, issued: Hlc) -> MergeResult {
         let watermark = self
             .core
             .watermarks
@@ -287,16 +283,13 @@ impl Batch {
             self.touched.also(at);
         }
         let Some((record, old)) = self.join(&key, place, incoming)? else {
-            return Ok(());
+            return Ok(false);
         };
         // only checked here: a record that is already stored is acknowledged, not refused
         if watermark > Hlc::default() && issued <= watermark {
-            merged.stale += 1;
-            merged.watermark = merged.watermark.max(watermark);
-            return Ok(());
+            return Err(StorageError::Stale { watermark });
         }
         self.may_store(|| self.adds_no_value(&key, place, &record))?;
-        merged.changed += 1;
         if let Some(Place::Put(at)) = place {
             // the entry still replaces what it replaced before
             if let LogOp::Replace { record: staged, .. } = &mut self.ops[at] {
@@ -307,7 +300,7 @@ impl Batch {
             self.records.insert(key.clone(), Place::Put(self.ops.len()));
             self.ops.push(LogOp::Replace { key, record, old });
         }
-        Ok(())
+        Ok(true)
     }
 
     fn propose(&mut self, key: Key, proposal: Proposal, issued: Hlc) -> Result<(), StorageError> {
@@ -337,15 +330,19 @@ impl Batch {
     ) -> Result<Option<(Record, Option<Brief>)>, StorageError> {
         let before = self.before.as_ref();
         if place.is_none() && before.is_none_or(|b| b.record(key).is_none()) {
-            let found = self.core.table.records.version(&self.core.record_item(key));
-            match found {
+            // a failed read is handled below
+            match self.core.row(key) {
                 Ok(None) => return Ok(joined(None, incoming).map(|new| (new, None))),
-                // most writes have seen the stored version: then a large value need not be read
-                Ok(Some(found)) if supersedes(&incoming, &found.clock) => {
-                    return Ok(Some((incoming, Some(Brief::from(&found)))));
+                Ok(Some(row)) => {
+                    let old = Brief::from(&row.meta);
+                    // most writes have seen the stored version: then a large value need not be read
+                    if let Ok(Some(found)) = self.core.table.records.version_of(row)
+                        && supersedes(&incoming, &found.clock)
+                    {
+                        return Ok(Some((incoming, Some(old))));
+                    }
                 }
-                // a failed read is handled below
-                Ok(Some(_)) | Err(_) => {}
+                Err(_) => {}
             }
         }
         match self.current(key, place) {
@@ -377,8 +374,7 @@ impl Batch {
                 if let Some(record) = self.before.as_ref().and_then(|b| b.record(key)) {
                     return Ok(Some(record.clone()));
                 }
-                let current = self.core.table.records.get(&self.core.record_item(key));
-                current.map_err(|e| {
+                self.core.record(key).map_err(|e| {
                     if let TableError::Damaged(_) = e {
                         self.core.note_damaged(key);
                     }

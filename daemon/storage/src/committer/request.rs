@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 #[cfg(doc)]
 use crate::Store;
-use crate::{Merged, StorageError};
+use crate::{MergeResult, StorageError};
 
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, StorageError>>;
 
@@ -22,7 +22,7 @@ pub(crate) enum Request {
     Merge {
         entries: Vec<(Key, Record)>,
         issued: Hlc,
-        reply: Reply<Merged>,
+        reply: Reply<Vec<MergeResult>>,
     },
     /// `issued` as in [`Store::merge_issued`].
     Propose {

@@ -13,7 +13,7 @@ use ringmaster_shared::version::{Record, RecordVersion};
 use rustix::io::Errno;
 use sled::{Db, IVec, Tree};
 
-use super::{TableError, files::Files};
+use super::{TableError, files::Files, memtable::Memtable};
 use crate::record::{self, BodyRef, Meta};
 
 /// Directory of the large bodies, inside that of the table, so that both are set aside together.
@@ -33,6 +33,8 @@ const READ_ATTEMPTS: usize = 100;
 /// replaced. A reader that comes in between retries.
 pub(crate) struct RecordTree {
     heads: Tree,
+    /// In front of `heads`.
+    memtable: Memtable,
     chunks: Tree,
     files: Files,
     /// An orphaned body could not be removed: the next start must search for it.
@@ -85,6 +87,7 @@ impl RecordTree {
     pub fn open(db: &Db, dir: &Path, name: &str) -> Result<Self, TableError> {
         Ok(Self {
             heads: db.open_tree(name)?,
+            memtable: Memtable::default(),
             chunks: db.open_tree(format!("{name}-bodies"))?,
             files: Files::open(&dir.join(FILES).join(name))?,
             orphans_left: AtomicBool::new(false),
@@ -118,9 +121,11 @@ impl RecordTree {
     }
 
     pub fn version(&self, key: &[u8]) -> Result<Option<RecordVersion>, TableError> {
-        let Some(row) = self.row(key)? else {
-            return Ok(None);
-        };
+        self.row(key)?.map_or(Ok(None), |row| self.version_of(row))
+    }
+
+    /// [`Self::load`] for the version, which seldom needs the body.
+    pub fn version_of(&self, row: Row) -> Result<Option<RecordVersion>, TableError> {
         match record::version(&row.head, &row.meta).map_err(TableError::Damaged)? {
             Some(version) => Ok(Some(version)),
             None => Ok(self.load(row)?.map(|record| record.version())),
@@ -133,8 +138,12 @@ impl RecordTree {
         Ok(body.is_some_and(|body| is_file(body.len as usize)))
     }
 
-    fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
-        let Some(head) = self.heads.get(key)? else {
+    pub fn row(&self, key: &[u8]) -> Result<Option<Row>, TableError> {
+        let head = match self.memtable.get(key) {
+            None => self.heads.get(key)?,
+            recent => recent,
+        };
+        let Some(head) = head else {
             return Ok(None);
         };
         let meta = checked(key, &head)?;
@@ -213,16 +222,52 @@ impl RecordTree {
             }
             None => {}
         }
-        let new = checked(key, &encoded.head)?;
-        let old = self.heads.insert(key, encoded.head)?;
+        let insert = || self.heads.insert(key, encoded.head);
+        let old = self.memtable.bypass(key, insert)?;
         let old = old.map(|head| checked(key, &head)).transpose()?;
         self.remove_body(old.and_then(|o| o.body).filter(|b| b.lsn != lsn))?;
-        Ok((old, new))
+        Ok((old, encoded.meta))
+    }
+
+    /// [`Self::put`] that leaves sled to a later flush. Neither the record nor the stored one may have a
+    /// body. The old metadata is returned only if the memtable had it.
+    pub fn put_in_memtable(
+        &self,
+        key: &[u8],
+        record: &Record,
+        lsn: u64,
+    ) -> Result<(Option<Meta>, Meta), TableError> {
+        let encoded = record::encode(key, record, lsn).map_err(TableError::Failed)?;
+        debug_assert!(encoded.body.is_none());
+        let old = self.memtable.insert(key, encoded.head.into(), lsn);
+        let old = old.map(|head| checked(key, &head)).transpose()?;
+        Ok((old, encoded.meta))
+    }
+
+    pub fn memtable_bytes(&self) -> usize {
+        self.memtable.bytes()
+    }
+
+    /// Moves a few records from the memtable to sled.
+    pub fn flush_some(&self) -> Result<(), TableError> {
+        self.memtable
+            .flush_some(|key, head| self.insert_head(key, head))
+    }
+
+    /// Moves the writes up to `lsn` from the memtable to sled.
+    pub fn flush_through(&self, lsn: u64) -> Result<(), TableError> {
+        self.memtable
+            .flush_through(lsn, |key, head| self.insert_head(key, head))
+    }
+
+    fn insert_head(&self, key: &[u8], head: IVec) -> Result<(), TableError> {
+        self.heads.insert(key, head)?;
+        Ok(())
     }
 
     /// Returns what was removed.
     pub fn remove(&self, key: &[u8]) -> Result<Option<Meta>, TableError> {
-        let old = self.heads.remove(key)?;
+        let old = self.memtable.bypass(key, || self.heads.remove(key))?;
         let old = old.map(|head| checked(key, &head)).transpose()?;
         self.remove_body(old.and_then(|o| o.body))?;
         Ok(old)
@@ -244,7 +289,8 @@ impl RecordTree {
     /// Makes the record of this key unreadable.
     #[cfg(any(test, feature = "testing"))]
     pub fn spoil(&self, key: &[u8]) {
-        self.heads.insert(key, b"no head").expect("stored");
+        let insert = || self.heads.insert(key, b"no head");
+        self.memtable.bypass(key, insert).expect("stored");
     }
 
     fn remove_body(&self, body: Option<BodyRef>) -> Result<(), TableError> {
@@ -275,18 +321,24 @@ impl RecordTree {
     }
 
     /// Heads from `from` on, in key order, while keys start with `prefix`.
+    #[allow(clippy::needless_pass_by_value)] // the callers are done with it
     pub fn range<'a>(
-        &self,
+        &'a self,
         from: Bound<Vec<u8>>,
         prefix: &'a [u8],
     ) -> impl Iterator<Item = Result<Row, TableError>> + use<'a> {
-        self.heads
-            .range::<Vec<u8>, _>((from, Bound::Unbounded))
-            // before the check, so that a damaged row behind the range does not fail it
-            .take_while(move |item| {
-                item.as_ref()
-                    .map_or(true, |(key, _)| key.starts_with(prefix))
-            })
+        let stored = move |from: Bound<&[u8]>| {
+            self.heads
+                .range::<IVec, _>((from.map(IVec::from), Bound::Unbounded))
+                .map(|item| item.map_err(TableError::from))
+                // before the check, so that a damaged row behind the range does not fail it
+                .take_while(move |item| {
+                    item.as_ref()
+                        .map_or(true, |(key, _)| key.starts_with(prefix))
+                })
+        };
+        self.memtable
+            .scan(from.as_ref().map(Vec::as_slice), prefix, stored)
             .map(|item| {
                 let (key, head) = item?;
                 let meta = checked(&key, &head)?;

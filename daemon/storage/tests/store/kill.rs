@@ -33,10 +33,11 @@ const ACKS_MIN: u64 = 500;
 const CHECKS_MIN: u64 = 6;
 const ROUNDS_MAX: u64 = 60;
 
-/// Small segments: a checkpoint comes every few large values.
+/// Small segments: a checkpoint comes every few large values. The reserve limits the memtable to about 150 records.
 fn tight(dir: &Path) -> StoreConfig {
     StoreConfig {
         segment_bytes: 64 << 10,
+        reserve_bytes: 256 << 10,
         ..config(dir)
     }
 }

@@ -10,6 +10,7 @@ pub(super) mod disk_full;
 mod foreign_files;
 mod forgetting;
 mod kill;
+mod memtable;
 mod model;
 mod power_failure;
 mod proposals;

@@ -36,6 +36,8 @@ enum Step {
     DropPartition {
         partition: u16,
     },
+    /// Lookups of so many absent keys that partitions get new filters.
+    Misses,
     Crash {
         table_lags: bool,
     },
@@ -53,6 +55,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (1_usize..8).prop_map(|take| Step::HintsDone { take }),
         1 => (0..PARTITIONS).prop_map(|partition| Step::DropPartition { partition }),
         2 => any::<bool>().prop_map(|table_lags| Step::Crash { table_lags }),
+        2 => Just(Step::Misses),
         1 => Just(Step::Close),
     ]
 }
@@ -216,6 +219,13 @@ async fn play(config: StoreConfig, steps: Vec<Step>) {
                     .retain(|k, _| k.partition(PARTITIONS) != partition);
                 store.drop_partition(partition).await.expect("dropped");
             }
+            Step::Misses => {
+                for n in 0..400 {
+                    assert_eq!(store.version(&key(&format!("absent-{n}"))), Ok(None));
+                }
+                model.check(&store);
+                check_digests(&store, &model.records);
+            }
             Step::Crash { table_lags } => {
                 drop(store);
                 past.restart(&config.dir, table_lags);
@@ -242,13 +252,15 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, max_shrink_iters: 200, ..ProptestConfig::default() })]
     #[test]
     fn the_store_is_a_map_of_merged_records_that_survives_restarts(
-        steps in prop::collection::vec(step(), 1..60)
+        steps in prop::collection::vec(step(), 1..60),
+        memtable_bytes in prop_oneof![Just(2000_u64), Just(100_000)],
     ) {
         let dir = tempfile::tempdir().expect("temp dir");
         let mut config = config(dir.path());
         // small, so that segments and checkpoints come and go
         config.segment_bytes = 100_000;
         config.hint_bytes_max = 1 << 30;
+        config.reserve_bytes = 8 * memtable_bytes;
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         runtime.block_on(play(config, steps));
     }

@@ -256,19 +256,18 @@ fn the_table_keeps_what_a_checkpoint_covers_when_the_power_fails_later() {
     let put = |n: u64, round: u64| {
         let (name, value) = (format!("{n:08}"), record("a", round, round, 200));
         let lsn = round * KEYS + n;
-        table
-            .records
-            .put(name.as_bytes(), &value, lsn)
-            .expect("stored");
+        let stored = table.records.put_in_memtable(name.as_bytes(), &value, lsn);
+        stored.expect("stored");
     };
     (0..KEYS).for_each(|n| put(n, 1));
-    table.checkpoint(1).expect("durable");
+    table.checkpoint(2 * KEYS).expect("durable");
     // a fifth of the pages never changes, and is moved when the pages around it are replaced
     let is_still = |n: &u64| (n / 100).is_multiple_of(5);
     for round in 2..5 {
         (0..KEYS)
             .filter(|n| !is_still(n))
             .for_each(|n| put(n, round));
+        table.records.flush_through(u64::MAX).expect("flushed");
         let after = disk.after_power_failure();
         let table = open(&after).expect("opens");
         let lost = (0..KEYS).filter(is_still).filter(|n| {

@@ -115,7 +115,7 @@ async fn a_read_only_store_takes_what_adds_no_value() {
     let mixed = vec![(key("new"), value), (key("behind a value"), of_both)];
     assert!(refused(&store.merge_many(mixed).await));
     let stats = store.stats();
-    assert_eq!((stats.keys, stats.tombstones), (1, 3));
+    assert_eq!((stats.keys, stats.tombstones), (0, 4));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

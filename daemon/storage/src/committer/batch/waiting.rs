@@ -1,6 +1,6 @@
 //! The requests that wait for a batch, and their answers once it is synced or aborted.
 
-use crate::{Merged, StorageError, committer::request::Reply};
+use crate::{MergeResult, StorageError, committer::request::Reply};
 
 /// A request that waits for the batch.
 pub(super) struct Waiter {
@@ -31,7 +31,7 @@ impl Touched {
 
 /// The answer to send once the batch is synced.
 pub(super) enum Answer {
-    Merged(Reply<Merged>, Merged),
+    Merged(Reply<Vec<MergeResult>>, Vec<MergeResult>),
     Hinted(Reply<bool>, bool),
     Done(Reply<()>),
 }

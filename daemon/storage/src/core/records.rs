@@ -1,0 +1,173 @@
+//! Lookups and writes of single records: through the filter of their partition, and the memtable.
+
+use std::{
+    ops::Bound,
+    sync::atomic::{AtomicU16, Ordering},
+};
+
+use ringmaster_shared::{
+    id::PartitionId,
+    key::{Key, partition_of_hash},
+    version::{Record, RecordVersion},
+};
+
+use super::{Core, item_key, split_item_key};
+use crate::{
+    StoreConfig,
+    record::{self, Brief},
+    table::{Row, TableError},
+};
+
+/// Maximum memory of the memtable, bytes. In sled its records take several times as much, and on a full
+/// disk they must fit into the reserve.
+pub(super) fn memtable_bytes_max(config: &StoreConfig) -> usize {
+    let room = match config.reserve_bytes {
+        0 => config.cache_bytes,
+        reserve => config.cache_bytes.min(reserve),
+    };
+    usize::try_from(room / 8).unwrap_or(usize::MAX)
+}
+
+/// Remembers roughly which keys were written last, by a part of their hashes. A wrong answer only costs
+/// time.
+pub(super) struct RecentKeys(Box<[AtomicU16]>);
+
+impl RecentKeys {
+    /// For about as many keys as a memtable of this size holds between two checkpoints.
+    pub fn new(memtable_bytes: usize) -> Self {
+        let slots = 0..=(memtable_bytes / 256).min(u16::MAX.into());
+        Self(slots.map(|_| AtomicU16::new(0)).collect())
+    }
+
+    fn slot(&self, hash: u64) -> (&AtomicU16, u16) {
+        let at = hash as u32 as usize % self.0.len();
+        (&self.0[at], (hash >> 32) as u16)
+    }
+
+    fn add(&self, hash: u64) {
+        let (slot, tag) = self.slot(hash);
+        slot.store(tag, Ordering::Relaxed);
+    }
+
+    fn contains(&self, hash: u64) -> bool {
+        let (slot, tag) = self.slot(hash);
+        slot.load(Ordering::Relaxed) == tag
+    }
+}
+
+impl Core {
+    pub fn row(&self, key: &Key) -> Result<Option<Row>, TableError> {
+        let hash = key.hash();
+        let partition = partition_of_hash(hash, self.partition_count);
+        if !self.filters.may_contain(partition, hash) {
+            return Ok(None);
+        }
+        let item = item_key(partition, key.as_str().as_bytes());
+        let row = self.table.records.row(&item)?;
+        if row.is_none() {
+            self.filters.note_miss(partition);
+            if self.needs_filter(partition) {
+                self.flusher.wake();
+            }
+        }
+        Ok(row)
+    }
+
+    pub fn record(&self, key: &Key) -> Result<Option<Record>, TableError> {
+        let row = self.row(key)?;
+        row.map_or(Ok(None), |row| self.table.records.load(row))
+    }
+
+    pub fn version(&self, key: &Key) -> Result<Option<RecordVersion>, TableError> {
+        let row = self.row(key)?;
+        row.map_or(Ok(None), |row| self.table.records.version_of(row))
+    }
+
+    /// Writes a record straight to sled.
+    pub(super) fn put(&self, key: &Key, record: &Record, lsn: u64) -> Result<(), TableError> {
+        let item = self.add_to_filter(key);
+        let (old, new) = self.table.records.put(&item, record, lsn)?;
+        self.count(key, old.as_ref(), Some(&new));
+        self.remove_if_decided(key, &record.clock)
+    }
+
+    /// Whether `record` goes to the memtable when it replaces `old`. Otherwise it goes straight to sled.
+    pub fn is_for_memtable(&self, key: &Key, record: &Record, old: Option<Brief>) -> bool {
+        let hash = key.hash();
+        let admitted = match old {
+            // records in sled are how a start without a checkpoint notices a missing log
+            None => self.records_in(partition_of_hash(hash, self.partition_count)) > 0,
+            // the committer has just read the page of a cold key, and a later flush might have to read it again
+            Some(old) => old.is_inline && self.recent_keys.contains(hash),
+        };
+        admitted && record::is_inline(record)
+    }
+
+    /// Writes a record in place of `old`, which the committer has read.
+    pub(super) fn replace(
+        &self,
+        key: &Key,
+        record: &Record,
+        old: Option<Brief>,
+        lsn: u64,
+    ) -> Result<(), TableError> {
+        let is_for_memtable = self.is_for_memtable(key, record, old);
+        self.recent_keys.add(key.hash());
+        if !is_for_memtable {
+            return self.put(key, record, lsn);
+        }
+        while self.table.records.memtable_bytes() > self.memtable_bytes_max {
+            // the flusher is behind
+            self.table.records.flush_some()?;
+        }
+        let item = self.add_to_filter(key);
+        let (recent, new) = self.table.records.put_in_memtable(&item, record, lsn)?;
+        // they differ if the entry is applied again, after a full disk
+        let old = recent.as_ref().map(Brief::from).or(old);
+        self.note_sound(key);
+        self.tally(key.hash(), old, Some(Brief::from(&new)));
+        self.remove_if_decided(key, &record.clock)
+    }
+
+    /// Returns the item key.
+    fn add_to_filter(&self, key: &Key) -> Vec<u8> {
+        let hash = key.hash();
+        let partition = partition_of_hash(hash, self.partition_count);
+        self.filters.add(partition, hash);
+        item_key(partition, key.as_str().as_bytes())
+    }
+
+    fn records_in(&self, partition: PartitionId) -> u64 {
+        let keys = self.keys_in[usize::from(partition)].load(Ordering::Relaxed);
+        keys.saturating_add(self.tombstones_in(partition).into())
+    }
+
+    pub fn needs_filter(&self, partition: PartitionId) -> bool {
+        self.filters.is_due(partition, self.records_in(partition))
+    }
+
+    /// Gives the partition an empty filter. No batch may be being applied.
+    pub fn begin_filter(&self, partition: PartitionId) {
+        self.filters.begin(partition, self.records_in(partition));
+    }
+
+    /// Adds the stored keys to the filter that was begun. It stays unused if the scan fails, or is
+    /// stopped by `go_on`.
+    pub fn complete_filter(
+        &self,
+        partition: PartitionId,
+        go_on: impl Fn() -> bool,
+    ) -> Result<(), TableError> {
+        let prefix = partition.to_be_bytes();
+        let from = Bound::Included(prefix.to_vec());
+        for row in self.table.records.range(from, &prefix) {
+            if !go_on() {
+                return Ok(());
+            }
+            let (_, key) = split_item_key(row?.key.as_ref())?;
+            self.filters.add(partition, key.hash());
+        }
+        self.filters.complete(partition);
+        Ok(())
+    }
+}
