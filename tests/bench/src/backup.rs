@@ -15,13 +15,17 @@ use serde_json::Value;
 use tokio::process::Command;
 
 use crate::{
-    load::{Figures, Kind, Load, Target},
+    client::Target,
+    keys,
+    load::{Figures, Load, cpu_seconds, memory_mb},
     ringd::Ringd,
+    workload::Kind,
 };
 
 const CLIENTS: Load = Load {
     connections: 6,
     value_bytes: 100,
+    preloaded: 0,
 };
 /// How often the memory of a command is read.
 const WATCH: Duration = Duration::from_millis(50);
@@ -91,6 +95,51 @@ pub async fn run(
     Ok(())
 }
 
+/// Restores one backup with each `ringd`, and the console beside it, into a new cluster.
+pub async fn compare_restores(
+    count: u64,
+    value_bytes: usize,
+    programs: &[&Path],
+    dir: &Path,
+) -> anyhow::Result<()> {
+    let path = |name: &str| dir.join(name).display().to_string();
+    // the binary of `--against` is the older one, and may not read newer backups
+    let oldest = programs.last().context("a program")?;
+    let save = async |target: &Target, name: &str| {
+        let console = oldest.with_file_name("ringmaster");
+        wait_until_idle(&console, target).await?;
+        let saved = ringmaster_run(&console, target, &["backup", &path(name)]).await?;
+        anyhow::Ok(saved.answer["manifest"]["files"].clone())
+    };
+    let source = Ringd::start(oldest).await?;
+    keys::preload(&source.target(), count, value_bytes).await?;
+    let files = save(&source.target(), "ring").await?;
+    drop(source);
+
+    let mut seconds = Vec::new();
+    for (n, program) in programs.iter().enumerate() {
+        let cluster = Ringd::start(program).await?;
+        let (target, console) = (cluster.target(), program.with_file_name("ringmaster"));
+        let cpu = cpu_seconds(&target.pids);
+        let run = ringmaster_run(&console, &target, &["restore", &path("ring"), "--yes"]).await?;
+        println!(
+            "{}: {count} keys restored in {:.1} s, {:.0} keys/s; {:.0} us a key on the nodes; the console takes {:.0} MB",
+            program.display(),
+            run.seconds,
+            count as f64 / run.seconds,
+            (cpu_seconds(&target.pids) - cpu) * 1e6 / count as f64,
+            run.resident_mb
+        );
+        let restored = save(&target, &format!("copy-{n}")).await?;
+        ensure!(restored == files, "the restored cluster has other keys");
+        seconds.push(run.seconds);
+    }
+    if let [first, other] = seconds[..] {
+        println!("{:.2} times as fast as the other binary", other / first);
+    }
+    Ok(())
+}
+
 /// Waits until the nodes do not count the requests of the last command as those of active clients.
 async fn wait_until_idle(ringmaster: &Path, target: &Target) -> anyhow::Result<()> {
     loop {
@@ -137,7 +186,7 @@ async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> anyho
     let mut read = std::pin::pin!(read);
     let mut resident_mb = 0.0_f64;
     loop {
-        resident_mb = resident_mb.max(peak_mb(pid).unwrap_or(0.0));
+        resident_mb = resident_mb.max(memory_mb(pid, "VmHWM").unwrap_or(0.0));
         if let Ok(read) = tokio::time::timeout(WATCH, &mut read).await {
             read?;
             break;
@@ -156,15 +205,6 @@ async fn ringmaster_run(program: &Path, target: &Target, args: &[&str]) -> anyho
     })
 }
 
-fn peak_mb(pid: u32) -> Option<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kib: f64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kib / 1000.0)
-}
-
 /// Small reads and writes alone and beside backups, in turns.
 async fn clients(
     ringmaster: &Path,
@@ -174,7 +214,7 @@ async fn clients(
 ) -> anyhow::Result<()> {
     let all = [Kind::Get, Kind::Put];
     let mut figures = [(); 2].map(|()| (Figures::default(), Figures::default()));
-    CLIENTS.fill(target).await?;
+    CLIENTS.write_own_keys(target).await?;
     for _ in 0..2 {
         for (kind, (alone, beside)) in all.iter().zip(&mut figures) {
             alone.add(CLIENTS.run(target, *kind, turn).await?);

@@ -10,7 +10,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::load::{Protocol, Target};
+use crate::client::{Protocol, Target};
 
 /// Serves until killed.
 pub async fn serve(port: u16) -> anyhow::Result<()> {
@@ -35,18 +35,21 @@ pub struct Echo {
 }
 
 impl Echo {
-    pub async fn start() -> anyhow::Result<Self> {
+    /// The `wrapper` is a command that runs the server; it may be empty.
+    pub async fn start(wrapper: &[String]) -> anyhow::Result<Self> {
         let port = std::net::TcpListener::bind("127.0.0.1:0")?
             .local_addr()?
             .port();
-        let child = Command::new(std::env::current_exe()?)
+        let child = Command::new("env")
+            .args(wrapper)
+            .arg(std::env::current_exe()?)
             .arg(format!("--echo-server={port}"))
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .spawn()
             .context("cannot start")?;
         let echo = Self { port, child };
-        for _ in 0..200 {
+        for _ in 0..3000 {
             if TcpStream::connect(("127.0.0.1", port)).await.is_ok() {
                 return Ok(echo);
             }

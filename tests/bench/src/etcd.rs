@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use test_support::port::free_port;
 use tokio::process::{Child, Command};
 
-use crate::load::{Kind, Protocol, Target};
+use crate::client::{Operation, Protocol, Target};
 
 const NODES: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -58,6 +58,8 @@ impl Etcd {
                 .args(["--initial-advertise-peer-urls", &url(peer)])
                 .args(["--initial-cluster", &cluster.join(",")])
                 .args(["--log-level", "error"])
+                // etcd keeps every revision, and refuses writes beyond 2 GiB by default
+                .args(["--quota-backend-bytes", "8589934592"])
                 .stdin(Stdio::null())
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
@@ -70,20 +72,23 @@ impl Etcd {
         Ok(Self { nodes, leader })
     }
 
-    /// The same nodes, over gRPC and over the JSON gateway. Requests go to the leader, where etcd is
-    /// fastest.
-    pub fn targets(&self) -> [Target; 2] {
-        let target = |name: &str, protocol| Target {
+    /// Requests go to the leader, where etcd is fastest.
+    pub fn target(&self) -> Target {
+        Target {
             access: None,
-            name: name.into(),
+            name: "etcd, gRPC".into(),
             addresses: vec![self.leader.clone()],
-            protocol,
+            protocol: Protocol::Etcd,
             pids: self.nodes.iter().filter_map(|n| n.2.id()).collect(),
-        };
-        [
-            target("etcd, gRPC", Protocol::Etcd),
-            target("etcd, JSON gateway", Protocol::EtcdJson),
-        ]
+        }
+    }
+
+    pub fn gateway(&self) -> Target {
+        Target {
+            name: "etcd, JSON gateway".into(),
+            protocol: Protocol::EtcdJson,
+            ..self.target()
+        }
     }
 
     pub fn processes(&self) -> Vec<(String, u32)> {
@@ -121,19 +126,20 @@ async fn find_leader(ports: &[u16]) -> anyhow::Result<String> {
 /// A request to the v3 JSON gateway. Reads are linearizable by default.
 pub fn request(
     address: &str,
-    kind: Kind,
-    key: &str,
+    operation: &Operation,
     value: &str,
 ) -> anyhow::Result<Request<Full<Bytes>>> {
-    let key = STANDARD.encode(key);
-    let (path, body) = match kind {
-        Kind::Create => anyhow::bail!("not measured"),
-        Kind::Get => ("/v3/kv/range", format!("{{\"key\":\"{key}\"}}")),
-        Kind::Put => {
-            let value = STANDARD.encode(value);
+    let (path, body) = match operation {
+        Operation::Get(key) => {
+            let key = STANDARD.encode(key);
+            ("/v3/kv/range", format!("{{\"key\":\"{key}\"}}"))
+        }
+        Operation::Put(key) => {
+            let (key, value) = (STANDARD.encode(key), STANDARD.encode(value));
             let body = format!("{{\"key\":\"{key}\",\"value\":\"{value}\"}}");
             ("/v3/kv/put", body)
         }
+        _ => bail!("this operation is not measured for the JSON gateway"),
     };
     let request = Request::builder()
         .method(Method::POST)

@@ -16,7 +16,11 @@ use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, StatusCode, body::Bytes};
 use tokio::task::JoinSet;
 
-use crate::load::{self, Figures, Kind, Load, Target, cpu_seconds};
+use crate::{
+    client::{self, Target},
+    load::{Figures, Load, cpu_seconds},
+    workload::Kind,
+};
 
 const SMALL_CONNECTIONS: usize = 6;
 const SMALL_BYTES: usize = 100;
@@ -117,6 +121,7 @@ fn small_load() -> Load {
     Load {
         connections: SMALL_CONNECTIONS,
         value_bytes: SMALL_BYTES,
+        preloaded: 0,
     }
 }
 
@@ -170,11 +175,11 @@ async fn put(
     address: &str,
     n: usize,
     body: &Bytes,
-    kept: &mut Option<load::Connection>,
+    kept: &mut Option<client::Connection>,
 ) -> anyhow::Result<StatusCode> {
     let mut connection = match kept.take().filter(|c| !c.is_closed()) {
         Some(connection) => connection,
-        None => load::connect(address, None).await?,
+        None => client::connect(address, None).await?,
     };
     let request = Request::builder()
         .method(Method::PUT)

@@ -13,44 +13,45 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! `--gossip`, `--flood` and `--backup` run other benchmarks: see `gossip.rs`, `flood.rs` and `backup.rs`.
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs` and `gossip.rs`.
 
 mod access;
 mod backup;
+mod client;
+mod counts;
+mod deletes;
 mod echo;
 mod etcd;
 mod flood;
 mod gossip;
+mod keys;
 mod load;
+mod rates;
 mod ringd;
+mod workload;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Context;
 use clap::Parser;
 
+use client::Target;
 use etcd::Etcd;
-use load::{Figures, Kind, Load, Protocol, Target};
+use rates::Role;
 use ringd::Ringd;
 
-/// Load before each measurement, not measured.
-const WARM_UP: Duration = Duration::from_secs(1);
+/// That of `ringd`, so that the echo server differs from a node only in its work.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Benchmark of a three-node local cluster.
 #[derive(Parser)]
 struct Args {
-    /// Seconds per measurement, over all turns.
-    #[arg(long, default_value_t = 6)]
-    seconds: u64,
-    /// Turns per measurement.
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
-    turns: u32,
-    /// Numbers of connections, comma separated.
-    #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
-    connections: Vec<usize>,
-    /// Size of the values in bytes.
-    #[arg(long, default_value_t = 100)]
-    value_bytes: usize,
+    #[command(flatten)]
+    rates: rates::Settings,
     /// The ringd binary. Default: the one next to this program.
     #[arg(long)]
     ringd: Option<PathBuf>,
@@ -63,12 +64,24 @@ struct Args {
     /// Do not compare with etcd.
     #[arg(long, conflicts_with = "etcd")]
     no_etcd: bool,
+    /// Only count the instructions and allocations of single requests and batches; needs valgrind.
+    #[arg(long)]
+    counts: bool,
     /// Only measure small writes while this number of connections write large values.
     #[arg(long)]
     flood: Option<usize>,
     /// Only save and restore this number of keys.
     #[arg(long, value_name = "KEYS")]
     backup: Option<u64>,
+    /// Only restore this number of keys, with each ringd and the ringmaster beside it.
+    #[arg(long, value_name = "KEYS")]
+    restore: Option<u64>,
+    /// Only write and delete this number of keys, and wait for tombstone GC.
+    #[arg(long, value_name = "KEYS")]
+    deletes: Option<u64>,
+    /// The grace period of tombstones for --deletes.
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
+    grace_seconds: u64,
     /// Run the echo server on this port (used internally).
     #[arg(long, hide = true)]
     echo_server: Option<u16>,
@@ -89,7 +102,9 @@ async fn main() -> anyhow::Result<()> {
         Some(path) => path.clone(),
         None => std::env::current_exe()?.with_file_name("ringd"),
     };
-    for program in [&ringd].into_iter().chain(&args.against) {
+    let programs = [&ringd].into_iter().chain(&args.against);
+    let programs: Vec<&Path> = programs.map(PathBuf::as_path).collect();
+    for program in &programs {
         anyhow::ensure!(
             program.is_file(),
             "no daemon at {}; build it first: cargo build --release",
@@ -99,36 +114,61 @@ async fn main() -> anyhow::Result<()> {
     if args.gossip.gossip {
         return gossip::run(&args.gossip, &ringd).await;
     }
+    let value_bytes = args.rates.value_bytes;
+    if args.counts {
+        return counts::run(&programs, value_bytes).await;
+    }
     let dir = tempfile::tempdir()?;
     if let Some(connections) = args.flood {
         return small_beside_large(&args, &ringd, connections).await;
     }
     if let Some(keys) = args.backup {
-        let turn = Duration::from_secs(args.seconds);
-        return backup::run(keys, args.value_bytes, turn, &ringd, dir.path()).await;
+        let turn = Duration::from_secs(args.rates.seconds);
+        return backup::run(keys, value_bytes, turn, &ringd, dir.path()).await;
     }
-    let echo = echo::Echo::start().await.context("the echo server")?;
-    let mut cluster = Ringd::start(&ringd).await?;
-    let secure = Ringd::start_secure(&ringd).await?;
-    let other = match &args.against {
-        Some(path) => Some(Ringd::start(path).await?),
-        None => None,
-    };
-    let etcd = start_etcd(&args, dir.path()).await?;
+    if let Some(keys) = args.restore {
+        return backup::compare_restores(keys, value_bytes, &programs, dir.path()).await;
+    }
+    if let Some(keys) = args.deletes {
+        let grace = Duration::from_secs(args.grace_seconds);
+        for program in programs {
+            deletes::run(keys, value_bytes, grace, program).await?;
+        }
+        return Ok(());
+    }
+    compare_rates(&args, &ringd, dir.path()).await
+}
+
+async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<()> {
+    let mut cluster = Ringd::start(ringd).await?;
     println!(
         "three nodes agree {:.2} s after the last was started\n",
         cluster.agreed_after_s
     );
-
-    let mut targets = vec![echo.target(), cluster.target(), secure.target()];
-    targets.extend(other.as_ref().map(other_target));
-    targets.extend(etcd.iter().flat_map(Etcd::targets));
-    table(&args, &targets).await?;
+    let other = match &args.against {
+        Some(path) => Some(Ringd::start(path).await?),
+        None => None,
+    };
+    let etcd = start_etcd(args, dir).await?;
+    let mut targets = vec![(Role::Ringd, cluster.target())];
+    targets.extend(other.iter().map(|other| (Role::Other, other_target(other))));
+    targets.extend(etcd.iter().map(|etcd| (Role::Etcd, etcd.target())));
+    if args.rates.only.is_empty() {
+        let echo = echo::Echo::start(&[]).await.context("the echo server")?;
+        let secure = Ringd::start_secure(ringd).await?;
+        targets.extend(etcd.iter().map(|etcd| (Role::Variant, etcd.gateway())));
+        targets.push((Role::Variant, secure.target()));
+        targets.push((Role::Echo, echo.target()));
+        rates::run(&args.rates, &targets).await?;
+    } else {
+        rates::run(&args.rates, &targets).await?;
+    }
 
     let mut processes = cluster.processes();
     processes.extend(etcd.iter().flat_map(Etcd::processes));
     for (name, pid) in processes {
-        println!("{name}: {:.0} MB resident", resident_mb(pid).unwrap_or(0.0));
+        let resident = load::memory_mb(pid, "VmRSS").unwrap_or(0.0);
+        println!("{name}: {resident:.0} MB resident");
     }
     drop(etcd);
     let noticed = cluster.kill_last_and_wait().await?;
@@ -143,11 +183,7 @@ fn other_target(cluster: &Ringd) -> Target {
     }
 }
 
-async fn small_beside_large(
-    args: &Args,
-    ringd: &std::path::Path,
-    connections: usize,
-) -> anyhow::Result<()> {
+async fn small_beside_large(args: &Args, ringd: &Path, connections: usize) -> anyhow::Result<()> {
     let cluster = Ringd::start(ringd).await?;
     let other = match &args.against {
         Some(path) => Some(Ringd::start(path).await?),
@@ -155,11 +191,10 @@ async fn small_beside_large(
     };
     let mut targets = vec![cluster.target()];
     targets.extend(other.as_ref().map(other_target));
-    let turn = Duration::from_secs(args.seconds) / args.turns;
-    flood::run(&targets, connections, args.turns, turn).await
+    flood::run(&targets, connections, args.rates.turns, args.rates.turn()).await
 }
 
-async fn start_etcd(args: &Args, dir: &std::path::Path) -> anyhow::Result<Option<Etcd>> {
+async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
     if args.no_etcd {
         return Ok(None);
     }
@@ -169,81 +204,4 @@ async fn start_etcd(args: &Args, dir: &std::path::Path) -> anyhow::Result<Option
         return Ok(None);
     };
     Ok(Some(Etcd::start(&path, dir).await.context("etcd")?))
-}
-
-/// Measures all targets and prints the results.
-async fn table(args: &Args, targets: &[Target]) -> anyhow::Result<()> {
-    println!(
-        "{:<34} {:>5} {:>9} {:>8} {:>8} {:>7} {:>8} {:>8} {:>8}",
-        "", "conns", "per s", "p50 ms", "p99 ms", "failed", "cpu us", "of echo", "of etcd"
-    );
-    for connections in &args.connections {
-        let load = Load {
-            connections: *connections,
-            value_bytes: args.value_bytes,
-        };
-        for kind in [Kind::Put, Kind::Create, Kind::Get] {
-            let is_known = |t: &&Target| kind != Kind::Create || t.protocol == Protocol::Ring;
-            let targets: Vec<Target> = targets.iter().filter(is_known).cloned().collect();
-            let all = measure(args, &load, &targets, kind).await?;
-            let etcd = targets.iter().position(|t| t.protocol == Protocol::Etcd);
-            for (target, figures) in targets.iter().zip(&all) {
-                let what = format!("{} {}", target.name, kind.name());
-                row(
-                    &what,
-                    *connections,
-                    figures,
-                    &all[0],
-                    etcd.map(|at| &all[at]),
-                );
-            }
-        }
-        println!();
-    }
-    Ok(())
-}
-
-async fn measure(
-    args: &Args,
-    load: &Load,
-    targets: &[Target],
-    kind: Kind,
-) -> anyhow::Result<Vec<Figures>> {
-    for target in targets {
-        if kind == Kind::Get {
-            load.fill(target).await?;
-        }
-        load.run(target, kind, WARM_UP).await?;
-    }
-    let turn = Duration::from_secs(args.seconds) / args.turns;
-    let mut all: Vec<Figures> = targets.iter().map(|_| Figures::default()).collect();
-    for first in 0..args.turns as usize {
-        for n in 0..targets.len() {
-            let at = (first + n) % targets.len();
-            all[at].add(load.run(&targets[at], kind, turn).await?);
-        }
-    }
-    Ok(all)
-}
-
-fn row(what: &str, connections: usize, figures: &Figures, echo: &Figures, etcd: Option<&Figures>) {
-    let rate = figures.per_second();
-    let of = |other: &Figures| format!("{:.2}", rate / other.per_second().max(f64::MIN_POSITIVE));
-    println!(
-        "{what:<34} {connections:>5} {rate:>9.0} {:>8.2} {:>8.2} {:>7} {:>8.0} {:>8} {:>8}",
-        figures.percentile_ms(50),
-        figures.percentile_ms(99),
-        figures.failed,
-        figures.cpu_us(),
-        of(echo),
-        etcd.map_or_else(String::new, of),
-    );
-}
-
-/// Resident memory of a process.
-fn resident_mb(pid: u32) -> Option<f64> {
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find(|l| l.starts_with("VmRSS:"))?;
-    let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
-    Some(kib / 1024.0)
 }

@@ -6,19 +6,21 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use futures_util::future::join_all;
 use ringmaster_shared::member::MemberStatus;
 use test_support::{
     access::AccessFiles,
     cluster::{Cluster, agreement, id},
+    node::Node,
     wait::same,
 };
 
 use crate::{
     access::Access,
-    load::{Protocol, Target},
+    client::{Protocol, Target},
 };
 
-const NODES: usize = 3;
+pub const NODES: usize = 3;
 const DEADLINE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 
@@ -72,18 +74,15 @@ impl Ringd {
         })
     }
 
-    /// Requests are spread evenly over all nodes.
     pub fn target(&self) -> Target {
-        let nodes = self.cluster.nodes.iter();
-        Target {
-            name: match self.access {
-                Some(_) => "ringd, TLS and login".into(),
-                None => "ringd, quorum".into(),
+        let target = target_of(&self.cluster);
+        match &self.access {
+            Some((access, _)) => Target {
+                name: "ringd, TLS and login".into(),
+                access: Some(access.clone()),
+                ..target
             },
-            access: self.access.as_ref().map(|(access, _)| access.clone()),
-            addresses: nodes.map(|n| format!("127.0.0.1:{}", n.port)).collect(),
-            protocol: Protocol::Ring,
-            pids: self.processes().into_iter().map(|(_, pid)| pid).collect(),
+            None => target,
         }
     }
 
@@ -108,6 +107,35 @@ impl Ringd {
         });
         noticed.await.context("the killed node was not marked dead")
     }
+}
+
+/// Requests are spread evenly over all nodes.
+pub fn target_of(cluster: &Cluster) -> Target {
+    let nodes = || cluster.nodes.iter();
+    Target {
+        name: "ringd, quorum".into(),
+        access: None,
+        addresses: nodes().map(|n| format!("127.0.0.1:{}", n.port)).collect(),
+        protocol: Protocol::Ring,
+        pids: nodes().filter_map(Node::pid).collect(),
+    }
+}
+
+/// Stops all nodes cleanly, at once.
+pub async fn stop(cluster: &mut Cluster) -> anyhow::Result<()> {
+    let ends = join_all(cluster.nodes.iter_mut().map(Node::stop)).await;
+    for (node, end) in cluster.nodes.iter().zip(ends) {
+        ensure!(end.success(), "{}: {end}\n{}", node.id, node.log());
+    }
+    Ok(())
+}
+
+pub async fn start_again(cluster: &mut Cluster) {
+    let seeds = cluster.seeds(&cluster.members());
+    for node in &mut cluster.nodes {
+        node.start(&seeds);
+    }
+    cluster.all_agree().await;
 }
 
 /// Polls at a fixed interval. The growing pauses of the tests would distort the result.

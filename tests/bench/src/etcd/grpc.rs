@@ -1,6 +1,6 @@
-//! The two calls of etcd's `KV` service that the benchmark needs.
+//! The calls of etcd's `KV` service that the benchmark needs.
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use hyper::http::uri::PathAndQuery;
 use prost::Message;
 use tonic::{
@@ -10,7 +10,10 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::load::Kind;
+use crate::client::{Operation, Outcome};
+
+/// `Compare.CompareTarget.MOD`
+const MOD_REVISION: i32 = 2;
 
 /// `etcdserverpb.PutRequest`
 #[derive(Clone, PartialEq, Message)]
@@ -42,8 +45,52 @@ struct Found {
 /// `mvccpb.KeyValue`
 #[derive(Clone, PartialEq, Message)]
 struct KeyValue {
+    #[prost(int64, tag = "3")]
+    mod_revision: i64,
     #[prost(bytes = "vec", tag = "5")]
     value: Vec<u8>,
+}
+
+/// `etcdserverpb.TxnRequest`
+#[derive(Clone, PartialEq, Message)]
+struct Txn {
+    #[prost(message, repeated, tag = "1")]
+    compare: Vec<Compare>,
+    #[prost(message, repeated, tag = "2")]
+    success: Vec<RequestOp>,
+}
+
+/// `etcdserverpb.Compare`, for equality.
+#[derive(Clone, PartialEq, Message)]
+struct Compare {
+    #[prost(int32, tag = "2")]
+    target: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    key: Vec<u8>,
+    /// 0 for an absent key.
+    #[prost(int64, optional, tag = "6")]
+    mod_revision: Option<i64>,
+}
+
+/// `etcdserverpb.RequestOp`
+#[derive(Clone, PartialEq, Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "2")]
+    put: Option<Put>,
+}
+
+/// `etcdserverpb.TxnResponse`
+#[derive(Clone, PartialEq, Message)]
+struct TxnDone {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+}
+
+fn put(key: &str, value: &str) -> Put {
+    Put {
+        key: key.into(),
+        value: value.into(),
+    }
 }
 
 /// One connection of its own.
@@ -57,22 +104,67 @@ impl Client {
         Ok(Self(Grpc::new(channel)))
     }
 
-    /// Returns whether the request succeeded and, for a read, the value has the right size.
-    pub async fn send(&mut self, kind: Kind, key: &str, value: &str) -> bool {
-        let key = key.as_bytes().to_vec();
-        match kind {
-            Kind::Put => {
-                let value = value.as_bytes().to_vec();
-                let put = Put { key, value };
-                let done: Option<PutDone> = self.call("/etcdserverpb.KV/Put", put).await;
-                done.is_some()
+    /// A read succeeds only if the value has the size of `value`.
+    pub async fn send(&mut self, operation: &Operation, value: &str) -> anyhow::Result<Outcome> {
+        Ok(match operation {
+            Operation::Put(key) => {
+                let done = self.call("/etcdserverpb.KV/Put", put(key, value)).await;
+                Outcome::done_if(done == Some(PutDone {}))
             }
-            // not measured
-            Kind::Create => false,
-            Kind::Get => {
-                let found: Option<Found> = self.call("/etcdserverpb.KV/Range", Range { key }).await;
-                found.is_some_and(|f| f.keys.iter().any(|k| k.value.len() == value.len()))
+            Operation::Get(key) => {
+                let keys = self.range(key).await.unwrap_or_default().keys;
+                Outcome::done_if(keys.iter().any(|k| k.value.len() == value.len()))
             }
+            Operation::PutAll(keys) => {
+                let puts = keys.iter().map(|key| put(key, value));
+                self.transaction(None, puts).await
+            }
+            Operation::Increment(key) => self.increment(key).await,
+            _ => bail!("this operation is not measured for etcd"),
+        })
+    }
+
+    /// The value and its revision, both 0 if the key is absent. `None` if the read failed.
+    pub async fn counter(&mut self, key: &str) -> Option<(u64, i64)> {
+        let Some(found) = self.range(key).await?.keys.pop() else {
+            return Some((0, 0));
+        };
+        let value = str::from_utf8(&found.value).ok()?.parse().ok()?;
+        Some((value, found.mod_revision))
+    }
+
+    async fn increment(&mut self, key: &str) -> Outcome {
+        let Some((value, revision)) = self.counter(key).await else {
+            return Outcome::Failed;
+        };
+        let unchanged = Compare {
+            target: MOD_REVISION,
+            key: key.into(),
+            mod_revision: Some(revision),
+        };
+        let next = put(key, &(value + 1).to_string());
+        self.transaction(Some(unchanged), [next]).await
+    }
+
+    async fn range(&mut self, key: &str) -> Option<Found> {
+        let range = Range { key: key.into() };
+        self.call("/etcdserverpb.KV/Range", range).await
+    }
+
+    async fn transaction(
+        &mut self,
+        condition: Option<Compare>,
+        puts: impl IntoIterator<Item = Put>,
+    ) -> Outcome {
+        let puts = puts.into_iter().map(|put| RequestOp { put: Some(put) });
+        let txn = Txn {
+            compare: condition.into_iter().collect(),
+            success: puts.collect(),
+        };
+        match self.call("/etcdserverpb.KV/Txn", txn).await {
+            Some(TxnDone { succeeded: true }) => Outcome::Done,
+            Some(_) => Outcome::Conflict,
+            None => Outcome::Failed,
         }
     }
 

@@ -1,0 +1,292 @@
+//! One keep-alive connection to a target, and the same operations in each protocol.
+//!
+//! The load shares the processors with the servers. So a client reads each response whole, but decodes only
+//! what the next request needs.
+
+use std::{fmt::Write, time::Duration};
+
+use anyhow::{Context, bail};
+use http_body_util::{BodyExt, Full};
+use hyper::{
+    Method, Request, Response, StatusCode, body::Bytes, client::conn::http1, http::request::Builder,
+};
+use hyper_util::rt::TokioIo;
+use serde::Deserialize;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+};
+
+use crate::{access::Access, etcd};
+
+/// Keys of a batch: the most that a transaction of etcd takes by default.
+pub const BATCH: u64 = 128;
+const ATTEMPTS: usize = 100;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Protocol {
+    /// The REST API of `ringd`, which the echo server supports too.
+    Ring,
+    /// gRPC, as etcd's own clients speak it.
+    Etcd,
+    /// The JSON gateway of etcd v3: keys and values in base64.
+    EtcdJson,
+}
+
+/// A system under test.
+#[derive(Clone)]
+pub struct Target {
+    pub name: String,
+    /// Connections are spread evenly over these.
+    pub addresses: Vec<String>,
+    pub protocol: Protocol,
+    pub pids: Vec<u32>,
+    /// How to connect, if the target enforces access.
+    pub access: Option<Access>,
+}
+
+pub enum Operation {
+    Get(String),
+    Put(String),
+    /// A write on the condition that the key has no value.
+    Create(String),
+    Delete(String),
+    GetAll(Vec<String>),
+    /// Reads from all replicas.
+    GetAllEverywhere(Vec<String>),
+    PutAll(Vec<String>),
+    /// Reads a counter, and writes the next number on the condition that it has not changed.
+    Increment(String),
+}
+
+impl Operation {
+    pub fn keys(&self) -> usize {
+        match self {
+            Self::GetAll(keys) | Self::GetAllEverywhere(keys) | Self::PutAll(keys) => keys.len(),
+            _ => 1,
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    Done,
+    /// The condition did not hold, and nothing was written.
+    Conflict,
+    /// For one key at least. A write may have been stored.
+    Failed,
+}
+
+impl Outcome {
+    pub fn done_if(is_done: bool) -> Self {
+        if is_done { Self::Done } else { Self::Failed }
+    }
+}
+
+pub type Connection = http1::SendRequest<Full<Bytes>>;
+
+pub struct Client {
+    wire: Wire,
+    value: String,
+}
+
+enum Wire {
+    Ring(Ring),
+    Etcd(etcd::grpc::Client),
+    EtcdJson(Connection, String),
+}
+
+impl Client {
+    /// Connection number `n`, which writes values of this size.
+    pub async fn connect(target: &Target, n: usize, value_bytes: usize) -> anyhow::Result<Self> {
+        let address = target.addresses[n % target.addresses.len()].clone();
+        let wire = match target.protocol {
+            Protocol::Ring => Wire::Ring(Ring {
+                connection: connect(&address, target.access.as_ref()).await?,
+                address,
+                access: target.access.clone(),
+            }),
+            Protocol::EtcdJson => Wire::EtcdJson(connect(&address, None).await?, address),
+            Protocol::Etcd => Wire::Etcd(etcd::grpc::Client::connect(&address).await?),
+        };
+        let value = "x".repeat(value_bytes);
+        Ok(Self { wire, value })
+    }
+
+    pub async fn send(&mut self, operation: &Operation) -> anyhow::Result<Outcome> {
+        match &mut self.wire {
+            Wire::Ring(ring) => ring.send(operation, &self.value).await,
+            Wire::Etcd(client) => client.send(operation, &self.value).await,
+            Wire::EtcdJson(connection, address) => {
+                let request = etcd::request(address, operation, &self.value)?;
+                let response = exchange(connection, request).await?;
+                Ok(Outcome::done_if(response.status().is_success()))
+            }
+        }
+    }
+
+    /// For requests that prepare a measurement, and may be repeated.
+    pub async fn send_until_done(&mut self, operation: &Operation) -> anyhow::Result<()> {
+        for _ in 0..ATTEMPTS {
+            if self.send(operation).await? == Outcome::Done {
+                return Ok(());
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        bail!("a request failed {ATTEMPTS} times")
+    }
+
+    /// The value of a counter; 0 if it is absent.
+    pub async fn counter(&mut self, key: &str) -> anyhow::Result<u64> {
+        let value = match &mut self.wire {
+            Wire::Ring(ring) => ring.counter(key).await?.map(|(value, _)| value),
+            Wire::Etcd(client) => client.counter(key).await.map(|(value, _)| value),
+            Wire::EtcdJson(..) => None,
+        };
+        value.with_context(|| format!("cannot read the counter {key}"))
+    }
+}
+
+struct Ring {
+    connection: Connection,
+    address: String,
+    access: Option<Access>,
+}
+
+impl Ring {
+    async fn send(&mut self, operation: &Operation, value: &str) -> anyhow::Result<Outcome> {
+        let body = || format!(r#"{{"value":"{value}"}}"#);
+        let (request, body) = match operation {
+            Operation::Get(key) => (self.to_key(Method::GET, key), String::new()),
+            Operation::Delete(key) => (self.to_key(Method::DELETE, key), String::new()),
+            Operation::Put(key) => (self.to_key(Method::PUT, key), body()),
+            Operation::Create(key) => {
+                let request = self.to_key(Method::PUT, key);
+                (request.header("if-none-match", "*"), body())
+            }
+            Operation::GetAll(keys) => return self.get_all("", keys).await,
+            Operation::GetAllEverywhere(keys) => {
+                return self.get_all("?consistency=all", keys).await;
+            }
+            Operation::PutAll(keys) => return self.put_all(keys, value).await,
+            Operation::Increment(key) => return self.increment(key).await,
+        };
+        let response = self.exchange(request, body).await?;
+        Ok(Outcome::done_if(response.status().is_success()))
+    }
+
+    async fn get_all(&mut self, query: &str, keys: &[String]) -> anyhow::Result<Outcome> {
+        let body = format!(r#"{{"keys":["{}"]}}"#, keys.join(r#"",""#));
+        self.batch(&format!("get{query}"), body).await
+    }
+
+    async fn put_all(&mut self, keys: &[String], value: &str) -> anyhow::Result<Outcome> {
+        let mut body = String::from(r#"{"entries":["#);
+        for (n, key) in keys.iter().enumerate() {
+            let comma = if n == 0 { "" } else { "," };
+            write!(body, r#"{comma}{{"key":"{key}","value":"{value}"}}"#)?;
+        }
+        self.batch("put", body + "]}").await
+    }
+
+    async fn batch(&mut self, route: &str, body: String) -> anyhow::Result<Outcome> {
+        #[derive(Deserialize)]
+        struct Totals {
+            failed: usize,
+        }
+        let request = self.request(Method::POST, format!("/api/v1/batch/{route}"));
+        let body = self.exchange(request, body).await?.into_body();
+        // the usual end of the response saves parsing the results
+        let is_done = body.ends_with(br#""failed":0}"#)
+            || serde_json::from_slice(&body).is_ok_and(|totals: Totals| totals.failed == 0);
+        Ok(Outcome::done_if(is_done))
+    }
+
+    /// The value, and its context unless the key is absent. `None` if the read failed.
+    async fn counter(&mut self, key: &str) -> anyhow::Result<Option<(u64, Option<String>)>> {
+        #[derive(Deserialize)]
+        struct Found {
+            value: u64,
+            context: String,
+        }
+        let request = self.to_key(Method::GET, key);
+        let response = self.exchange(request, String::new()).await?;
+        Ok(match response.status() {
+            StatusCode::OK => {
+                let found: Found = serde_json::from_slice(response.body())?;
+                Some((found.value, Some(found.context)))
+            }
+            StatusCode::NOT_FOUND => Some((0, None)),
+            _ => None,
+        })
+    }
+
+    async fn increment(&mut self, key: &str) -> anyhow::Result<Outcome> {
+        let Some((value, context)) = self.counter(key).await? else {
+            return Ok(Outcome::Failed);
+        };
+        let request = self.to_key(Method::PUT, key);
+        let request = match context {
+            Some(context) => request.header("if-match", format!("\"{context}\"")),
+            None => request.header("if-none-match", "*"),
+        };
+        let body = format!(r#"{{"value":{}}}"#, value + 1);
+        Ok(match self.exchange(request, body).await?.status() {
+            StatusCode::PRECONDITION_FAILED | StatusCode::CONFLICT => Outcome::Conflict,
+            status => Outcome::done_if(status.is_success()),
+        })
+    }
+
+    fn to_key(&self, method: Method, key: &str) -> Builder {
+        self.request(method, format!("/api/v1/data/{key}"))
+    }
+
+    fn request(&self, method: Method, path: String) -> Builder {
+        let request = Request::builder().method(method).uri(path);
+        let request = request.header("host", &self.address);
+        match &self.access {
+            Some(access) => request.header("authorization", &access.authorization),
+            None => request,
+        }
+    }
+
+    async fn exchange(
+        &mut self,
+        mut request: Builder,
+        body: String,
+    ) -> anyhow::Result<Response<Bytes>> {
+        if !body.is_empty() {
+            request = request.header("content-type", "application/json");
+        }
+        exchange(&mut self.connection, request.body(Full::from(body))?).await
+    }
+}
+
+async fn exchange(
+    connection: &mut Connection,
+    request: Request<Full<Bytes>>,
+) -> anyhow::Result<Response<Bytes>> {
+    connection.ready().await?;
+    let (head, body) = connection.send_request(request).await?.into_parts();
+    Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+}
+
+pub async fn connect(address: &str, access: Option<&Access>) -> anyhow::Result<Connection> {
+    let stream = TcpStream::connect(address)
+        .await
+        .with_context(|| format!("cannot reach {address}"))?;
+    stream.set_nodelay(true)?;
+    match access {
+        Some(access) => start(access.encrypt(stream).await?).await,
+        None => start(stream).await,
+    }
+}
+
+async fn start(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> anyhow::Result<Connection> {
+    let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
