@@ -15,19 +15,6 @@ use test_support::{
     wait::{GENEROUS, eventually, holds, same},
 };
 
-async fn sees_read_only(api: &Api, want: bool) {
-    eventually("read_only", GENEROUS, async || {
-        let status = api.status().await?;
-        same("read_only", &status.storage.read_only, &want)?;
-        same(
-            "there is a reason",
-            &status.storage.read_only_reason.is_some(),
-            &want,
-        )
-    })
-    .await;
-}
-
 async fn all_read(api: &Api, written: &BTreeMap<String, Value>) {
     for (key, value) in written {
         let found = api.value(key).await.expect("readable");
@@ -70,7 +57,7 @@ async fn two_full_disks_refuse_values_without_effect_and_take_deletes() {
     cluster.replicas_converge(0, &keys).await;
     for i in 0..2 {
         disks[i].fill(3 * MIB);
-        sees_read_only(&apis[i], true).await;
+        apis[i].becomes_read_only(true).await;
     }
     // the first write of each coordinator, which has had no refusal yet
     let body = json!({"value": 2});
@@ -154,7 +141,7 @@ async fn deleting_large_values_makes_full_disks_writable() {
     del.extend(keys.iter().map(String::as_str));
     succeeds(&endpoints(&cluster), &del).await;
     for api in &apis {
-        sees_read_only(api, false).await;
+        api.becomes_read_only(false).await;
     }
     cluster.write(0, "again", &value, GENEROUS).await;
 }
@@ -175,7 +162,7 @@ async fn full_disks_stop_only_writes() {
 
     // one full disk of three: the others are a quorum
     disks[2].fill(3 * MIB);
-    sees_read_only(&apis[2], true).await;
+    apis[2].becomes_read_only(true).await;
     for (i, api) in apis.iter().enumerate() {
         let (key, value) = (format!("one-full-{i}"), json!(i));
         cluster.write(i, &key, &value, GENEROUS).await;
@@ -202,7 +189,7 @@ async fn full_disks_stop_only_writes() {
         disk.fill(3 * MIB);
     }
     for api in &apis {
-        sees_read_only(api, true).await;
+        api.becomes_read_only(true).await;
     }
     let (create, body) = ([("if-none-match", "*")], json!({ "value": 1 }));
     let reply = apis[0].send_with(Method::PUT, "/api/v1/data/new", &create, Some(&body));
@@ -228,14 +215,14 @@ async fn full_disks_stop_only_writes() {
     disks[2].fill(0);
     cluster.run(2, &[]).await;
     cluster.agree().await;
-    sees_read_only(&apis[2], true).await;
+    apis[2].becomes_read_only(true).await;
     all_read(&apis[2], &written).await;
 
     for disk in &disks {
         disk.clear();
     }
     for (i, api) in apis.iter().enumerate() {
-        sees_read_only(api, false).await;
+        api.becomes_read_only(false).await;
         let (key, value) = (format!("again-{i}"), json!(i));
         cluster.write(i, &key, &value, GENEROUS).await;
         written.insert(key, value);

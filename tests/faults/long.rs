@@ -29,7 +29,7 @@ const ROUND_CYCLES: usize = 25;
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Checks that must examine something in every run.
-const CHECKS: [Check; 8] = [
+const CHECKS: [Check; 9] = [
     Check::NothingLost,
     Check::NoFalseDominance,
     Check::DotsAreUnique,
@@ -38,6 +38,7 @@ const CHECKS: [Check; 8] = [
     Check::SiblingsAreConcurrent,
     Check::Sessions,
     Check::StaleContexts,
+    Check::Conditions,
 ];
 
 fn setting(name: &str) -> Option<u64> {
@@ -46,10 +47,13 @@ fn setting(name: &str) -> Option<u64> {
     Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// The faults in `RINGD_CAMPAIGN_FAULTS`, such as `Ring,Join,KillAll`. Default: all.
+/// The faults in `RINGD_CAMPAIGN_FAULTS`, such as `Ring,Join,KillAll`. Default: all, but a full disk only in a
+/// long run, because it takes two starts.
 fn enabled_faults() -> Vec<Fault> {
     let Ok(names) = std::env::var("RINGD_CAMPAIGN_FAULTS") else {
-        return ALL.to_vec();
+        let is_long = setting("RINGD_CAMPAIGN_SECONDS").is_some();
+        let faults = ALL.into_iter().filter(|f| is_long || *f != Fault::FullDisk);
+        return faults.collect();
     };
     let of_name = |name: &str| {
         let found = ALL.iter().find(|fault| format!("{fault:?}") == name);
@@ -102,7 +106,7 @@ impl Campaign {
                 .await;
             clients.next_phase();
         }
-        clients.stop().await;
+        let mix = clients.stop().await;
         self.cluster.all_agree().await;
         let nodes = self.cluster.named_apis();
         for (_, api) in &nodes {
@@ -112,6 +116,11 @@ impl Campaign {
         let keys = recorder.keys();
         let end = wait_for_convergence(&nodes, &keys, CONVERGENCE_TIMEOUT).await;
         eprintln!("{} round {}: {}", self.name, self.rounds, self.nemesis.done);
+        eprint!("{mix}");
+        assert!(
+            mix.batch_reads > 0 && mix.batch_writes > 0 && mix.hot_writes > 0,
+            "a part of the load is missing"
+        );
         let checked = recorder.must_hold(&end, &CHECKS);
         assert!(checked > 0, "no key was checked for linearizability");
         let killed = recorder.run_checks(&end).examined(Check::Durability);

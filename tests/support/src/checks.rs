@@ -8,6 +8,7 @@
 //! version vectors in the contexts of responses: the dot of an acknowledged write is the highest
 //! one of its coordinator.
 
+pub mod conditions;
 pub mod convergence;
 pub mod cover;
 pub mod dominance;
@@ -45,6 +46,7 @@ pub fn run_checks(history: &History, end: &FinalState) -> Report {
         sessions::check(history),
         durability::check(&covers, history),
         stale::check(&covers),
+        conditions::check(&covers, history),
     ])
 }
 

@@ -3,13 +3,14 @@
 use std::{
     fs::{self, File},
     io::Write,
-    path::PathBuf,
+    os::unix::fs::symlink,
+    path::{Path, PathBuf},
     process::Command,
 };
 
 use rustix::fs::statvfs;
 
-use crate::skip::skipped;
+use crate::{node::copy_dir, skip::skipped};
 
 pub const MIB: u64 = 1 << 20;
 
@@ -43,6 +44,28 @@ impl SmallDisk {
                 .expect("mount runs")
                 .success()
         );
+    }
+
+    /// Leaves less than 2 MiB free, until the next [`Self::resize`].
+    pub fn exhaust(&self) {
+        let stat = statvfs(&self.path).expect("a file system");
+        self.resize((stat.f_blocks - stat.f_bfree) * stat.f_frsize / MIB + 2);
+    }
+
+    /// Moves a directory to this disk, and leaves a symbolic link in its place.
+    pub fn take_over(&self, dir: &Path) {
+        let moved = self.path.join("data");
+        copy_dir(dir, &moved);
+        fs::remove_dir_all(dir).expect("the directory can be removed");
+        symlink(moved, dir).expect("a link");
+    }
+
+    /// Reverts [`Self::take_over`].
+    pub fn hand_back(self, dir: &Path) {
+        fs::remove_file(dir).expect("the link can be removed");
+        copy_dir(&self.path.join("data"), dir);
+        // the mount namespaces of other nodes may keep the file system alive
+        fs::remove_dir_all(self.path.join("data")).expect("the directory can be removed");
     }
 
     fn filler(&self) -> PathBuf {

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::{
     client::Api,
-    wait::{GENEROUS, eventually, holds},
+    wait::{GENEROUS, eventually, holds, same},
 };
 
 /// Settings with which a node that stops waits for an incomplete request as long as a test needs.
@@ -23,6 +23,17 @@ pub const PATIENT: [(&str, &str); 2] = [
 ];
 
 impl Api {
+    /// Waits until the store of the node is read-only, or is not.
+    pub async fn becomes_read_only(&self, want: bool) {
+        eventually("read_only", GENEROUS, async || {
+            let storage = self.status().await?.storage;
+            same("read_only", &storage.read_only, &want)?;
+            let has_reason = storage.read_only_reason.is_some();
+            same("there is a reason", &has_reason, &want)
+        })
+        .await;
+    }
+
     /// Waits until the node reports this lifecycle.
     pub async fn becomes(&self, lifecycle: Lifecycle) -> NodeStatus {
         let what = format!("the node is {}", lifecycle.as_str());

@@ -19,6 +19,7 @@ use tokio::time::sleep;
 use crate::{
     cluster::{Cluster, id},
     crowd::Clients,
+    disk::SmallDisk,
     history::Recorder,
     network::Traffic,
     observer::Observer,
@@ -33,6 +34,8 @@ const NODES_MIN: usize = 3;
 const CLIENT: usize = 1_000_000;
 /// Limited by the addresses of the test network. Nodes that left keep theirs.
 const HOSTS_MAX: usize = 200;
+/// Far above the default of `storage.min_free_bytes`. Only what is stored takes memory.
+const DISK_MIB: u64 = 2048;
 /// Long enough for several nodes that re-replicate one after the other.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -58,12 +61,14 @@ pub enum Fault {
     KillAll,
     /// Restarted with a clock that is wrong by minutes.
     Skew,
+    /// Its disk is filled, and has space again later.
+    FullDisk,
     Join,
     /// A ring change: leave, remove, replace or rebalance.
     Ring,
 }
 
-pub const ALL: [Fault; 13] = [
+pub const ALL: [Fault; 14] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
@@ -75,6 +80,7 @@ pub const ALL: [Fault; 13] = [
     Fault::Copy,
     Fault::KillAll,
     Fault::Skew,
+    Fault::FullDisk,
     Fault::Join,
     Fault::Ring,
 ];
@@ -216,6 +222,7 @@ impl Nemesis {
                 start(cluster, victim);
                 serves_or_exits(cluster, victim).await
             }
+            Fault::FullDisk => self.full_disk(cluster, victim).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
         };
@@ -288,6 +295,32 @@ impl Nemesis {
             self.wait(500..3000).await;
         }
         true
+    }
+
+    /// The node moves to a disk of its own for this time, because other faults rename and delete data directories.
+    async fn full_disk(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
+        cluster.all_agree().await;
+        let dir = cluster.nodes[victim].data_dir();
+        let Some(disk) = SmallDisk::mount(dir.with_extension("disk"), DISK_MIB) else {
+            return false;
+        };
+        self.kill(cluster, victim);
+        disk.take_over(&dir);
+        start(cluster, victim);
+        cluster.all_agree().await;
+
+        let api = cluster.api(victim);
+        disk.exhaust();
+        api.becomes_read_only(true).await;
+        self.wait(1000..5000).await;
+        disk.resize(DISK_MIB);
+        api.becomes_read_only(false).await;
+        self.wait(0..2000).await;
+
+        self.kill(cluster, victim);
+        disk.hand_back(&dir);
+        start(cluster, victim);
+        serves_or_exits(cluster, victim).await
     }
 
     async fn copy(&mut self, cluster: &mut Cluster, victim: usize) -> bool {

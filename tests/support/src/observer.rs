@@ -1,5 +1,7 @@
 //! Clients that record every response for the checks, and queries of the final cluster state.
 
+mod batches;
+
 use std::{
     collections::BTreeSet,
     sync::atomic::{AtomicU64, Ordering},
@@ -86,8 +88,19 @@ impl Observer<'_> {
         let cluster = self.recorder.cluster(api).await?;
         let called = self.recorder.now();
         let reply = api.read(key).await.ok()?;
-        let at = self.recorder.now();
-        let (seen, token) = seen(cluster, key, &reply)?;
+        let times = (called, self.recorder.now());
+        self.record_read(cluster, node, key, &reply, times)
+    }
+
+    fn record_read(
+        self,
+        cluster: &ClusterId,
+        node: &str,
+        key: &str,
+        reply: &Reply,
+        (called, at): (u64, u64),
+    ) -> Option<(Seen, Option<CausalContext>)> {
+        let (seen, token) = seen(cluster, key, reply)?;
         self.record(
             node,
             key,
@@ -101,6 +114,7 @@ impl Observer<'_> {
                 clock: seen.clock.clone(),
                 shown: seen.values.iter().copied().collect::<BTreeSet<u64>>(),
                 at,
+                is_condition: false,
             },
         });
         Some((seen, context))
@@ -118,7 +132,7 @@ impl Observer<'_> {
     ) -> Option<CausalContext> {
         // without the cluster ID, the response could not be decoded
         let cluster = self.recorder.cluster(api).await?;
-        let id = NEXT_VALUE.fetch_add(1, Ordering::Relaxed);
+        let write = new_write(change, context);
         let path = format!("/api/v1/data/{key}");
         let mut body = json!({});
         if let Some(context) = context {
@@ -126,26 +140,47 @@ impl Observer<'_> {
         }
         let method = match change {
             Change::Put => {
-                body["value"] = id.into();
+                body["value"] = write.id.into();
                 Method::PUT
             }
             Change::Delete => Method::DELETE,
         };
         let called = self.recorder.now();
         let result = api.send(method, &path, Some(&body)).await;
-        let outcome = match fate(&result) {
-            Fate::Done => Outcome::Done(self.recorder.now()),
-            Fate::NotDone => Outcome::Refused,
-            Fate::Unknown => Outcome::Unknown,
-        };
-        let mut write = Write {
-            id,
-            deletes: change == Change::Delete,
-            sent: context.map(|k| k.sent.clone()),
-            returned: None,
-        };
+        let times = (called, self.recorder.now());
+        self.record_write(cluster, node, key, write, result.as_ref(), times)
+    }
+
+    /// Writes a unique value with `If-Match`. Returns whether the write was acknowledged.
+    pub async fn write_if(self, node: &str, api: &Api, key: &str, tag: &CausalContext) -> bool {
+        let mut write = new_write(Change::Put, None);
+        write.sent = Some(Sent {
+            is_condition: true,
+            ..tag.sent.clone()
+        });
+        let (path, body) = (format!("/api/v1/data/{key}"), json!({"value": write.id}));
+        let headers = [("if-match", tag.token.as_str())];
+        let called = self.recorder.now();
+        let result = api
+            .send_with(Method::PUT, &path, &headers, Some(&body))
+            .await;
+        let outcome = outcome(result.as_ref(), self.recorder.now());
+        self.record(node, key, OpKind::Write(write), called, outcome);
+        matches!(outcome, Outcome::Done(_))
+    }
+
+    fn record_write(
+        self,
+        cluster: &ClusterId,
+        node: &str,
+        key: &str,
+        mut write: Write,
+        result: Result<&Reply, &reqwest::Error>,
+        (called, at): (u64, u64),
+    ) -> Option<CausalContext> {
+        let outcome = outcome(result, at);
         let mut learned = None;
-        if let (Ok(reply), Outcome::Done(at)) = (&result, outcome) {
+        if let (Ok(reply), Outcome::Done(at)) = (result, outcome) {
             let answer: WriteResponse = reply.json().expect("a valid response");
             let clock = decoded(cluster, key, &answer.context);
             let mut shown = write
@@ -158,9 +193,14 @@ impl Observer<'_> {
                 let forwarded_to = reply.headers.get(HEADER_COORDINATOR);
                 let coordinator = forwarded_to.and_then(|id| id.to_str().ok()).unwrap_or(node);
                 write.returned = Returned::of(coordinator, clock.clone());
-                shown.insert(id);
+                shown.insert(write.id);
             }
-            let sent = Sent { clock, shown, at };
+            let sent = Sent {
+                clock,
+                shown,
+                at,
+                is_condition: false,
+            };
             learned = Some(CausalContext {
                 token: answer.context,
                 sent,
@@ -171,28 +211,33 @@ impl Observer<'_> {
     }
 }
 
-/// Outcome of a write according to the response.
-enum Fate {
-    Done,
-    /// Rejected before anything was stored.
-    NotDone,
-    Unknown,
+fn new_write(change: Change, context: Option<&CausalContext>) -> Write {
+    Write {
+        id: NEXT_VALUE.fetch_add(1, Ordering::Relaxed),
+        deletes: change == Change::Delete,
+        sent: context.map(|context| context.sent.clone()),
+        returned: None,
+    }
 }
 
-fn fate(result: &reqwest::Result<Reply>) -> Fate {
+/// Outcome of a write according to the response, which arrived at this time.
+fn outcome(result: Result<&Reply, &reqwest::Error>, at: u64) -> Outcome {
     match result {
-        Ok(reply) if reply.status == 200 => Fate::Done,
+        Ok(reply) if reply.status == 200 => Outcome::Done(at),
         Ok(reply) => match reply.json::<ErrorBody>().map(|error| error.code) {
-            Ok(ErrorCode::QuorumNotMet | ErrorCode::NotServing | ErrorCode::TooBusy) => {
-                Fate::NotDone
-            }
+            Ok(
+                ErrorCode::QuorumNotMet
+                | ErrorCode::NotServing
+                | ErrorCode::TooBusy
+                | ErrorCode::PreconditionFailed,
+            ) => Outcome::Refused,
             Ok(ErrorCode::BadContext | ErrorCode::BadBody | ErrorCode::BadRequest) => {
                 panic!("invalid request of a test: {}", reply.text())
             }
-            _ => Fate::Unknown,
+            _ => Outcome::Unknown,
         },
-        Err(error) if error.is_connect() => Fate::NotDone,
-        Err(_) => Fate::Unknown,
+        Err(error) if error.is_connect() => Outcome::Refused,
+        Err(_) => Outcome::Unknown,
     }
 }
 

@@ -83,6 +83,7 @@ pub fn with_context(mut op: Op, shown: &[u64], seen: Clock, at: u64) -> Op {
             clock: clock(seen),
             shown: shown.iter().copied().collect(),
             at,
+            is_condition: false,
         });
     }
     op

@@ -52,6 +52,8 @@ pub struct Sent {
     pub shown: BTreeSet<u64>,
     /// When the context was returned.
     pub at: u64,
+    /// It was sent in `If-Match`.
+    pub is_condition: bool,
 }
 
 /// The context returned for an acknowledged write.
@@ -142,7 +144,12 @@ impl fmt::Display for Op {
                 let verb = if write.deletes { "delete" } else { "write" };
                 write!(f, "{verb} {}", write.id)?;
                 if let Some(sent) = &write.sent {
-                    write!(f, " with_context {:?}", sent.shown)?;
+                    let how = if sent.is_condition {
+                        "if_match"
+                    } else {
+                        "with_context"
+                    };
+                    write!(f, " {how} {:?}", sent.shown)?;
                 }
                 match &write.returned {
                     Some(r) => write!(f, " ({}:{})", r.dot.actor.node, r.dot.counter),

@@ -25,6 +25,8 @@ pub enum Check {
     Durability,
     /// K9: a write with an outdated context does not supersede versions that it had not read.
     StaleContexts,
+    /// K10: `If-Match` fails for a version that was superseded.
+    Conditions,
 }
 
 impl fmt::Display for Check {
@@ -39,6 +41,7 @@ impl fmt::Display for Check {
             Self::Sessions => "K7 sessions",
             Self::Durability => "K8 durability",
             Self::StaleContexts => "K9 stale contexts",
+            Self::Conditions => "K10 conditions",
         })
     }
 }
