@@ -49,6 +49,8 @@ impl Callgrind {
             format!("LD_PRELOAD={dir}/clock.so"),
             format!("BENCH_CLOCK={dir}/clock"),
             // several workers would steal tasks from each other by chance
+            "RINGD_LIMITS_THREADS=1".into(),
+            // the same for the echo server, and for nodes without that setting
             "TOKIO_WORKER_THREADS=1".into(),
             // valgrind counts an instruction for each byte of `rep movsb`, which glibc uses for large copies
             format!(
