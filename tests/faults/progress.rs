@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use reqwest::Method;
-use ringmaster_shared::key::{Key, partition_of_hash};
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
@@ -88,14 +87,18 @@ async fn every_failure_of_an_outage_is_counted_and_none_outlasts_it() {
     assert!(!found.contains("Requests fail"), "{found}");
 }
 
+#[cfg(debug_assertions)]
 #[tokio::test]
 async fn tombstones_are_a_finding_while_deletes_outrun_their_collection() {
-    let cluster = Cluster::start_with(1, &[("RINGD_STORAGE_TOMBSTONE_GRACE", "3s")]).await;
+    // deletes share a sync, but the collector needs one for each partition
+    let env = [
+        ("RINGD_STORAGE_TOMBSTONE_GRACE", "3s"),
+        ("RINGD_BREAK", "slow-sync"),
+    ];
+    let cluster = Cluster::start_with(1, &env).await;
     let api = cluster.api(0);
-    // each partition is collected by itself, so a few hundred deletes a second outrun one
-    let keys = (0_u64..).map(|n| Key::new(&format!("k{n}")).expect("valid"));
-    let mut keys = keys.filter(|key| partition_of_hash(key.hash(), 256) == 0);
-    let delete = async |key: Key| {
+    let mut keys = (0_u64..).map(|n| format!("k{n}"));
+    let delete = async |key: String| {
         let path = format!("/api/v1/data/{key}");
         api.send(Method::DELETE, &path, None).await
     };

@@ -262,7 +262,7 @@ pub struct RepairStatus {
     pub tombstones_wait_for: Vec<NodeId>,
     /// Tombstones that were old enough for removal at the last check, but are still needed.
     pub tombstones_waiting: u64,
-    /// More tombstones are due than this node collects at once.
+    /// This node needs more than a grace period for the tombstones that are due.
     pub is_collector_behind: bool,
     pub traffic: Traffic,
     /// Why re-replication of lost data waits for an operator's decision, if it does.

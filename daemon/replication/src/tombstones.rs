@@ -5,15 +5,21 @@
 //! epoch without a ring change, and with no pending hint for its key on any node. The GC watermark is
 //! raised with the drop and refuses older values that arrive late.
 //!
-//! The first replica of a partition collects its tombstones. It scans the partitions that have any, a
-//! bounded number of records per round, with a cursor in each. The decisions are in `rules`.
+//! The first replica of a partition collects its tombstones, in cycles that take all of them. It works on one
+//! page at a time and rests between pages. The decisions are in `schedule`, `cycle` and `rules`.
 
+mod cycle;
 mod rules;
+mod schedule;
 #[cfg(test)]
 #[path = "../tests/tombstone_simulation/mod.rs"]
 mod simulation;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -28,39 +34,44 @@ use ringmaster_shared::{
     clock::Hlc,
     event::{EventCode, Severity},
     id::{Epoch, NodeId, PartitionId},
-    key::Key,
     member::Lifecycle,
     topology::Topology,
 };
 use serde_json::json;
 use tokio::time::Instant;
 
-use self::rules::{Answer, BlockedPeriod, CheckResult, CheckedTombstones, Keys, Pending, evaluate};
+use self::{
+    cycle::{Blocked, Droppable, Pass, Timing},
+    rules::{Answer, BlockedPeriod, CheckResult, Keys, evaluate},
+    schedule::Schedule,
+};
 use super::{anti_entropy::AntiEntropy, context::ReplicationContext, traffic::Traffic};
 
 /// Maximum time between rounds; a short grace period shortens it.
 const TICK_MAX: Duration = Duration::from_secs(5);
 /// Maximum timeout of a check.
 const CHECK_MAX: Duration = Duration::from_secs(10);
-/// Maximum partitions per round, for each of the two checks.
-const PARTITIONS_A_ROUND: usize = 64;
-/// Records scanned per round.
-const ROWS_A_ROUND: usize = 20_000;
-/// Tombstones per check.
-const KEYS_A_CHECK: usize = 256;
+/// Records scanned for a page.
+const ROWS_A_PAGE: usize = 5_000;
+/// Tombstones in a page. Client writes wait while a replica drops one.
+const KEYS_A_PAGE: usize = 256;
 /// Minimum time between comparisons requested for members that hold another version.
 const NUDGE_EVERY: Duration = Duration::from_secs(5);
-/// Grace periods for which a full check shows that the collector is behind. The last check of a pass through a
-/// partition is not full, so this covers two of them.
-const BEHIND_FOR: u32 = 4;
 
 /// What the worker waits for. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Collector {
     waiting: Arc<Mutex<(Vec<NodeId>, u64)>>,
-    /// When a partition last had as many due tombstones as a check takes.
-    full: Arc<Mutex<Option<Instant>>>,
+    rounds: Arc<Mutex<Rounds>>,
     grace: Duration,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Rounds {
+    /// When the current one began.
+    running: Option<Instant>,
+    /// When the last one ended that took longer than a grace period.
+    late: Option<Instant>,
 }
 
 impl Collector {
@@ -69,10 +80,28 @@ impl Collector {
         self.waiting.lock().clone()
     }
 
-    /// Whether it has lately found more due tombstones than it collects at once.
+    /// Whether a round through its partitions has lately taken longer than a grace period.
     pub fn is_behind(&self) -> bool {
-        let full = *self.full.lock();
-        full.is_some_and(|at| at.elapsed() < self.grace.saturating_mul(BEHIND_FOR))
+        let Rounds { running, late } = *self.rounds.lock();
+        // rounds are short for a grace period between the two passes of a cycle
+        let memory = self.grace.saturating_mul(2);
+        running.is_some_and(|at| at.elapsed() > self.grace)
+            || late.is_some_and(|at| at.elapsed() < memory)
+    }
+
+    fn begin_round(&self) {
+        self.rounds.lock().running = Some(Instant::now());
+    }
+
+    fn end_round(&self) {
+        let mut rounds = self.rounds.lock();
+        if rounds
+            .running
+            .take()
+            .is_some_and(|at| at.elapsed() > self.grace)
+        {
+            rounds.late = Some(Instant::now());
+        }
     }
 
     fn set_waiting(&self, waiting: (Vec<NodeId>, u64)) {
@@ -87,10 +116,9 @@ pub fn start(ctx: Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         ..Collector::default()
     };
     let mut worker = Worker {
-        book: CheckedTombstones::new(ctx.settings.grace_ms()),
+        schedule: Schedule::new(ctx.settings.grace_ms()),
         shown: collector.clone(),
         spell: BlockedPeriod::default(),
-        position: ScanPosition::default(),
         nudged: None,
         without_acks: skips_checks(),
         repair,
@@ -109,22 +137,12 @@ fn skips_checks() -> bool {
     broken("gc-without-acks")
 }
 
-/// Position of the scan for tombstones.
-#[derive(Debug, Default)]
-struct ScanPosition {
-    /// The first partition of the next round.
-    from: PartitionId,
-    /// The last key scanned in each unfinished partition.
-    after: BTreeMap<PartitionId, Key>,
-}
-
 struct Worker {
     ctx: Arc<ReplicationContext>,
     repair: AntiEntropy,
-    book: CheckedTombstones,
+    schedule: Schedule,
     shown: Collector,
     spell: BlockedPeriod,
-    position: ScanPosition,
     nudged: Option<Instant>,
     without_acks: bool,
 }
@@ -135,129 +153,118 @@ impl Worker {
         loop {
             let jitter = rand::rng().random_range(0.8..1.2);
             tokio::time::sleep(tick.mul_f64(jitter)).await;
+            self.shown.begin_round();
             self.round().await;
+            self.shown.end_round();
             self.show();
         }
     }
 
+    /// Runs the passes that are due in the partitions whose first replica is this node.
     async fn round(&mut self) {
-        let Some(topology) = self.ctx.replica.topology.current() else {
-            return;
-        };
-        self.book.enter(topology.epoch);
-        let serves = self.ctx.replica.lifecycle.get() == Lifecycle::Serving;
-        if topology.transition.is_some() || !serves || self.ctx.replica.identity.needs_refill() {
-            return;
-        }
-        for (partition, pending) in self.book.take_due(unix_ms(), PARTITIONS_A_ROUND) {
-            self.finish(&topology, partition, pending).await;
-        }
-        let found = match self.search(&topology).await {
-            Ok(found) => found,
-            Err(why) => {
-                tracing::debug!("cannot scan for tombstones: {why}");
+        for partition in 0.. {
+            // anew for each partition, because a round can take minutes
+            let Some(topology) = self.ctx.replica.topology.current() else {
+                return;
+            };
+            self.schedule.enter(topology.epoch);
+            if partition >= topology.partition_count() || !self.may_collect(&topology) {
                 return;
             }
+            if topology.replicas(partition).first() == Some(self.ctx.me())
+                && self.pass_if_due(&topology, partition).await
+            {
+                self.pass_if_due(&topology, partition).await;
+            }
+        }
+    }
+
+    fn may_collect(&self, topology: &Topology) -> bool {
+        let replica = &self.ctx.replica;
+        let serves = replica.lifecycle.get() == Lifecycle::Serving;
+        topology.transition.is_none() && serves && !replica.identity.needs_refill()
+    }
+
+    /// Returns `true` if it ended a cycle, so that the next may begin.
+    async fn pass_if_due(&mut self, topology: &Topology, partition: PartitionId) -> bool {
+        let tombstones = self.ctx.replica.store.tombstones_in(partition);
+        if !self.schedule.observe(partition, tombstones, unix_ms()) {
+            return false;
+        }
+        let members = self.unreachable(topology);
+        if !members.is_empty() && !self.without_acks {
+            // no check can succeed; the pass stays due
+            let tombstones = tombstones.into();
+            self.schedule.block(
+                partition,
+                Blocked {
+                    members,
+                    tombstones,
+                },
+            );
+            return false;
+        }
+        let mut pass = self.schedule.begin(partition, tombstones, unix_ms());
+        while !pass.is_over() {
+            let began = Instant::now();
+            self.next_page(topology, partition, &mut pass).await;
+            // leaves at least half of the time to clients, and slows down with the members
+            tokio::time::sleep(began.elapsed().min(TICK_MAX)).await;
+        }
+        let ends_cycle = pass.is_second();
+        self.schedule.end(partition, pass, tombstones, unix_ms());
+        self.show();
+        ends_cycle
+    }
+
+    fn unreachable(&self, topology: &Topology) -> BTreeSet<NodeId> {
+        let members = topology.members.iter().map(|member| &member.id);
+        let others = members.filter(|id| *id != self.ctx.me());
+        let unreachable = others.filter(|id| !self.ctx.client.is_reachable(id));
+        unreachable.cloned().collect()
+    }
+
+    /// Scans and checks a page, and in the second pass drops it.
+    async fn next_page(&mut self, topology: &Topology, partition: PartitionId, pass: &mut Pass) {
+        let Some(page) = self.scan(partition, pass).await else {
+            return pass.abort();
         };
-        for (partition, keys) in found {
-            if self.without_acks {
-                let pending = Pending {
-                    keys,
-                    watermark: Hlc::default(),
-                    grace_ms: 0,
-                };
-                self.drop_everywhere(&topology, partition, pending).await;
-            } else {
-                self.begin(&topology, partition, keys).await;
-            }
+        let keys = pass.scanned(page.found, page.next);
+        if keys.is_empty() {
+            return;
+        }
+        if self.without_acks {
+            let watermark = Hlc::default();
+            self.drop_everywhere(topology, partition, Droppable { keys, watermark })
+                .await;
+            return;
+        }
+        // both must precede the first request
+        let (began, started) = (self.ctx.issued(), Instant::now());
+        let result = self.check(topology, partition, &keys).await;
+        // the wall clock as well: `Instant` may not advance while the machine sleeps
+        let slept = unix_ms().saturating_sub(began.unix_ms());
+        let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let took_ms = took.max(slept);
+        if let Some(page) = pass.checked(keys.len(), result, Timing { began, took_ms })
+            && !self.drop_everywhere(topology, partition, page).await
+        {
+            pass.abort();
         }
     }
 
-    /// Finds old tombstones in the partitions whose first replica is this node.
-    async fn search(&mut self, topology: &Topology) -> Result<Vec<(PartitionId, Keys)>, String> {
-        let until = self.book.until(unix_ms());
-        let count = topology.partition_count();
-        let me = self.ctx.me();
-        let mut rows = ROWS_A_ROUND;
-        let mut found = Vec::new();
-        let first = self.position.from;
-        for step in 0..count {
-            let partition = (first + step) % count;
-            self.position.from = partition;
-            if rows == 0 || found.len() >= PARTITIONS_A_ROUND {
-                break;
-            }
-            if self.book.is_pending(partition) {
-                continue;
-            }
-            let mine = topology.replicas(partition).first() == Some(me);
-            if !mine || self.ctx.replica.store.tombstones_in(partition) == 0 {
-                self.position.after.remove(&partition);
-                self.book.clear_blockers(partition);
-                continue;
-            }
-            let after = self.position.after.remove(&partition);
-            let whole = after.is_none();
-            let page = match self.page(partition, after, until, rows).await {
-                Ok(page) => page,
-                // a damaged partition must not block the others
-                Err(StorageError::Read { .. }) => continue,
-                Err(other) => return Err(other.to_string()),
-            };
-            rows = rows.saturating_sub(page.rows);
-            if page.found.is_empty() && page.next.is_none() && whole {
-                self.book.clear_blockers(partition);
-            }
-            if let Some(next) = page.next {
-                self.position.after.insert(partition, next);
-            }
-            if page.found.len() >= KEYS_A_CHECK {
-                *self.shown.full.lock() = Some(Instant::now());
-            }
-            if !page.found.is_empty() {
-                found.push((partition, page.found));
-            }
-        }
-        Ok(found)
-    }
-
-    async fn page(
-        &self,
-        partition: PartitionId,
-        after: Option<Key>,
-        until: Hlc,
-        rows: usize,
-    ) -> Result<TombstonePage, StorageError> {
+    async fn scan(&self, partition: PartitionId, pass: &Pass) -> Option<TombstonePage> {
         let store = self.ctx.replica.store.clone();
-        let read = move || store.tombstones(partition, after.as_ref(), until, (rows, KEYS_A_CHECK));
+        let (after, until) = pass.position();
+        let limits = (ROWS_A_PAGE, KEYS_A_PAGE);
+        let read = move || store.tombstones(partition, after.as_ref(), until, limits);
         let page = tokio::task::spawn_blocking(read).await;
         let page = page.unwrap_or(Err(StorageError::Closed));
         if let Err(error) = &page {
             self.ctx.report_unreadable(partition, error);
+            tracing::debug!(partition, "cannot scan for tombstones: {error}");
         }
-        page
-    }
-
-    /// Runs the first check.
-    async fn begin(&mut self, topology: &Topology, partition: PartitionId, keys: Keys) {
-        // both must precede the first request
-        let (began, started) = (self.ctx.issued(), Instant::now());
-        let verdict = self.check(topology, partition, &keys).await;
-        // the wall clock as well: `Instant` may not advance while the machine sleeps
-        let slept = unix_ms().saturating_sub(began.unix_ms());
-        let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let asked = keys.len();
-        self.book
-            .confirm(partition, verdict, began, took.max(slept), asked);
-    }
-
-    /// Runs the second check and drops the tombstones that pass.
-    async fn finish(&mut self, topology: &Topology, partition: PartitionId, pending: Pending) {
-        let verdict = self.check(topology, partition, &pending.keys).await;
-        self.book.note(partition, &verdict, pending.keys.len());
-        if let Some(pending) = pending.confirmed_by(verdict) {
-            self.drop_everywhere(topology, partition, pending).await;
-        }
+        page.ok()
     }
 
     /// Asks all members of the ring about these tombstones.
@@ -273,16 +280,6 @@ impl Worker {
             .map(|m| (m.id.clone(), replicas.contains(&m.id)))
             .collect();
         let ctx = &self.ctx;
-        let reachable = |id: &NodeId| id == ctx.me() || ctx.client.is_reachable(id);
-        // one unreachable member blocks the check, so do not ask the others
-        let unreachable = asked.keys().filter(|id| !reachable(id));
-        let unreachable: Vec<NodeId> = unreachable.cloned().collect();
-        if !unreachable.is_empty() {
-            return CheckResult {
-                blockers: unreachable.into_iter().collect(),
-                ..CheckResult::default()
-            };
-        }
         let timeout = (ctx.settings.tombstone_grace / 4).min(CHECK_MAX);
         let asking = asked
             .keys()
@@ -306,16 +303,21 @@ impl Worker {
         }
     }
 
-    /// A replica that misses the drop keeps its tombstone and returns it to the others through
-    /// anti-entropy. Then it is collected again.
-    async fn drop_everywhere(&self, topology: &Topology, partition: PartitionId, pending: Pending) {
+    /// Returns whether all replicas dropped the page. One that misses the drop keeps its tombstones and
+    /// returns them to the others through anti-entropy. Then they are collected again.
+    async fn drop_everywhere(
+        &self,
+        topology: &Topology,
+        partition: PartitionId,
+        page: Droppable,
+    ) -> bool {
         let timeout = (self.ctx.settings.tombstone_grace / 4).clamp(CHECK_MAX / 10, CHECK_MAX);
         let replicas = topology.replicas(partition);
         let dropping = replicas.iter().map(|id| {
             let request = Request::TombstoneDrop {
                 partition,
-                keys: pending.keys.clone(),
-                gc_watermark: pending.watermark,
+                keys: page.keys.clone(),
+                gc_watermark: page.watermark,
             };
             async move {
                 let mut traffic = Traffic::default();
@@ -326,17 +328,19 @@ impl Worker {
                     timeout,
                     &mut traffic,
                 );
-                if let Err(error) = expect_response!(asked.await, Response::Done => ()) {
+                let dropped = expect_response!(asked.await, Response::Done => ());
+                if let Err(error) = &dropped {
                     let why = error.why();
                     tracing::debug!(node = %id, partition, "did not drop tombstones: {why}");
                 }
+                dropped.is_ok()
             }
         });
-        join_all(dropping).await;
+        join_all(dropping).await.into_iter().all(|dropped| dropped)
     }
 
     fn show(&mut self) {
-        let (members, count) = self.book.waiting();
+        let (members, count) = self.schedule.waiting();
         let grace = self.ctx.settings.grace_ms();
         if self.spell.observe(!members.is_empty(), unix_ms(), grace) {
             let names: Vec<&str> = members.iter().map(NodeId::as_str).collect();

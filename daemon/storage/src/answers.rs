@@ -86,8 +86,6 @@ pub struct Merged {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TombstonePage {
     pub found: Vec<(Key, u64)>,
-    /// Records scanned.
-    pub rows: usize,
     /// Continue after this key; `None` at the end.
     pub next: Option<Key>,
 }

@@ -159,13 +159,16 @@ pub(super) fn tombstones(
         None => Bound::Included(prefix.to_vec()),
     };
     let mut page = TombstonePage::default();
-    for row in core.table.records.range(from, &prefix) {
+    for (n, row) in core.table.records.range(from, &prefix).enumerate() {
         let row = row?;
-        let (_, key) = split_item_key(row.key.as_ref())?;
-        page.rows += 1;
-        let stop = page.rows >= rows;
+        let stop = n + 1 >= rows;
         // the head says whether the winner is a tombstone, the record whether all siblings are
-        if !row.meta.present && row.meta.hlc <= until {
+        let is_candidate = !row.meta.present && row.meta.hlc <= until;
+        if !is_candidate && !stop {
+            continue;
+        }
+        let (_, key) = split_item_key(row.key.as_ref())?;
+        if is_candidate {
             let record = match core.table.records.load(row) {
                 // a damaged one is not returned, so it stays
                 Err(TableError::Damaged(_)) => {

@@ -293,16 +293,13 @@ fn growing_tombstones(case: &Case) -> Option<Finding> {
     });
     let finding = Finding::warning(Code::BacklogStalled, title)
         .explain(
-            "Clients delete keys faster than the nodes collect the tombstones. Each partition \
-             collects a limited number in each grace period. The others take disk space, and slow \
-             down listings.",
+            "Clients delete keys faster than the nodes collect the tombstones. The collector gives \
+             way to clients, so it is slow on busy nodes and slow disks. Tombstones take disk \
+             space, and slow down listings.",
         )
         .evidence(evidence)
         .advise("If the deletes end soon, do nothing: the tombstones are collected afterwards.")
-        .advise(
-            "Otherwise delete fewer keys, or shorten storage.tombstone_grace on all nodes: half \
-             the period collects twice as many.",
-        );
+        .advise("Otherwise delete fewer keys, or give the nodes faster disks or more processors.");
     (!nodes.is_empty()).then_some(finding)
 }
 

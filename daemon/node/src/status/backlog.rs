@@ -39,7 +39,7 @@ struct Work {
     tombstones: u64,
     /// Tombstones that this process has collected.
     collected: u64,
-    /// The collector has lately found more due tombstones than it takes at once.
+    /// The collector has lately needed more than a grace period for the tombstones that were due.
     is_collector_behind: bool,
     grace: Duration,
     /// Ring members that gossip considers alive, and that requests reach.

@@ -1,16 +1,12 @@
-//! Decides when tombstones may be dropped (`docs/design/tombstones.md`). Pure functions of answers and times.
+//! Decides which tombstones a check confirms (`docs/design/tombstones.md`). Pure functions of answers and times.
 //!
-//! The same keys are checked twice, at least a grace period apart. The first check fixes the GC
+//! The same keys are checked twice, at least a grace period apart (`cycle`). The first check fixes the GC
 //! watermark; the second proves that no replica lost its store in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringd_rpc::frames::TombstoneState;
-use ringmaster_shared::{
-    clock::Hlc,
-    id::{Epoch, NodeId, PartitionId},
-    key::Key,
-};
+use ringmaster_shared::{clock::Hlc, id::NodeId, key::Key};
 
 /// Tombstones by key and fingerprint.
 pub type Keys = Vec<(Key, u64)>;
@@ -31,6 +27,8 @@ pub struct CheckResult {
     pub confirmed: Keys,
     /// Members that did not answer or did not confirm every key.
     pub blockers: BTreeSet<NodeId>,
+    /// A member did not answer, or clocks are too far apart: no other tombstone would be confirmed either.
+    pub has_failed: bool,
     /// Blockers that hold another version; a comparison would repair them.
     pub behind: BTreeSet<NodeId>,
     /// The highest clock of all answers.
@@ -55,7 +53,7 @@ pub fn evaluate(
         let answer = answers.get(member);
         let Some(answer) = answer.filter(|a| a.states.len() == keys.len()) else {
             verdict.blockers.insert(member.clone());
-            open.fill(false);
+            verdict.has_failed = true;
             continue;
         };
         verdict.clock = verdict.clock.max(answer.clock);
@@ -78,7 +76,10 @@ pub fn evaluate(
     verdict.clock_skew = find_clock_skew(answers);
     if let Some((ahead, behind)) = verdict.clock_skew.clone() {
         verdict.blockers.extend([ahead, behind]);
-        open.fill(false);
+        verdict.has_failed = true;
+    }
+    if verdict.has_failed {
+        return verdict;
     }
     let keys = keys.iter().zip(open).filter(|(_, open)| *open);
     verdict.confirmed = keys.map(|(key, _)| key.clone()).collect();
@@ -95,133 +96,6 @@ fn find_clock_skew(answers: &BTreeMap<NodeId, Answer>) -> Option<(NodeId, NodeId
     let apart = highest.clock.unix_ms() - lowest.clock.unix_ms();
     let exceeds_limit = apart > CLOCKS_APART_MAX_MS;
     exceeds_limit.then(|| (ahead.clone(), behind.clone()))
-}
-
-/// Tombstones of a partition that passed the first check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Pending {
-    pub keys: Keys,
-    pub watermark: Hlc,
-    /// The longest grace period of all members at the first check. A node that loses its store starts
-    /// with a watermark a quarter of *its own* grace period ago. That must not be below this one, so
-    /// a shorter period here would drop the tombstones too early.
-    pub grace_ms: u64,
-}
-
-impl Pending {
-    /// The tombstones that passed the second check as well. `None` if there are none, or if a member
-    /// has a longer grace period than all had at the first check, which then has to be repeated.
-    pub fn confirmed_by(self, verdict: CheckResult) -> Option<Self> {
-        let lasts = verdict.grace_ms <= self.grace_ms && !verdict.confirmed.is_empty();
-        lasts.then_some(Self {
-            keys: verdict.confirmed,
-            ..self
-        })
-    }
-}
-
-/// Tombstones that passed the first check, by partition.
-#[derive(Debug, Default)]
-pub struct CheckedTombstones {
-    grace_ms: u64,
-    epoch: Epoch,
-    pending: BTreeMap<PartitionId, Pending>,
-    /// The members that blocked the last check of a partition, and the number of blocked tombstones.
-    blocked: BTreeMap<PartitionId, (BTreeSet<NodeId>, u64)>,
-}
-
-impl CheckedTombstones {
-    pub fn new(grace_ms: u64) -> Self {
-        Self {
-            grace_ms,
-            ..Self::default()
-        }
-    }
-
-    /// Discards all checks when the epoch changes: they prove nothing under another topology.
-    pub fn enter(&mut self, epoch: Epoch) {
-        if self.epoch != epoch {
-            self.epoch = epoch;
-            self.pending.clear();
-            self.blocked.clear();
-        }
-    }
-
-    /// The latest stamp of tombstones that are old enough to check.
-    pub fn until(&self, now_ms: u64) -> Hlc {
-        Hlc::from_parts(now_ms.saturating_sub(self.grace_ms), 0)
-    }
-
-    pub fn is_pending(&self, partition: PartitionId) -> bool {
-        self.pending.contains_key(&partition)
-    }
-
-    /// Records a first check that started at `began` (this node's clock) and took `took_ms`. A slow one
-    /// is discarded: operations that a member began after its answer could be above the watermark.
-    pub fn confirm(
-        &mut self,
-        partition: PartitionId,
-        verdict: CheckResult,
-        began: Hlc,
-        took_ms: u64,
-        asked: usize,
-    ) {
-        self.note(partition, &verdict, asked);
-        let grace_ms = self.grace_ms.max(verdict.grace_ms);
-        if verdict.confirmed.is_empty() || took_ms > grace_ms / 4 {
-            return;
-        }
-        let clock = began.max(verdict.clock);
-        let watermark = Hlc::from_parts(clock.unix_ms().saturating_add(grace_ms / 2), u16::MAX);
-        let pending = Pending {
-            keys: verdict.confirmed,
-            watermark,
-            grace_ms,
-        };
-        self.pending.insert(partition, pending);
-    }
-
-    /// Records which members blocked a check of `asked` tombstones.
-    pub fn note(&mut self, partition: PartitionId, verdict: &CheckResult, asked: usize) {
-        let waiting = (asked - verdict.confirmed.len().min(asked)) as u64;
-        if verdict.blockers.is_empty() {
-            self.blocked.remove(&partition);
-        } else {
-            let blockers = verdict.blockers.clone();
-            self.blocked.insert(partition, (blockers, waiting));
-        }
-    }
-
-    /// The partition has no old tombstones, or another node collects them.
-    pub fn clear_blockers(&mut self, partition: PartitionId) {
-        self.blocked.remove(&partition);
-    }
-
-    /// Takes out the tombstones that are due for the second check: their watermark is half a grace
-    /// period old on the wall clock, so that no running operation was issued below it.
-    pub fn take_due(&mut self, now_ms: u64, limit: usize) -> Vec<(PartitionId, Pending)> {
-        let due = |p: &Pending| p.watermark.unix_ms().saturating_add(p.grace_ms / 2) <= now_ms;
-        let partitions: Vec<PartitionId> = self
-            .pending
-            .iter()
-            .filter(|(_, p)| due(p))
-            .map(|(partition, _)| *partition)
-            .take(limit)
-            .collect();
-        let due = partitions.into_iter();
-        due.filter_map(|p| self.pending.remove_entry(&p)).collect()
-    }
-
-    /// The members that block collection, and the number of blocked tombstones.
-    pub fn waiting(&self) -> (Vec<NodeId>, u64) {
-        let mut members = BTreeSet::new();
-        let mut count = 0;
-        for (blockers, waiting) in self.blocked.values() {
-            members.extend(blockers.iter().cloned());
-            count += waiting;
-        }
-        (members.into_iter().collect(), count)
-    }
 }
 
 /// A period in which collection is blocked; reported once, after `patience_ms`.
@@ -340,107 +214,23 @@ mod tests {
             assert_eq!(verdict.confirmed.is_empty(), apart.is_some(), "{clocks:?}");
             let blockers = named.into_iter().flat_map(|(a, b)| [a, b]).collect();
             assert_eq!(verdict.blockers, blockers, "{clocks:?}");
-            let mut book = CheckedTombstones::new(1000);
-            book.confirm(7, verdict, Hlc::from_parts(clocks[0], 0), 0, 2);
-            assert_eq!(book.is_pending(7), apart.is_none(), "{clocks:?}");
-        }
-    }
-
-    fn all(clock: u64) -> CheckResult {
-        CheckResult {
-            confirmed: keys(2),
-            clock: Hlc::from_parts(clock, 0),
-            ..CheckResult::default()
+            assert_eq!(verdict.has_failed, apart.is_some(), "{clocks:?}");
         }
     }
 
     #[test]
-    fn a_watermark_is_above_every_clock_and_half_a_grace_period_old_when_used() {
-        let mut book = CheckedTombstones::new(1000);
-        book.enter(4);
-        assert_eq!(book.until(10_000), Hlc::from_parts(9_000, 0));
-        book.confirm(7, all(10_400), Hlc::from_parts(10_000, 3), 250, 2);
-        assert!(book.is_pending(7));
-        assert!(book.take_due(11_399, 9).is_empty());
-        let due = book.take_due(11_400, 9);
-        assert_eq!(due.len(), 1);
-        assert_eq!(due[0].1.watermark, Hlc::from_parts(10_900, u16::MAX));
-        assert_eq!(due[0].1.keys, keys(2));
-        assert!(!book.is_pending(7), "taken");
-
-        book.confirm(7, all(10), Hlc::from_parts(20_000, 0), 0, 2);
-        let due = book.take_due(30_000, 9);
-        assert_eq!(
-            due[0].1.watermark.unix_ms(),
-            20_500,
-            "this node's clock counts"
-        );
-    }
-
-    #[test]
-    fn the_longest_grace_period_applies() {
-        let says = |graces: [u64; 2]| {
-            let asked = [(id("a"), true), (id("b"), true)].into();
-            let answers = ["a", "b"].iter().zip(graces).map(|(name, grace_ms)| {
-                let answer = Answer {
-                    states: vec![Holds, Holds],
-                    clock: Hlc::from_parts(10_000, 0),
-                    grace_ms,
-                };
-                (id(name), answer)
-            });
-            evaluate(&keys(2), &asked, &answers.collect())
-        };
-        let mut book = CheckedTombstones::new(1000);
-        book.enter(4);
-        book.confirm(7, says([1000, 6000]), Hlc::from_parts(10_000, 0), 0, 2);
-        assert!(
-            book.take_due(15_999, 9).is_empty(),
-            "the watermark is not half a grace period old"
-        );
-        let due = book.take_due(16_000, 9);
-        let pending = due[0].1.clone();
-        assert_eq!(pending.watermark.unix_ms(), 13_000);
-        // a member returned with a longer grace period
-        assert_eq!(pending.clone().confirmed_by(says([1000, 6001])), None);
-        assert_eq!(
-            pending.clone().confirmed_by(says([1000, 2000])),
-            Some(pending.clone())
-        );
-        assert_eq!(pending.confirmed_by(CheckResult::default()), None);
-    }
-
-    #[test]
-    fn slow_checks_and_other_epochs_start_over() {
-        let mut book = CheckedTombstones::new(1000);
-        book.enter(4);
-        book.confirm(7, all(1), Hlc::from_parts(10_000, 0), 251, 2);
-        assert!(!book.is_pending(7), "took too long");
-        book.confirm(7, all(1), Hlc::from_parts(10_000, 0), 1, 2);
-        book.enter(4);
-        assert!(book.is_pending(7));
-        book.enter(5);
-        assert!(!book.is_pending(7));
-        assert!(book.take_due(u64::MAX, 9).is_empty());
-    }
-
-    #[test]
-    fn blockers_are_listed_until_nothing_waits() {
-        let mut book = CheckedTombstones::new(1000);
-        book.enter(1);
-        let blocked = |member: &str| CheckResult {
-            blockers: [id(member)].into(),
-            ..CheckResult::default()
-        };
-        book.note(1, &blocked("c"), 5);
-        book.note(2, &blocked("b"), 3);
-        book.note(3, &blocked("c"), 1);
-        assert_eq!(book.waiting(), (vec![id("b"), id("c")], 9));
-        book.clear_blockers(2);
-        book.confirm(1, all(1), Hlc::from_parts(9, 0), 1, 2);
-        assert_eq!(book.waiting(), (vec![id("c")], 1));
-        book.enter(2);
-        assert_eq!(book.waiting(), (vec![], 0));
+    fn a_check_has_the_highest_clock_and_the_longest_grace_period_of_all_answers() {
+        let asked = [(id("a"), true), (id("b"), true)].into();
+        let answers = [("a", 7, 6000), ("b", 9, 1000)].map(|(name, clock, grace_ms)| {
+            let answer = Answer {
+                states: vec![Holds],
+                clock: Hlc(clock),
+                grace_ms,
+            };
+            (id(name), answer)
+        });
+        let verdict = evaluate(&keys(1), &asked, &answers.into());
+        assert_eq!((verdict.clock, verdict.grace_ms), (Hlc(9), 6000));
     }
 
     #[test]

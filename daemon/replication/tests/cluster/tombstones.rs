@@ -1,6 +1,6 @@
 //! Tombstones are dropped once all members confirm, and deleted values are never resurrected.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use ringd_rpc::frames::{Request, Response};
 use ringmaster_shared::{
@@ -8,13 +8,13 @@ use ringmaster_shared::{
     event::EventCode,
     member::MemberStatus,
     topology::{ChangeKind, Step, Topology, Transition},
-    version::Record,
+    version::{Record, Sibling},
 };
 
 use crate::{
     settings::RepairSettings,
     testing::{
-        head, id, key,
+        alone, dot_of, head, id, key,
         lab::{TestCluster, Wire, settled, until},
     },
 };
@@ -103,6 +103,48 @@ async fn late_messages_are_refused_after_a_tombstone_is_dropped() {
     let read = lab.get("a", "k").await.expect("read");
     assert_eq!(head(&read.record), 2);
     assert_eq!(read.record.siblings.len(), 1);
+}
+
+#[tokio::test]
+async fn one_cycle_drops_many_pages_of_a_partition() {
+    const TOMBSTONES: usize = 3000;
+    let topology = settled(1, &THREE);
+    // no check of this test may take a quarter of it
+    let settings = RepairSettings {
+        tombstone_grace: Duration::from_secs(2),
+        ..RepairSettings::default()
+    };
+    let lab = TestCluster::start_with(&topology, &THREE, settings);
+    let tombstone = alone(Sibling {
+        dot: dot_of("a", 1, 1),
+        hlc: Hlc::from_parts(ringd_base::time::unix_ms() - 60_000, 0),
+        value: None,
+    });
+    let keys = (0..).map(|n| key(&format!("k{n}")));
+    let keys = keys
+        .filter(|k| topology.partition_of(k) == 0)
+        .take(TOMBSTONES);
+    let entries: Vec<_> = keys.map(|k| (k, tombstone.clone())).collect();
+    // the collector last, so that it finds them on all replicas
+    let stores = topology.replicas(0).into_iter().rev();
+    let stores: Vec<_> = stores
+        .map(|id| &lab.node(id.as_str()).replica.store)
+        .collect();
+    for store in &stores {
+        let merged = store.merge_many_issued(entries.clone(), Hlc(0)).await;
+        merged.expect("stored");
+    }
+    // each cycle has a watermark of its own, for a grace period
+    let mut watermarks = BTreeSet::from([Hlc(0)]);
+    until("all tombstones are dropped", || {
+        let is_done = stores.iter().all(|store| store.tombstones_in(0) == 0);
+        watermarks.insert(stores[0].gc_watermark(0));
+        is_done
+    })
+    .await;
+    // the first cycle may begin while they are stored, and anti-entropy may return a page
+    let cycles = watermarks.len() - 1;
+    assert!((1..=4).contains(&cycles), "{cycles} cycles for 12 pages");
 }
 
 /// The damage is reported, and tombstones of other partitions are still dropped.

@@ -1,26 +1,25 @@
-//! The simulated cluster: one key, its replicas and coordinators, and pending operations.
+//! The simulated cluster: the keys of one partition, its replicas and coordinators, and pending operations.
 
 mod collector;
+mod operations;
 
 use std::collections::BTreeSet;
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use ringmaster_shared::{
     clock::Hlc,
-    id::NodeId,
-    version::{Dot, Record, Sibling, VersionVector},
+    id::{Epoch, NodeId},
+    version::{Dot, Record, VersionVector},
 };
 
-use self::collector::Check;
-use crate::{
-    testing::{dot_of, id, number},
-    tombstones::rules::CheckedTombstones,
-};
+use self::collector::Collector;
+use crate::testing::{dot_of, id};
 
 /// The longest grace period of any node.
 pub const GRACE_MS: u64 = 1000;
 const REPLICAS: usize = 3;
 pub const NODES: usize = 4;
+/// For each key, as are the following limits.
 pub const STEPS: usize = 1500;
 const WRITES_MAX: usize = 24;
 /// Writes come in bursts, with time to drop tombstones in between.
@@ -43,11 +42,16 @@ pub enum Broken {
     OneCheck,
     /// The collector uses its own grace period, even if others have a longer one.
     OthersGraceIgnored,
+    /// The second pass takes all old tombstones, not only those that the first confirmed.
+    FirstPassForgotten,
+    /// The first page of a cycle fixes the watermark for all.
+    WatermarkOfFirstPage,
 }
 
-#[derive(Default)]
+#[derive(Clone)]
 pub struct Replica {
-    pub record: Record,
+    /// By the number of the key.
+    pub records: Vec<Record>,
     watermark: Hlc,
     recovering: bool,
 }
@@ -56,13 +60,16 @@ pub struct Replica {
 pub enum Frame {
     Merge {
         to: usize,
+        key: usize,
         record: Record,
         issued: Hlc,
         write: Option<usize>,
     },
     Drop {
         to: usize,
-        fingerprint: u64,
+        epoch: Epoch,
+        /// With their fingerprints.
+        keys: Vec<(usize, u64)>,
         watermark: Hlc,
     },
 }
@@ -72,16 +79,32 @@ enum Work {
     /// A write that has read `base`.
     Stamp {
         at: usize,
+        key: usize,
         issued: Hlc,
         base: Record,
         covered: VersionVector,
         deletes: bool,
     },
     /// A comparison that is about to read at `from` what it sends to `to`.
-    Read { from: usize, to: usize, issued: Hlc },
+    Read {
+        from: usize,
+        to: usize,
+        key: usize,
+        issued: Hlc,
+    },
+}
+
+struct Hint {
+    holder: usize,
+    target: usize,
+    key: usize,
+    record: Record,
+    /// The first step at which it may be replayed.
+    due: usize,
 }
 
 pub struct Write {
+    key: usize,
     record: Record,
     acks: BTreeSet<usize>,
     pub acknowledged: bool,
@@ -90,6 +113,8 @@ pub struct Write {
 pub struct World {
     random: StdRng,
     broken: Broken,
+    pub keys: usize,
+    epoch: Epoch,
     pub now: u64,
     pub steps: usize,
     pub skew: [i64; NODES],
@@ -102,28 +127,25 @@ pub struct World {
     stuck_frames: Vec<(usize, Frame)>,
     stuck_work: Vec<(usize, Work)>,
     work: Vec<Work>,
-    /// Holder, target, record, and the first step at which it may be replayed.
-    hints: Vec<(usize, usize, Record, usize)>,
+    hints: Vec<Hint>,
     pub writes: Vec<Write>,
-    contexts: Vec<VersionVector>,
+    /// For each key.
+    contexts: Vec<Vec<VersionVector>>,
     /// Dots that an acknowledged write superseded.
     pub superseded: BTreeSet<Dot>,
-    pub book: CheckedTombstones,
-    check: Option<Check>,
+    pub collector: Collector,
     /// Whether stores are lost. The rules then require a small clock skew.
     loses: bool,
     pub forgotten: usize,
     pub refused: usize,
+    /// Passes that a restart or a ring change cut short.
+    pub interrupted: usize,
+    /// The watermark of each page that was sent to be dropped.
+    pub drops: Vec<Hlc>,
 }
 
 fn name(node: usize) -> NodeId {
     id(&format!("n{node}"))
-}
-
-fn book(grace_ms: u64) -> CheckedTombstones {
-    let mut book = CheckedTombstones::new(grace_ms);
-    book.enter(1);
-    book
 }
 
 /// The dot of a write; each write of a node has an actor of its own.
@@ -132,7 +154,7 @@ pub fn dot(node: usize, number: u64) -> Dot {
 }
 
 impl World {
-    pub fn new(seed: u64, broken: Broken) -> Self {
+    pub fn new(seed: u64, keys: usize, broken: Broken) -> Self {
         let mut random = StdRng::seed_from_u64(seed);
         let loses = random.random_bool(0.4);
         // from a generator of their own, so that they do not change the other draws
@@ -144,7 +166,14 @@ impl World {
         } else {
             6000
         };
+        let replica = Replica {
+            records: vec![Record::default(); keys],
+            watermark: Hlc(0),
+            recovering: false,
+        };
         Self {
+            keys,
+            epoch: 1,
             grace_ms,
             skew: std::array::from_fn(|_| random.random_range(-most..=most)),
             random,
@@ -152,27 +181,28 @@ impl World {
             now: 1_000_000,
             steps: 0,
             last: [Hlc(0); NODES],
-            replicas: (0..REPLICAS).map(|_| Replica::default()).collect(),
+            replicas: vec![replica; REPLICAS],
             frames: Vec::new(),
             stuck_frames: Vec::new(),
             stuck_work: Vec::new(),
             work: Vec::new(),
             hints: Vec::new(),
             writes: Vec::new(),
-            contexts: vec![VersionVector::default()],
+            contexts: vec![vec![VersionVector::default()]; keys],
             superseded: BTreeSet::new(),
-            book: book(grace_ms[0]),
-            check: None,
+            collector: Collector::new(grace_ms[0]),
             loses,
             forgotten: 0,
             refused: 0,
+            interrupted: 0,
+            drops: Vec::new(),
         }
     }
 
     /// Configures the grace period of each node.
     pub fn set_grace(&mut self, grace_ms: [u64; NODES]) {
         self.grace_ms = grace_ms;
-        self.book = book(grace_ms[0]);
+        self.collector = Collector::new(grace_ms[0]);
     }
 
     /// Corrects a node's clock and restarts the node.
@@ -196,16 +226,20 @@ impl World {
         self.random.random_range(0..NODES)
     }
 
+    fn any_key(&mut self) -> usize {
+        self.random.random_range(0..self.keys)
+    }
+
     /// Reads from a quorum of the replicas that serve reads.
-    fn read(&mut self) -> Option<Record> {
+    fn read(&mut self, key: usize) -> Option<Record> {
         let able = (0..REPLICAS).filter(|r| !self.replicas[*r].recovering);
         let quorum = able.choose_multiple(&mut self.random, 2);
-        let records = quorum.iter().map(|r| &self.replicas[*r].record);
+        let records = quorum.iter().map(|r| &self.replicas[*r].records[key]);
         (quorum.len() == 2).then(|| records.fold(Record::default(), |all, r| all.merge(r)))
     }
 
     fn send(&mut self, frame: Frame) {
-        if self.frames.len() >= FRAMES_MAX {
+        if self.frames.len() >= FRAMES_MAX * self.keys {
             let lost = self.random.random_range(0..self.frames.len());
             self.frames.swap_remove(lost);
         }
@@ -228,7 +262,7 @@ impl World {
 
     /// A step far ahead.
     fn later(&mut self) -> usize {
-        self.steps + self.random.random_range(60..500)
+        self.steps + self.random.random_range(60..500) * self.keys
     }
 
     /// Releases frames and operations whose delay is over.
@@ -242,11 +276,12 @@ impl World {
         self.work.extend(work.map(|(_, work)| work));
     }
 
-    fn send_all(&mut self, record: &Record, issued: Hlc, write: Option<usize>) {
+    fn send_all(&mut self, key: usize, record: &Record, issued: Hlc, write: Option<usize>) {
         for to in 0..REPLICAS {
             let record = record.clone();
             self.send(Frame::Merge {
                 to,
+                key,
                 record,
                 issued,
                 write,
@@ -255,14 +290,14 @@ impl World {
     }
 
     /// Merges by the rules of the store. Returns whether the replica has the record.
-    fn merge(&mut self, to: usize, record: &Record, issued: Hlc) -> bool {
+    fn merge(&mut self, to: usize, key: usize, record: &Record, issued: Hlc) -> bool {
         let wall = self.wall(to);
         let replica = &mut self.replicas[to];
         if record.max_hlc().exceeds_max_drift(wall) {
             return false;
         }
-        let merged = replica.record.merge(record);
-        if merged == replica.record {
+        let merged = replica.records[key].merge(record);
+        if merged == replica.records[key] {
             return true;
         }
         let enforced = self.broken != Broken::WatermarksIgnored;
@@ -270,16 +305,16 @@ impl World {
             self.refused += 1;
             return false;
         }
-        replica.record = merged;
+        replica.records[key] = merged;
         true
     }
 
     pub fn step(&mut self) -> Result<(), String> {
-        self.now += self.random.random_range(0..60);
+        self.now += self.random.random_range(0..60 / self.keys as u64);
         self.steps += 1;
         self.release_delayed();
         match self.random.random_range(0..100) {
-            0..5 if self.steps % CYCLE < BURST => self.begin_write(),
+            0..5 if self.steps / self.keys % CYCLE < BURST => self.begin_write(),
             0..8 => self.begin_read(),
             8..14 => self.begin_comparison(),
             14..26 => self.go_on(),
@@ -287,128 +322,13 @@ impl World {
             56..64 => self.replay(),
             64..67 => self.lose_or_recover(),
             67..88 => self.collect(),
-            _ => self.look()?,
+            88 if self.random.random_ratio(1, 4 * self.keys as u32) => self.interrupt(),
+            _ => {
+                let key = self.any_key();
+                self.look(key)?;
+            }
         }
         Ok(())
-    }
-
-    fn begin_write(&mut self) {
-        if self.writes.len() >= WRITES_MAX {
-            return;
-        }
-        let at = self.any_node();
-        let issued = self.stamp(at, Hlc(0));
-        let Some(base) = self.read() else { return };
-        let covered = if self.random.random_bool(0.85) {
-            base.clock.clone()
-        } else {
-            let old = self.contexts.iter().choose(&mut self.random);
-            old.cloned().unwrap_or_default()
-        };
-        self.contexts.push(base.clock.clone());
-        let deletes = self.random.random_bool(0.7);
-        self.begin(Work::Stamp {
-            at,
-            issued,
-            base,
-            covered,
-            deletes,
-        });
-    }
-
-    fn begin_read(&mut self) {
-        let at = self.any_node();
-        let issued = self.stamp(at, Hlc(0));
-        if let Some(record) = self.read() {
-            self.send_all(&record, issued, None);
-        }
-    }
-
-    fn begin_comparison(&mut self) {
-        let at = self.random.random_range(0..REPLICAS);
-        let other = (at + self.random.random_range(1..REPLICAS)) % REPLICAS;
-        let issued = self.stamp(at, Hlc(0));
-        let pulls = self.random.random_bool(0.5);
-        let (from, to) = if pulls { (other, at) } else { (at, other) };
-        self.begin(Work::Read { from, to, issued });
-    }
-
-    fn go_on(&mut self) {
-        if self.work.is_empty() {
-            return;
-        }
-        let which = self.random.random_range(0..self.work.len());
-        match self.work.swap_remove(which) {
-            Work::Read { from, to, issued } => {
-                let record = self.replicas[from].record.clone();
-                let late = self.broken == Broken::ComparisonsBySending;
-                // with the latest possible stamp it is above every watermark
-                let issued = if late { Hlc(u64::MAX) } else { issued };
-                self.send(Frame::Merge {
-                    to,
-                    record,
-                    issued,
-                    write: None,
-                });
-            }
-            Work::Stamp {
-                at,
-                issued,
-                base,
-                covered,
-                deletes,
-            } => {
-                let hlc = self.stamp(at, base.max_hlc());
-                let which = self.writes.len() as u64;
-                let sibling = Sibling {
-                    dot: dot(at, which),
-                    hlc,
-                    value: (!deletes).then(|| number(which)),
-                };
-                let record = Record::after_write(&base, &covered, sibling);
-                let by_stamp = self.broken == Broken::WritesByStamp;
-                let issued = if by_stamp { hlc } else { issued };
-                self.send_all(&record, issued, Some(self.writes.len()));
-                if self.random.random_bool(0.3) {
-                    let target = self.random.random_range(0..REPLICAS);
-                    let until = if self.random.random_bool(0.4) {
-                        self.later()
-                    } else {
-                        0
-                    };
-                    self.hints.push((at, target, record.clone(), until));
-                }
-                self.writes.push(Write {
-                    record,
-                    acks: BTreeSet::new(),
-                    acknowledged: false,
-                });
-            }
-        }
-    }
-
-    /// Writes through this node and returns the number of replicas that accepted the write.
-    pub fn write_through(&mut self, at: usize) -> usize {
-        let issued = self.stamp(at, Hlc(0));
-        let base = (0..REPLICAS).fold(Record::default(), |all, r| {
-            all.merge(&self.replicas[r].record)
-        });
-        let hlc = self.stamp(at, base.max_hlc());
-        let which = (100 + self.writes.len()) as u64;
-        let sibling = Sibling {
-            dot: dot(at, which),
-            hlc,
-            value: Some(number(which)),
-        };
-        let record = Record::after_write(&base, &base.clock, sibling);
-        self.writes.push(Write {
-            record: record.clone(),
-            acks: BTreeSet::new(),
-            acknowledged: false,
-        });
-        (0..REPLICAS)
-            .filter(|to| self.merge(*to, &record, issued))
-            .count()
     }
 
     pub fn deliver(&mut self) {
@@ -425,11 +345,12 @@ impl World {
         match frame {
             Frame::Merge {
                 to,
+                key,
                 record,
                 issued,
                 write,
             } => {
-                if self.merge(to, &record, issued)
+                if self.merge(to, key, &record, issued)
                     && let Some(write) = write
                 {
                     self.acknowledge(write, to);
@@ -437,17 +358,20 @@ impl World {
             }
             Frame::Drop {
                 to,
-                fingerprint,
+                epoch,
+                keys,
                 watermark,
             } => {
                 let early = watermark.unix_ms() > self.wall(to);
                 let replica = &mut self.replicas[to];
-                if early || replica.recovering {
+                if early || replica.recovering || epoch != self.epoch {
                     return;
                 }
-                if replica.record.fingerprint() == fingerprint {
-                    replica.record = Record::default();
-                    self.forgotten += 1;
+                for (key, fingerprint) in keys {
+                    if replica.records[key].fingerprint() == fingerprint {
+                        replica.records[key] = Record::default();
+                        self.forgotten += 1;
+                    }
                 }
                 replica.watermark = replica.watermark.max(watermark);
             }
@@ -470,11 +394,16 @@ impl World {
     }
 
     fn replay(&mut self) {
-        let due = (0..self.hints.len()).filter(|h| self.hints[*h].3 <= self.steps);
+        let due = (0..self.hints.len()).filter(|h| self.hints[*h].due <= self.steps);
         let Some(which) = due.choose(&mut self.random) else {
             return;
         };
-        let (_, target, record, _) = self.hints[which].clone();
+        let Hint {
+            target,
+            key,
+            record,
+            ..
+        } = self.hints.swap_remove(which);
         let oldest = record.siblings.iter().map(|s| s.hlc).min();
         let mut issued = oldest.unwrap_or_default();
         if self.broken == Broken::HintsForgotten {
@@ -484,35 +413,49 @@ impl World {
         if self.random.random_bool(0.3) {
             self.send(Frame::Merge {
                 to: target,
+                key,
                 record: record.clone(),
                 issued,
                 write: None,
             });
         }
-        self.merge(target, &record, issued);
-        self.hints.swap_remove(which);
+        self.merge(target, key, &record, issued);
     }
 
     pub fn lose_or_recover(&mut self) {
         if let Some(lost) = (0..REPLICAS).find(|r| self.replicas[*r].recovering) {
             let issued = self.stamp(lost, Hlc(0));
-            let others = (0..REPLICAS).filter(|r| *r != lost);
-            let records: Vec<Record> = others.map(|r| self.replicas[r].record.clone()).collect();
             let mut whole = true;
-            for record in records {
-                whole &= self.merge(lost, &record, issued);
+            for other in (0..REPLICAS).filter(|r| *r != lost) {
+                for (key, record) in self.replicas[other].records.clone().iter().enumerate() {
+                    whole &= self.merge(lost, key, record, issued);
+                }
             }
             self.replicas[lost].recovering = !whole;
-        } else if self.loses && self.random.random_bool(0.3) {
+        } else if self.loses && self.random.random_bool(0.3 / f64::from(self.keys as u32)) {
             let lost = self.random.random_range(0..REPLICAS);
             self.lose(lost);
+        }
+    }
+
+    /// Restarts the collector, or changes the ring. Another node may take the place of a replica.
+    fn interrupt(&mut self) {
+        self.interrupted += usize::from(self.collector.is_in_a_pass());
+        if self.random.random_bool(0.5) {
+            self.collector = Collector::new(self.grace_ms[0]);
+            return;
+        }
+        self.epoch += 1;
+        if self.loses && self.replicas.iter().all(|r| !r.recovering) {
+            let replaced = self.random.random_range(0..REPLICAS);
+            self.lose(replaced);
         }
     }
 
     pub fn lose(&mut self, lost: usize) {
         let watermark = self.wall(lost).saturating_sub(self.grace_ms[lost] / 4);
         self.replicas[lost] = Replica {
-            record: Record::default(),
+            records: vec![Record::default(); self.keys],
             watermark: Hlc::from_parts(watermark, 0),
             recovering: true,
         };
@@ -523,8 +466,8 @@ impl World {
 
     /// A quorum read must return no value that an acknowledged write superseded, and every acknowledged
     /// value that no write superseded.
-    pub fn look(&mut self) -> Result<(), String> {
-        let Some(seen) = self.read() else {
+    pub fn look(&mut self, key: usize) -> Result<(), String> {
+        let Some(seen) = self.read(key) else {
             return Ok(());
         };
         for sibling in seen.siblings.iter().filter(|s| s.value.is_some()) {
@@ -532,7 +475,11 @@ impl World {
                 return Err(format!("{:?} was resurrected", sibling.dot));
             }
         }
-        for write in self.writes.iter().filter(|w| w.acknowledged) {
+        for write in self
+            .writes
+            .iter()
+            .filter(|w| w.acknowledged && w.key == key)
+        {
             let dot = own_dot(write);
             let is_value = write
                 .record

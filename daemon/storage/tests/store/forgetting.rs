@@ -51,12 +51,18 @@ async fn writes_issued_up_to_the_watermark_stay_refused() {
     let found = |until| {
         let page = store.tombstones(P, None, Hlc(until), (100, 100));
         let page = page.expect("readable");
-        assert_eq!((page.rows, page.next), (2, None));
+        assert_eq!(page.next, None);
         page.found
     };
     assert_eq!(found(19), [], "it is newer");
     let confirmed = vec![(k.clone(), gone.fingerprint())];
     assert_eq!(found(20), confirmed);
+    // a page ends after its rows, also at a record that it does not return
+    let page = store.tombstones(P, None, Hlc(19), (1, 100));
+    assert_eq!(
+        page.expect("readable").next.as_ref(),
+        Some((&k).min(&other))
+    );
 
     // the record has changed: it stays, but the watermark rises
     let outdated = vec![(k.clone(), gone.fingerprint() ^ 1)];

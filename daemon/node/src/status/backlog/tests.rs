@@ -84,8 +84,8 @@ fn dirty_partitions_wait_for_anti_entropy_and_for_ring_changes() {
     assert_eq!(stalled[0].1.kind, BacklogKind::DirtyPartitions);
 }
 
-/// Deletes at these rates a second, and a collector that takes `BATCH` tombstones in each grace period and drops
-/// them in the next.
+/// Deletes at these rates a second, and a collector that has time for `BATCH` tombstones in each grace period and
+/// drops them in the next.
 fn deleting(rate: fn(u64) -> u64, is_member_missing: bool) -> Vec<(u64, StalledBacklog)> {
     const BATCH: u64 = 60_000;
     let (mut deleted, mut old, mut taken) = (0, 0, 0);
