@@ -72,6 +72,12 @@ mod active {
         "read-only-query",
         // a read fails although the replicas that refused its write-back are a quorum
         "read-only-quorum",
+        // writes that share a round all get the context of the last one
+        "shared-context",
+        // a key of a batch gets the answers to requests that it has dropped
+        "batch-rounds",
+        // the answer about the first key of a batch counts for all of them
+        "batch-answers",
         // a tombstone is removed while a member is writing its key
         "gc-despite-write",
         // or while a proposal of its key is open

@@ -104,7 +104,19 @@ impl Admission {
 
     /// Takes a slot for an operation with a value of so many bytes (0 for reads).
     pub fn enter(self: &Arc<Self>, bytes: usize) -> Result<AdmissionSlot, Overloaded> {
-        let cost = Cost::of_bytes(bytes);
+        self.enter_at(Cost::of_bytes(bytes))
+    }
+
+    /// Takes a slot for so many keys of a batch, with small values of so many bytes in all.
+    pub fn enter_batch(
+        self: &Arc<Self>,
+        keys: usize,
+        bytes: usize,
+    ) -> Result<AdmissionSlot, Overloaded> {
+        self.enter_at(Cost::of_batch(keys, bytes))
+    }
+
+    fn enter_at(self: &Arc<Self>, cost: Cost) -> Result<AdmissionSlot, Overloaded> {
         let entered = self.controller.lock().enter(cost);
         entered.or_else(|refusal| self.refuse(refusal))?;
         Ok(AdmissionSlot {

@@ -4,12 +4,14 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `operation`, `election`, `write`, `read` and `round` decide without I/O; `drive` runs them; `listing` lists keys and
-//! `records` reads whole partitions, both through `gather`.
+//! `operation`, `election`, `write`, `read`, `round`, `batch` and `shared_round` decide without I/O; `drive` runs them;
+//! `listing` lists keys and `records` reads whole partitions, both through `gather`.
 
+mod batch;
 mod calls;
 mod drive;
 mod election;
+mod error;
 mod finishing;
 mod gather;
 mod latency;
@@ -19,6 +21,7 @@ mod read;
 mod records;
 mod replica_selector;
 pub mod round;
+mod shared_round;
 
 #[cfg(test)]
 #[path = "../tests/coordinator_simulation/mod.rs"]
@@ -33,7 +36,7 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle, list};
+use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
 use ringd_gossip::GossipHandle;
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
@@ -49,11 +52,13 @@ use ringmaster_shared::{
     topology::Topology,
     version::{Record, Value, VersionVector},
 };
-use thiserror::Error;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use self::{replica_selector::ReplicaSelector, unresolved::UnresolvedWrites, write::SIBLINGS_WARN};
+use self::{
+    drive::WaitingWrites, error::interrupted, replica_selector::ReplicaSelector,
+    unresolved::UnresolvedWrites, write::SIBLINGS_WARN,
+};
 use super::{
     anti_entropy::AntiEntropy,
     clock::HybridClock,
@@ -74,12 +79,15 @@ use super::{
     },
 };
 
+pub use self::error::ReplicationError;
 pub use self::listing::{ListRequest, Listing, end_of_folder};
 pub use self::records::RecordPage;
 pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 
 /// Concurrent client operations; more are refused.
 const OPERATIONS_MAX: usize = 4096;
+/// Keys that leave a batch run alone, so many at a time.
+pub const SINGLES_AT_ONCE: usize = 16;
 /// KiB of records held in memory by background tasks that complete replicas after the client was
 /// answered.
 const TAIL_KIB_MAX: usize = 256 * 1024;
@@ -103,13 +111,18 @@ pub struct WriteOutcome {
     pub successful: Vec<NodeId>,
     pub failed: Vec<NodeId>,
     pub quorum_achieved: bool,
-    /// The stored record; its clock is the client's next context.
-    pub record: Record,
+    /// The stored record. After a shared round it is that of a later write.
+    pub record: Arc<Record>,
+    /// The client's next context.
+    pub context: VersionVector,
     /// Time spent waiting for earlier writes of the same key.
     pub waited: Duration,
 }
 
-type Ended = Box<dyn FnOnce(&Result<WriteOutcome, ReplicationError>) + Send>;
+pub type WriteResult = Result<WriteOutcome, ReplicationError>;
+pub type ReadResult = Result<ReadOutcome, ReplicationError>;
+
+type Ended = Box<dyn FnOnce(&WriteResult) + Send>;
 
 #[derive(Debug, Clone)]
 pub struct ReadOutcome {
@@ -119,108 +132,7 @@ pub struct ReadOutcome {
     pub repaired: Vec<NodeId>,
     pub quorum_achieved: bool,
     /// Merged from all responses; without siblings when no replica holds the key.
-    pub record: Record,
-}
-
-#[derive(Debug, Clone, Error)]
-pub enum ReplicationError {
-    /// Too few replicas are available; nothing was stored.
-    #[error("{}", quorum_message(.missing, *.needed, *.available))]
-    QuorumNotMet {
-        partition: PartitionId,
-        needed: usize,
-        available: usize,
-        /// Unavailable replicas, with the reason.
-        missing: BTreeMap<NodeId, String>,
-    },
-    /// Too few replicas take writes, because disks are nearly full; nothing was stored.
-    #[error("{}", read_only_message(.missing, *.needed, *.available, *.is_read))]
-    ReadOnly {
-        partition: PartitionId,
-        needed: usize,
-        available: usize,
-        missing: BTreeMap<NodeId, String>,
-        /// A read fails if it has to copy the latest write to a replica that missed it.
-        is_read: bool,
-    },
-    #[error("{}", deadline_message(.missing, *.needed, *.answered, *.may_have_written))]
-    Deadline {
-        needed: usize,
-        answered: usize,
-        missing: BTreeMap<NodeId, String>,
-        /// False when nothing can have changed (a read, or a write that was still reading).
-        may_have_written: bool,
-    },
-    #[error("{}", if *.present { "the condition does not hold for the key" } else { "the key has no value" })]
-    Precondition { clock: VersionVector, present: bool },
-    /// A conditional write was concurrent with another write. Only while a member may run 0.1.0.
-    #[error(
-        "a concurrent write of the key was stored as well; this one is its sibling or was superseded by it: read the key, resolve the siblings, and write with the context of that read"
-    )]
-    ConcurrentWrite { clock: VersionVector },
-    #[error(
-        "the key has {count} siblings that the context does not cover; at most {SIBLINGS_MAX} are stored, and {} MiB: read it, resolve the siblings, and write with the context of that read (or without one)",
-        SIBLING_BYTES_MAX >> 20
-    )]
-    Siblings { clock: VersionVector, count: usize },
-    #[error("this node is not serving: {0}")]
-    NotServing(String),
-    #[error("too many concurrent requests for this key or node")]
-    TooBusy,
-    /// See [`unresolved`].
-    #[error(
-        "too many recent writes of this key through this node had an unknown outcome; nothing was stored: write through another node, or retry in a few minutes"
-    )]
-    TooManyUnknownOutcomes,
-    #[error("{0}")]
-    Storage(String),
-}
-
-fn names_with_reasons(missing: &BTreeMap<NodeId, String>) -> String {
-    list::with_commas(missing.iter().map(|(id, why)| format!("{id} ({why})")))
-}
-
-fn quorum_message(missing: &BTreeMap<NodeId, String>, needed: usize, available: usize) -> String {
-    format!(
-        "quorum not met: {available} of {needed} required replicas available; missing: {}",
-        names_with_reasons(missing)
-    )
-}
-
-fn read_only_message(
-    missing: &BTreeMap<NodeId, String>,
-    needed: usize,
-    available: usize,
-    is_read: bool,
-) -> String {
-    let refused = if is_read {
-        "a replica missed the latest write and cannot store it (consistency=one reads without a quorum)"
-    } else {
-        "not written"
-    };
-    format!(
-        "{refused}, disks are nearly full: {available} of {needed} required replicas accept writes; missing: {}",
-        names_with_reasons(missing)
-    )
-}
-
-fn deadline_message(
-    missing: &BTreeMap<NodeId, String>,
-    needed: usize,
-    answered: usize,
-    may_have_written: bool,
-) -> String {
-    let outcome = if may_have_written {
-        "the outcome of the write is unknown"
-    } else {
-        "nothing was changed; retry"
-    };
-    let missing = if missing.is_empty() {
-        String::new()
-    } else {
-        format!("; missing: {}", names_with_reasons(missing))
-    };
-    format!("{answered} of {needed} required replicas answered in time{missing}; {outcome}")
+    pub record: Arc<Record>,
 }
 
 pub struct CoordinatorParts {
@@ -274,6 +186,7 @@ struct Inner {
     ctx: Arc<ReplicationContext>,
     hints: Hints,
     unresolved: UnresolvedWrites,
+    waiting: WaitingWrites,
     selector: ReplicaSelector,
     /// A replica has refused all rounds up to this one, as it does after a start.
     ended_round: AtomicU64,
@@ -324,6 +237,7 @@ impl Coordinator {
             unresolved: UnresolvedWrites::of_this_node(&ctx.replica.identity),
             ctx,
             hints,
+            waiting: WaitingWrites::default(),
             selector: ReplicaSelector::new(),
             ended_round: AtomicU64::new(0),
             operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
@@ -342,7 +256,7 @@ impl Coordinator {
 
     /// [`Self::write_then`] without a callback.
     #[cfg(any(test, feature = "testing"))]
-    pub async fn write(&self, request: WriteRequest) -> Result<WriteOutcome, ReplicationError> {
+    pub async fn write(&self, request: WriteRequest) -> WriteResult {
         self.write_then(request, |_| {}).await
     }
 
@@ -354,40 +268,63 @@ impl Coordinator {
     pub async fn write_then(
         &self,
         request: WriteRequest,
-        ended: impl FnOnce(&Result<WriteOutcome, ReplicationError>) + Send + 'static,
-    ) -> Result<WriteOutcome, ReplicationError> {
+        ended: impl FnOnce(&WriteResult) + Send + 'static,
+    ) -> WriteResult {
         let slot = self.inner.admit()?;
-        let (to, answer) = oneshot::channel();
         let ended: Ended = Box::new(move |outcome| {
             drop(slot);
             ended(outcome);
         });
-        let reply = drive::Reply { ended, to };
-        tokio::spawn(drive::write(self.inner.clone(), request, reply));
-        let outcome = answer.await.unwrap_or_else(|_| Err(interrupted()));
-        if let Ok(done) = &outcome {
-            tracing::trace!(partition = done.partition, by = ?done.successful, "written");
-            self.inner
-                .report_many_siblings(done.partition, &done.record);
-        }
-        outcome
+        let result = drive::write(&self.inner, request, ended).await;
+        self.inner.note_written(&result);
+        result
     }
 
-    pub async fn read(
+    /// As [`Self::write_then`] for each of these writes, with one message for each replica and round. Their keys
+    /// differ, their timeouts are equal, and they are at most `BATCH_MAX`. They count as one operation.
+    pub async fn write_batch_then(
         &self,
-        key: Key,
+        requests: Vec<WriteRequest>,
+        ended: impl FnOnce() + Send + 'static,
+    ) -> Result<Vec<WriteResult>, ReplicationError> {
+        let (slot, inner) = (self.inner.admit()?, self.inner.clone());
+        let writing = tokio::spawn(async move {
+            let results = drive::write_batch(&inner, requests).await;
+            drop(slot);
+            ended();
+            results
+        });
+        let results = writing.await.map_err(|_| interrupted())?;
+        for result in &results {
+            self.inner.note_written(result);
+        }
+        Ok(results)
+    }
+
+    pub async fn read(&self, key: Key, consistency: Consistency, timeout: Duration) -> ReadResult {
+        let slot = self.inner.admit()?;
+        let result = drive::read(self.inner.clone(), key, consistency, timeout).await;
+        drop(slot);
+        self.inner.note_read(&result);
+        result
+    }
+
+    /// As [`Self::read`] for at most `BATCH_MAX` keys, with one message for each replica. They count as one operation.
+    ///
+    /// `None` for a key that the caller has to read alone: the records of the batch are too large, or a replica did
+    /// not answer the batch.
+    pub async fn read_batch(
+        &self,
+        keys: Vec<Key>,
         consistency: Consistency,
         timeout: Duration,
-    ) -> Result<ReadOutcome, ReplicationError> {
-        let slot = self.inner.admit()?;
-        let outcome = drive::read(self.inner.clone(), key, consistency, timeout).await;
-        drop(slot);
-        if let Ok(done) = &outcome {
-            tracing::trace!(partition = done.partition, by = ?done.responded, "read");
-            self.inner
-                .report_many_siblings(done.partition, &done.record);
+    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+        let _slot = self.inner.admit()?;
+        let results = drive::read_batch(self.inner.clone(), keys, consistency, timeout).await?;
+        for result in results.iter().flatten() {
+            self.inner.note_read(result);
         }
-        outcome
+        Ok(results)
     }
 
     /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition. See
@@ -503,6 +440,20 @@ impl Inner {
         slot.map_err(|_| ReplicationError::TooBusy)
     }
 
+    fn note_written(&self, result: &WriteResult) {
+        if let Ok(done) = result {
+            tracing::trace!(partition = done.partition, by = ?done.successful, "written");
+            self.report_many_siblings(done.partition, &done.record);
+        }
+    }
+
+    fn note_read(&self, result: &ReadResult) {
+        if let Ok(done) = result {
+            tracing::trace!(partition = done.partition, by = ?done.responded, "read");
+            self.report_many_siblings(done.partition, &done.record);
+        }
+    }
+
     /// Reports a key whose siblings its clients do not resolve. Not by name: keys may be personal
     /// data.
     fn report_many_siblings(&self, partition: PartitionId, record: &Record) {
@@ -529,46 +480,5 @@ impl Inner {
     fn topology(&self) -> Result<Arc<Topology>, ReplicationError> {
         let topology = self.ctx.replica.topology.current();
         topology.ok_or_else(|| ReplicationError::NotServing("no topology yet".to_owned()))
-    }
-}
-
-/// The task of a write panicked.
-fn interrupted() -> ReplicationError {
-    ReplicationError::Deadline {
-        needed: 0,
-        answered: 0,
-        missing: BTreeMap::new(),
-        may_have_written: true,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missed_deadline_names_replicas_and_outcome() {
-        let text = |may_have_written, missing: &[(&str, &str)]| {
-            let missing = missing.iter().map(|(id, why)| {
-                let id = NodeId::new(id).expect("valid");
-                (id, (*why).to_owned())
-            });
-            ReplicationError::Deadline {
-                needed: 2,
-                answered: 1,
-                missing: missing.collect(),
-                may_have_written,
-            }
-            .to_string()
-        };
-        assert_eq!(
-            text(false, &[("node-2", "no answer in time")]),
-            "1 of 2 required replicas answered in time; missing: node-2 (no answer in time); \
-             nothing was changed; retry"
-        );
-        assert_eq!(
-            text(true, &[]),
-            "1 of 2 required replicas answered in time; the outcome of the write is unknown"
-        );
     }
 }

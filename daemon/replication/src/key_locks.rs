@@ -52,6 +52,16 @@ impl KeyLocks {
         })
     }
 
+    /// Locks the key unless an operation holds its lock, or waits for it.
+    pub fn try_lock(self: &Arc<Self>, key: &Key) -> Option<KeyGuard> {
+        let (lock, ticket) = self.enter(key).ok()?;
+        Some(KeyGuard {
+            // a released lock passes to the first waiter, so this overtakes none
+            _held: lock.try_lock_owned().ok()?,
+            _ticket: ticket,
+        })
+    }
+
     /// Whether an operation holds the key's lock, or waits for it.
     pub fn is_locked(&self, key: &Key) -> bool {
         let keys = self.keys.lock();
@@ -109,6 +119,7 @@ mod tests {
         let cancelled = locks.lock(&a).now_or_never();
         assert!(cancelled.is_none());
         drop(held);
+        assert!(locks.try_lock(&a).is_none(), "the waiter is next");
         let held = waiting.await.expect("released");
         drop(held);
         assert!(locks.keys.lock().is_empty());

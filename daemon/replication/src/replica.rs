@@ -5,6 +5,7 @@
 //! - Writes are acknowledged only after they are synced.
 //! - Every response fits into a frame.
 
+mod batches;
 mod refusals;
 pub(crate) mod rules;
 mod votes;
@@ -22,6 +23,8 @@ use ringmaster_shared::{
     version::Record,
 };
 
+#[cfg(test)]
+pub(crate) use self::batches::BATCH_ANSWER_BYTES;
 use self::{
     refusals::{ReplicaRefusal, not_replica, refusal},
     rules::KeyFacts,
@@ -69,11 +72,12 @@ impl LocalReplica {
         }
     }
 
-    /// Serves a read of one key without waiting; `None` for other requests.
+    /// Serves a read of keys without waiting; `None` for other requests.
     pub fn read_now(&self, epoch: Epoch, request: &Request) -> Option<Response> {
         let answer = match request {
             Request::ReadVersion { key } => self.version(epoch, key),
             Request::ReadRecord { key } => self.record(epoch, key),
+            Request::ReadBatch { keys, whole } => self.read_batch(epoch, keys, *whole),
             _ => return None,
         };
         Some(answer.unwrap_or_else(|ReplicaRefusal(response)| *response))
@@ -122,6 +126,9 @@ impl LocalReplica {
                 self.store.merge_issued(key, record, issued).await?;
                 drop(guard);
                 Ok(Response::Done)
+            }
+            Request::WriteBatch { entries, issued } => {
+                self.write_batch(epoch, entries, issued).await
             }
             Request::Prepare { key, ballot, whole } => {
                 self.prepare(epoch, &key, ballot, whole).await

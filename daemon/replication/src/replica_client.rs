@@ -5,6 +5,9 @@
 //! - A replica at an earlier epoch gets the current topology, then the same request again.
 //! - All requests are idempotent (reads and merges), so a lost connection is retried until the
 //!   deadline.
+//! - A batch is sent once. Without an answer to it, as from a node of an earlier release, its keys get single requests.
+
+mod batches;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -28,6 +31,8 @@ use super::{
     replica::LocalReplica,
     traffic::{RepairTraffic, Traffic, wire_bytes},
 };
+
+pub use self::batches::KeyResponses;
 
 /// Attempts per request, after a lost connection or a stale topology.
 const TRIES: u32 = 3;
@@ -129,7 +134,7 @@ impl ReplicaClient {
         answer
     }
 
-    /// Reads one key from the local store without waiting.
+    /// Reads from the local store without waiting.
     pub fn read_here(&self, epoch: Epoch, request: &Request) -> Result<Response, AskError> {
         match self.local.read_now(epoch, request) {
             Some(response) => classify(response),
@@ -372,6 +377,7 @@ fn may_arrive(error: &PeerError) -> bool {
         | PeerError::Tls { .. }
         | PeerError::WrongCluster { .. }
         | PeerError::WrongNode { .. }
+        | PeerError::Unsupported { .. }
         | PeerError::Full { .. } => false,
     }
 }

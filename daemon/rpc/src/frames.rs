@@ -3,6 +3,7 @@
 //! A frame is length-delimited (u32, big endian) postcard. A request carries an ID, the sender's
 //! epoch and its timeout. Responses repeat the ID and may arrive in any order.
 
+mod batch;
 #[cfg(test)]
 mod encoding_tests;
 mod fingerprint;
@@ -10,6 +11,8 @@ mod formation;
 mod member;
 mod register;
 mod views;
+
+use std::sync::Arc;
 
 use ringmaster_shared::{
     clock::Hlc,
@@ -22,6 +25,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    batch::BatchAnswer,
     fingerprint::{FINGERPRINT_BYTES, Fingerprint},
     formation::{ADDRESSES_MAX, FormationRequest, FormationResponse, Signed, Standing},
     member::MemberState,
@@ -200,6 +204,16 @@ pub enum Request {
     },
     /// For `/api/v1/figures`. Only for nodes whose handshake offers it.
     Figures,
+    /// A `ReadVersion` of each key, or with `whole` a `ReadRecord`. Only for nodes whose handshake offers batches.
+    ReadBatch {
+        keys: Vec<Key>,
+        whole: bool,
+    },
+    /// A `Write` of each entry, with one sync. Only for nodes whose handshake offers batches.
+    WriteBatch {
+        entries: Vec<(Key, Arc<Record>)>,
+        issued: Hlc,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -334,6 +348,10 @@ pub enum Response {
     ReadOnly {
         takes_deletes: bool,
         answer: Box<KeyAnswer>,
+    },
+    /// One for each key of a `ReadBatch` or `WriteBatch`, in their order.
+    Batch {
+        answers: Vec<BatchAnswer>,
     },
 }
 

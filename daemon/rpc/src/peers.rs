@@ -98,6 +98,8 @@ pub struct RemotePeer {
     pub echoes: bool,
     /// Whether it answers [`Request::Figures`].
     pub has_figures: bool,
+    /// Whether it answers [`Request::ReadBatch`] and [`Request::WriteBatch`].
+    pub takes_batches: bool,
 }
 
 /// Tells how far this node's log is on disk.
@@ -516,6 +518,7 @@ pub fn fault(fault: Fault, address: &str, waited: Duration) -> PeerError {
             why: format!("cannot send the request: {error}"),
         },
         Fault::Closed | Fault::Lost => PeerError::Lost { address },
+        Fault::Unsupported => PeerError::Unsupported { address },
         Fault::Full => PeerError::Full { address },
         Fault::Timeout => PeerError::Timeout {
             address,

@@ -68,19 +68,24 @@ impl IdentityStore {
     /// A dot never issued before, not even before a restart. Writes the file for the first one and then once
     /// in a million calls, and fails only if that write does.
     pub fn next_dot(&self) -> Result<Dot, IdentityError> {
+        self.next_dots(1)
+    }
+
+    /// The last of `count` consecutive dots of one actor, as [`Self::next_dot`] issues them.
+    pub fn next_dots(&self, count: u64) -> Result<Dot, IdentityError> {
         let mut dots = self.dots();
         if dots.resolved {
             self.update(|state| state.writes_resolved = false)?;
             dots.resolved = false;
         }
-        if dots.next > dots.leased_to {
-            let to = dots.leased_to.saturating_add(DOT_LEASE);
+        let counter = dots.next + count.saturating_sub(1);
+        if counter > dots.leased_to {
+            let to = dots.leased_to.saturating_add(DOT_LEASE).max(counter);
             // the file may already hold the lease of the next actor
             self.update(|state| state.dots_leased_to = state.dots_leased_to.max(to))?;
             dots.leased_to = to;
         }
-        let counter = dots.next;
-        dots.next += 1;
+        dots.next = counter + 1;
         Ok(Dot {
             actor: dots.actor.clone(),
             counter,

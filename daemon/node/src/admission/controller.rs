@@ -36,6 +36,8 @@ const SLOWED_LEAST: Duration = Duration::from_millis(15);
 const SLOWED_FACTOR: u32 = 2;
 /// Operations are late when they take this many times as long as on an idle node.
 const LATE_FACTOR: u32 = 4;
+/// Keys of a batch that count as one small operation. So the largest batch fits the lowest limit.
+const BATCH_KEYS_A_UNIT: usize = 16;
 
 /// The configured limits.
 #[derive(Debug, Clone, Copy)]
@@ -76,6 +78,23 @@ impl Cost {
                 lane: Lane::Large,
                 units: bytes,
             }
+        }
+    }
+
+    /// For so many keys of a batch, with small values of so many bytes in all.
+    pub fn of_batch(keys: usize, bytes: usize) -> Self {
+        let units = keys.div_ceil(BATCH_KEYS_A_UNIT);
+        Self {
+            lane: Lane::Small,
+            units: units.max(bytes.div_ceil(LARGE_BYTES)).max(1),
+        }
+    }
+
+    /// The time of one unit, for an operation that took so long.
+    fn sample(self, took: Duration) -> Duration {
+        match self.lane {
+            Lane::Small => took / u32::try_from(self.units).unwrap_or(u32::MAX),
+            Lane::Large => took,
         }
     }
 }
@@ -267,7 +286,7 @@ impl Controller {
         let lane = self.lane_mut(cost.lane);
         lane.in_use = lane.in_use.saturating_sub(cost.units);
         if let Some(took) = took {
-            lane.sample(took);
+            lane.sample(cost.sample(took));
         }
         self.adjust(now);
     }

@@ -1,8 +1,7 @@
-//! The pending replica requests of one operation. There are at most as many as the key has
-//! replicas, so all are polled whenever one wakes.
+//! The pending messages of one operation. They are few, so all are polled whenever one wakes.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::BTreeSet,
     future::poll_fn,
     task::{Context, Poll},
 };
@@ -11,76 +10,71 @@ use futures_util::future::BoxFuture;
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
 
-use super::round::ReplicaResponse;
+use super::batch::{Envelope, Input};
 use crate::replica_client::AskError;
 
-type CallOutcome = Result<ReplicaResponse, AskError>;
+/// An input for each key of the message, or the error of all.
+pub type CallOutcome = Result<Vec<Input>, AskError>;
 
-/// A response; its request was sent at `since`.
 pub struct Answer {
-    pub replica: NodeId,
-    pub is_read: bool,
-    pub since: Instant,
+    pub envelope: Envelope,
+    /// When the message was sent, if it is a read of another node.
+    pub read_since: Option<Instant>,
     pub outcome: CallOutcome,
 }
 
 struct Call {
-    replica: NodeId,
-    is_read: bool,
-    since: Instant,
+    envelope: Envelope,
+    read_since: Option<Instant>,
     future: BoxFuture<'static, CallOutcome>,
 }
 
 #[derive(Default)]
 pub struct Calls {
-    ready: VecDeque<(NodeId, CallOutcome)>,
     pending: Vec<Call>,
 }
 
 impl Calls {
-    pub fn add(&mut self, replica: NodeId, is_read: bool, future: BoxFuture<'static, CallOutcome>) {
+    pub fn add(
+        &mut self,
+        envelope: Envelope,
+        is_remote_read: bool,
+        future: BoxFuture<'static, CallOutcome>,
+    ) {
         self.pending.push(Call {
-            replica,
-            is_read,
-            since: Instant::now(),
+            envelope,
+            read_since: is_remote_read.then(Instant::now),
             future,
         });
     }
 
-    /// Adds a response that is available at once.
-    pub fn settled(&mut self, replica: NodeId, outcome: CallOutcome) {
-        self.ready.push_back((replica, outcome));
+    /// Cancels the calls that `is_awaited` does not pick.
+    pub fn retain(&mut self, is_awaited: impl Fn(&Envelope) -> bool) {
+        self.pending.retain(|call| is_awaited(&call.envelope));
     }
 
     pub fn clear(&mut self) {
-        self.ready.clear();
         self.pending.clear();
     }
 
     pub fn is_empty(&self) -> bool {
-        self.ready.is_empty() && self.pending.is_empty()
-    }
-
-    /// Takes a response that was added by [`Self::settled`].
-    pub fn take_settled(&mut self) -> Option<(NodeId, CallOutcome)> {
-        self.ready.pop_front()
+        self.pending.is_empty()
     }
 
     /// Replicas with a pending request.
     pub fn replicas(&self) -> impl Iterator<Item = &NodeId> {
-        self.pending.iter().map(|call| &call.replica)
+        self.pending.iter().map(|call| &call.envelope.to)
     }
 
     /// Whether a response is awaited, and only from these replicas.
     pub fn waits_only_for(&self, replicas: &BTreeSet<NodeId>) -> bool {
-        let waits = self.ready.is_empty() && !self.pending.is_empty();
-        waits && self.replicas().all(|id| replicas.contains(id))
+        !self.pending.is_empty() && self.replicas().all(|id| replicas.contains(id))
     }
 
-    /// Replicas with a pending read.
+    /// Other nodes with a pending read.
     pub fn reads(&self) -> impl Iterator<Item = &NodeId> {
-        let reads = self.pending.iter().filter(|call| call.is_read);
-        reads.map(|call| &call.replica)
+        let reads = self.pending.iter().filter(|call| call.read_since.is_some());
+        reads.map(|call| &call.envelope.to)
     }
 
     /// Waits for the next response; `None` when no request is pending. Cancel-safe.
@@ -91,11 +85,10 @@ impl Calls {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Answer>> {
         for at in 0..self.pending.len() {
             if let Poll::Ready(outcome) = self.pending[at].future.as_mut().poll(cx) {
-                let call = self.pending.swap_remove(at);
+                let call = self.pending.remove(at);
                 return Poll::Ready(Some(Answer {
-                    replica: call.replica,
-                    is_read: call.is_read,
-                    since: call.since,
+                    envelope: call.envelope,
+                    read_since: call.read_since,
                     outcome,
                 }));
             }
@@ -111,37 +104,42 @@ impl Calls {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
+    use ringmaster_shared::clock::Hlc;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::testing::id;
+    use crate::{
+        coordinator::{batch::Batch, round::ReplicaRequest},
+        testing::{id, key},
+    };
 
     #[tokio::test]
     async fn responses_arrive_in_order_of_completion() {
         let mut calls = Calls::default();
         assert!(calls.next().await.is_none());
+        let mut batch = Batch::new([key("k")], Hlc(1));
+        let asks = ["a", "b", "c"].map(|name| (id(name), ReplicaRequest::Version));
+        batch.ask(0, asks.into());
         let mut senders = Vec::new();
-        for name in ["a", "b", "c"] {
+        for message in batch.take_messages() {
             let (sender, receiver) = oneshot::channel::<()>();
             senders.push(sender);
             let future = async move {
                 let _ = receiver.await;
-                Ok(ReplicaResponse::Stored)
+                Ok(Vec::new())
             };
-            calls.add(id(name), name != "c", Box::pin(future));
+            let is_read = message.envelope.to != id("c");
+            calls.add(message.envelope, is_read, Box::pin(future));
         }
         assert!(calls.next().now_or_never().is_none());
         assert!(calls.reads().eq([&id("a"), &id("b")]));
         senders.remove(1).send(()).expect("awaited");
         let answer = calls.next().await.expect("pending");
-        assert_eq!((answer.replica, answer.is_read), (id("b"), true));
+        assert_eq!(answer.envelope.to, id("b"));
+        assert!(answer.read_since.is_some());
         assert!(calls.next().now_or_never().is_none());
-        calls.settled(id("x"), Ok(ReplicaResponse::Stored));
-        assert!(
-            calls
-                .take_settled()
-                .is_some_and(|(replica, _)| replica == id("x"))
-        );
+        calls.retain(|envelope| envelope.to == id("c"));
+        assert!(senders[0].is_closed() && !senders[1].is_closed());
         calls.clear();
         assert!(calls.is_empty() && calls.next().await.is_none());
     }

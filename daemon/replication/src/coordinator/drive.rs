@@ -1,23 +1,19 @@
 //! Runs the state machines of reads and writes: sends their requests, feeds back the responses and
-//! follows topology changes.
+//! follows topology changes. One driver runs one key, or all keys of a [`Batch`].
 //!
 //! Reads of the local store are answered at once. This file holds what both kinds of operation
 //! share; their own steps, and the work left after the client has its answer, are in [`writing`]
-//! and [`reading`]. Except for the key's lock, no lock is held across an await.
+//! and [`reading`]. Except for the locks of keys, no lock is held across an await.
 
+mod locking;
 mod reading;
+mod sending;
 mod writing;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use ringd_base::{failpoints::broken, large::LARGE_BYTES};
-use ringd_rpc::{UnexpectedResponse, frames::Response, peers::Class};
+use ringd_base::failpoints::broken;
 use ringmaster_shared::{
-    clock::Hlc,
     id::{NodeId, PartitionId},
     key::Key,
     topology::{Access, Topology},
@@ -25,55 +21,36 @@ use ringmaster_shared::{
 };
 use tokio::{
     sync::OwnedSemaphorePermit,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout_at},
 };
 
 use super::{
     Inner, ReplicationError,
+    batch::{Batch, Envelope, Input},
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
-    round::{
-        FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaRequest,
-        ReplicaResponse,
-    },
+    round::{FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaResponse},
     write::Needs,
 };
 use crate::{replica::weight, replica_client::AskError};
 
 pub use self::{
-    reading::read,
-    writing::{Reply, finish_proposal, write},
+    locking::{WaitingWrites, finish_proposal, write, write_batch},
+    reading::{read, read_batch},
 };
 
 /// How long an operation still serves late replicas after the client has its answer.
 const TAIL: Duration = Duration::from_secs(2);
-/// Requests time out this much later than their operation. Otherwise a silent replica could end it
-/// with a refusal instead of a missed deadline.
-const CALL_GRACE: Duration = Duration::from_millis(100);
 /// Topology changes that one operation follows before it fails.
 const TOPOLOGY_CHANGES_MAX: u32 = 16;
 
-/// The topology and the replica state that an attempt uses.
-struct View {
-    topology: Arc<Topology>,
-    partition: PartitionId,
-    reach: Reach,
-}
-
-impl View {
-    fn needs(&self) -> Needs {
-        Needs {
-            read: self.topology.requirement(self.partition, Access::Read),
-            write: self.topology.requirement(self.partition, Access::Write),
-        }
-    }
-}
-
-struct ClientOperation {
+struct Drive {
     inner: Arc<Inner>,
-    key: Key,
+    batch: Batch,
     deadline: Instant,
-    view: View,
+    topology: Arc<Topology>,
+    /// For the replicas of all keys. So the keys prefer the same ones, which saves messages.
+    reach: Reach,
     calls: Calls,
     /// When to send hedged requests, if more replicas are left.
     hedge_at: Option<Instant>,
@@ -83,32 +60,22 @@ struct ClientOperation {
     silent: BTreeSet<NodeId>,
     /// Nothing has happened since the hedge timer fired.
     has_hedged: bool,
-    /// This node's clock at the start of the attempt, before it reads what it may write.
-    issued: Hlc,
 }
 
-/// The next input for a state machine.
-enum Input {
-    Response(NodeId, ReplicaResponse),
-    Failed(NodeId, ReplicaFailure),
-    /// A later topology was adopted and `view` renewed. Names the replica that refused the old
-    /// epoch, if it did nothing.
-    TopologyChanged(Option<NodeId>),
-    /// Responses are late: send hedged requests.
-    Late,
-    Deadline,
-}
-
-impl ClientOperation {
-    fn new(inner: Arc<Inner>, key: Key, timeout: Duration) -> Result<Self, ReplicationError> {
-        let view = inner.view(&key)?;
-        let issued = inner.ctx.issued();
+impl Drive {
+    fn new(
+        inner: Arc<Inner>,
+        keys: impl IntoIterator<Item = Key>,
+        deadline: Instant,
+    ) -> Result<Self, ReplicationError> {
+        let topology = inner.topology()?;
+        let batch = Batch::new(keys, inner.ctx.issued());
         Ok(Self {
-            issued,
+            reach: inner.reach(&topology, &batch),
             inner,
-            key,
-            deadline: Instant::now() + timeout,
-            view,
+            batch,
+            deadline,
+            topology,
             calls: Calls::default(),
             hedge_at: None,
             topology_changes: 0,
@@ -118,40 +85,93 @@ impl ClientOperation {
         })
     }
 
-    fn send(&mut self, asks: Vec<(NodeId, ReplicaRequest)>, deadline: Instant) {
-        let epoch = self.view.topology.epoch;
-        for (to, ask) in asks {
-            // promises may wait for other writes of the key, which says nothing about the replica
-            let is_read = matches!(ask, ReplicaRequest::Version | ReplicaRequest::Record);
-            let class = class(&ask);
-            let request = ask.into_wire(&self.key, self.issued);
-            if is_read && to == *self.inner.ctx.me() {
-                let answer = self.inner.ctx.client.read_here(epoch, &request);
-                let outcome = answer.and_then(|response| self.inner.interpret(&to, response));
-                self.calls.settled(to, outcome);
-                continue;
-            }
-            let (inner, replica) = (self.inner.clone(), to.clone());
-            let deadline = deadline + CALL_GRACE;
-            let call = async move {
-                let answer = inner.ctx.client.ask(&to, class, epoch, request, deadline);
-                inner.interpret(&to, answer.await?)
-            };
-            self.calls.add(replica, is_read, Box::pin(call));
+    fn is_single(&self) -> bool {
+        self.batch.keys().len() == 1
+    }
+
+    fn partition(&self, at: usize) -> PartitionId {
+        self.topology.partition_of(self.batch.key(at))
+    }
+
+    fn needs(&self, at: usize) -> Needs {
+        let partition = self.partition(at);
+        Needs {
+            read: self.topology.requirement(partition, Access::Read),
+            write: self.topology.requirement(partition, Access::Write),
         }
     }
 
-    /// Starts the hedge timer; restarts it after requests were `sent`.
-    fn arm(&mut self, can_hedge: bool, sent: bool) {
-        self.has_hedged &= !sent;
+    /// Sends what the keys have asked for, and waits until the batch has further inputs.
+    async fn exchange(&mut self, can_hedge: bool) {
+        self.cancel_dropped();
+        if self.batch.has_messages() {
+            (self.has_hedged, self.hedge_at) = (false, None);
+        }
+        let answer = if let Some(here) = self.send(self.deadline) {
+            here
+        } else {
+            self.arm(can_hedge);
+            let until = self.hedge_at.unwrap_or(self.deadline).min(self.deadline);
+            tokio::select! {
+                biased;
+                Some(answer) = self.calls.next() => answer,
+                () = sleep_until(until) => return self.time_is_up(until),
+            }
+        };
+        self.silent.remove(&answer.envelope.to);
+        self.has_hedged = false;
+        self.record_latency(&answer);
+        match answer.outcome {
+            Ok(inputs) => self.answered(&answer.envelope, inputs),
+            Err(AskError::Failed(failure)) => self.failed(&answer.envelope, failure),
+            Err(AskError::Newer {
+                topology,
+                did_nothing,
+            }) => {
+                let refused = did_nothing.then_some(&answer.envelope);
+                // rare, so boxed: its state would enlarge the future of every operation
+                Box::pin(self.follow(*topology, refused)).await;
+            }
+        }
+    }
+
+    /// As [`Self::exchange`], after the client has its answer. `false`: there is nothing more to wait for.
+    async fn exchange_in_tail(&mut self, until: Instant) -> bool {
+        self.cancel_dropped();
+        let answer = match self.send(until) {
+            Some(here) => here,
+            None if self.calls.is_empty() => return false,
+            None => match timeout_at(until, self.calls.next()).await {
+                Ok(Some(answer)) => answer,
+                _ => return false,
+            },
+        };
+        self.record_latency(&answer);
+        match answer.outcome {
+            Ok(inputs) => self.batch.answered(&answer.envelope, inputs),
+            Err(error) => {
+                let (kind, why) = (FailureKind::Unknown, error.why());
+                self.failed(&answer.envelope, ReplicaFailure { kind, why });
+            }
+        }
+        true
+    }
+
+    /// A pending request to the local replica holds its epoch, and perhaps the key's promises.
+    fn cancel_dropped(&mut self) {
+        self.calls.retain(|envelope| self.batch.awaits(envelope));
+    }
+
+    /// Starts the hedge timer, unless it runs.
+    fn arm(&mut self, can_hedge: bool) {
         if !can_hedge || broken("hedging") {
             self.hedge_at = None;
         } else if !self.has_hedged && self.calls.waits_only_for(&self.silent) {
             self.hedge_at = Some(Instant::now());
-        } else if sent || self.hedge_at.is_none() {
+        } else if self.hedge_at.is_none() {
             let asked: Vec<NodeId> = self.calls.reads().cloned().collect();
-            let patience = if asked.is_empty() {
-                // latencies are measured on reads only, and syncs take longer
+            let patience = if asked.is_empty() || !self.is_single() {
+                // latencies are measured on single reads only; syncs and batches take longer
                 HEDGE_MAX
             } else {
                 self.inner.selector.hedge_delay(&asked)
@@ -160,72 +180,58 @@ impl ClientOperation {
         }
     }
 
-    async fn next_input(&mut self) -> Result<Input, ReplicationError> {
-        let (replica, outcome) = if let Some(here) = self.calls.take_settled() {
-            here
-        } else {
-            let until = self.hedge_at.unwrap_or(self.deadline).min(self.deadline);
-            tokio::select! {
-                biased;
-                Some(answer) = self.calls.next() => self.record_latency(answer),
-                () = sleep_until(until) => return Ok(self.time_is_up(until)),
+    fn answered(&mut self, envelope: &Envelope, inputs: Vec<Input>) {
+        if inputs.iter().any(reports_full_disk) {
+            self.note_read_only(&envelope.to);
+        }
+        self.batch.answered(envelope, inputs);
+    }
+
+    fn failed(&mut self, envelope: &Envelope, failure: ReplicaFailure) {
+        if failure.kind == FailureKind::ReadOnly {
+            self.note_read_only(&envelope.to);
+        }
+        let input = Input::Failed(envelope.to.clone(), failure);
+        self.batch.answered(envelope, std::iter::repeat(input));
+    }
+
+    /// Adopts the later topology of a replica, and continues under it.
+    async fn follow(&mut self, later: Topology, refused: Option<&Envelope>) {
+        self.topology_changes += 1;
+        if self.topology_changes > TOPOLOGY_CHANGES_MAX {
+            return self.batch.notify_all(&Input::Deadline);
+        }
+        // Pending requests to the local replica hold its epoch, and adopting the next one
+        // waits for them.
+        self.calls.clear();
+        self.hedge_at = None;
+        let adopted = self.inner.ctx.client.adopt(later, self.deadline).await;
+        match adopted.and_then(|()| self.inner.topology().map_err(|e| e.to_string())) {
+            Ok(topology) => {
+                self.reach = self.inner.reach(&topology, &self.batch);
+                self.topology = topology;
+                self.batch.change_topology(refused);
             }
-        };
-        self.silent.remove(&replica);
-        self.has_hedged = false;
-        match outcome {
-            Ok(response) => {
-                if matches!(response, ReplicaResponse::ReadOnly { .. }) {
-                    self.note_read_only(&replica);
-                }
-                Ok(Input::Response(replica, response))
-            }
-            Err(AskError::Failed(failure)) => {
-                if failure.kind == FailureKind::ReadOnly {
-                    self.note_read_only(&replica);
-                }
-                Ok(Input::Failed(replica, failure))
-            }
-            Err(AskError::Newer {
-                topology,
-                did_nothing,
-            }) => {
-                self.topology_changes += 1;
-                if self.topology_changes > TOPOLOGY_CHANGES_MAX {
-                    return Ok(Input::Deadline);
-                }
-                // Pending requests to the local replica hold its epoch, and adopting the next one
-                // waits for them.
-                self.calls.clear();
-                self.hedge_at = None;
-                if let Err(why) = self.inner.ctx.client.adopt(*topology, self.deadline).await {
-                    tracing::warn!("operation failed: {why}");
-                    return Ok(Input::Deadline);
-                }
-                self.view = self.inner.view(&self.key)?;
-                Ok(Input::TopologyChanged(did_nothing.then_some(replica)))
+            Err(why) => {
+                tracing::warn!("operation failed: {why}");
+                self.batch.notify_all(&Input::Deadline);
             }
         }
     }
 
     /// Updates the latency estimate of the replica.
-    fn record_latency(&self, answer: Answer) -> (NodeId, Result<ReplicaResponse, AskError>) {
-        if answer.is_read {
-            match &answer.outcome {
-                Ok(_) => self
-                    .inner
-                    .selector
-                    .answered(&answer.replica, answer.since.elapsed()),
-                Err(AskError::Failed(_)) => self.inner.selector.late(&answer.replica),
-                Err(AskError::Newer { .. }) => {}
-            }
+    fn record_latency(&self, answer: &Answer) {
+        let (selector, replica) = (&self.inner.selector, &answer.envelope.to);
+        match (answer.read_since, &answer.outcome) {
+            (Some(since), Ok(_)) if self.is_single() => selector.answered(replica, since.elapsed()),
+            (Some(_), Err(AskError::Failed(_))) => selector.late(replica),
+            _ => {}
         }
-        (answer.replica, answer.outcome)
     }
 
-    fn time_is_up(&mut self, until: Instant) -> Input {
+    fn time_is_up(&mut self, until: Instant) {
         if until >= self.deadline {
-            return Input::Deadline;
+            return self.batch.notify_all(&Input::Deadline);
         }
         self.hedge_at = None;
         for replica in self.calls.reads() {
@@ -233,14 +239,12 @@ impl ClientOperation {
         }
         self.silent.extend(self.calls.replicas().cloned());
         self.has_hedged = true;
-        Input::Late
+        self.batch.notify_all(&Input::Late);
     }
 
-    /// Starts a new attempt with a new `issued` timestamp and drops pending requests.
-    fn begin_again(&mut self) {
-        self.calls.clear();
-        self.hedge_at = None;
-        self.issued = self.inner.ctx.issued();
+    /// Starts a new attempt of a key with a new `issued` timestamp, and drops its pending requests.
+    fn begin_again(&mut self, at: usize) {
+        self.batch.begin_again(at, self.inner.ctx.issued());
     }
 
     fn note_read_only(&mut self, replica: &NodeId) {
@@ -248,20 +252,17 @@ impl ClientOperation {
         self.read_only.insert(replica.clone());
     }
 
-    /// For writes of a value: excludes replicas that were read-only a moment ago.
-    fn avoid_read_only(&mut self, is_delete: bool) {
-        if is_delete {
-            return;
-        }
+    /// For writes of values: excludes replicas that were read-only a moment ago.
+    fn avoid_read_only(&mut self) {
         for id in self.inner.ctx.client.recently_read_only() {
             let why = READ_ONLY.to_owned();
-            self.view.reach.unreachable.entry(id.clone()).or_insert(why);
+            self.reach.unreachable.entry(id.clone()).or_insert(why);
             self.read_only.insert(id);
         }
     }
 
-    fn error(&self, unmet: OperationFailure) -> ReplicationError {
-        let partition = self.view.partition;
+    fn error(&self, at: usize, unmet: OperationFailure) -> ReplicationError {
+        let partition = self.partition(at);
         match unmet {
             OperationFailure::Quorum {
                 needed,
@@ -279,9 +280,13 @@ impl ClientOperation {
             unmet => unmet.of(partition),
         }
     }
+}
 
-    fn replicas(&self) -> Vec<NodeId> {
-        self.view.topology.replicas(self.view.partition)
+fn reports_full_disk(input: &Input) -> bool {
+    match input {
+        Input::Response(_, response) => matches!(response, ReplicaResponse::ReadOnly { .. }),
+        Input::Failed(_, failure) => failure.kind == FailureKind::ReadOnly,
+        _ => false,
     }
 }
 
@@ -320,98 +325,34 @@ impl OperationFailure {
 }
 
 impl Inner {
-    /// The current topology and the reachable replicas of the key.
-    fn view(&self, key: &Key) -> Result<View, ReplicationError> {
-        let topology = self.topology()?;
-        let partition = topology.partition_of(key);
-        let replicas = topology.all_replicas(partition);
+    /// Which replicas of the keys can be asked, and in which order.
+    fn reach(&self, topology: &Topology, batch: &Batch) -> Reach {
+        let mut of_keys = batch
+            .keys()
+            .map(|key| topology.all_replicas(topology.partition_of(key)));
+        let mut replicas = of_keys.next().unwrap_or_default();
+        while replicas.len() < topology.members.len()
+            && let Some(more) = of_keys.next()
+        {
+            for id in more {
+                if !replicas.contains(&id) {
+                    replicas.push(id);
+                }
+            }
+        }
         let me = (self.ctx.me(), self.ctx.replica.lifecycle.get());
-        let reach = self
-            .selector
-            .reach(&self.ctx.client.network.members(), me, replicas);
-        Ok(View {
-            topology,
-            partition,
-            reach,
-        })
+        let members = self.ctx.client.network.members();
+        self.selector.reach(&members, me, replicas)
     }
 
-    /// Reserves memory for `record` after the client was answered; `None` at the limit.
-    fn tail_room(&self, record: Option<&Record>) -> Option<OwnedSemaphorePermit> {
-        let kib = 16 + record.map_or(0, weight) / 1024;
-        let kib = u32::try_from(kib).unwrap_or(u32::MAX);
+    /// Reserves memory for these records after the client was answered; `None` at the limit.
+    fn tail_room<'a>(
+        &self,
+        records: impl Iterator<Item = &'a Record>,
+    ) -> Option<OwnedSemaphorePermit> {
+        // the driver, and for each key its state machine
+        let bytes: usize = records.map(|record| 2048 + weight(record)).sum();
+        let kib = u32::try_from(14 + bytes / 1024).unwrap_or(u32::MAX);
         self.tails.clone().try_acquire_many_owned(kib).ok()
-    }
-
-    /// Converts a response of `to` for the state machines.
-    fn interpret(&self, to: &NodeId, response: Response) -> Result<ReplicaResponse, AskError> {
-        let failed = |kind, why: &str| {
-            let why = why.to_owned();
-            AskError::Failed(ReplicaFailure { kind, why })
-        };
-        let response = ReplicaResponse::from_wire(response).ok_or(UnexpectedResponse)?;
-        if let ReplicaResponse::Outbid(promised) = &response {
-            // also for this node's own promise: a ballot above it would be refused everywhere
-            if self.ctx.replica.is_round_too_far_ahead(promised.round) {
-                let why = "has promised a ballot more than a year in the future";
-                // a repeated request may have been accepted before
-                return Err(failed(FailureKind::Unknown, why));
-            }
-            if promised.ends_round() {
-                self.ended_round.fetch_max(promised.round, Relaxed);
-            }
-        }
-        if response
-            .hlc()
-            .is_some_and(|hlc| self.ctx.is_too_far_ahead(to, hlc))
-        {
-            let why = "holds a version stamped more than a year in the future";
-            return Err(failed(FailureKind::NotDone, why));
-        }
-        Ok(response)
-    }
-
-    fn ended_round(&self) -> u64 {
-        self.ended_round.load(Relaxed)
-    }
-}
-
-fn class(ask: &ReplicaRequest) -> Class {
-    match ask {
-        ReplicaRequest::Store(record) | ReplicaRequest::Propose { record, .. }
-            if weight(record) > LARGE_BYTES =>
-        {
-            Class::Large
-        }
-        _ => Class::Data,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use ringmaster_shared::version::{Actor, Dot, Sibling, Value, VersionVector};
-
-    use super::*;
-
-    #[test]
-    fn large_records_use_a_separate_connection() {
-        let store = |bytes| {
-            let actor = Actor {
-                node: NodeId::new("a").expect("valid"),
-                epoch: 1,
-            };
-            let sibling = Sibling {
-                dot: Dot { actor, counter: 1 },
-                hlc: Hlc(1),
-                value: Some(Value::Raw(vec![0; bytes].into())),
-            };
-            let nothing = (Record::default(), VersionVector::default());
-            let record = Record::after_write(&nothing.0, &nothing.1, sibling);
-            class(&ReplicaRequest::Store(Arc::new(record)))
-        };
-        assert_eq!(store(100), Class::Data);
-        assert_eq!(store(1 << 20), Class::Large);
-        assert_eq!(class(&ReplicaRequest::Version), Class::Data);
-        assert_eq!(class(&ReplicaRequest::Record), Class::Data);
     }
 }

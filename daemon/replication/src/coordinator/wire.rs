@@ -7,9 +7,26 @@ use ringmaster_shared::{clock::Hlc, key::Key, proposal::Proposal, version::Recor
 
 use super::round::{Promise, ReplicaRequest, ReplicaResponse};
 
+/// One request for all of these, which are of one kind. Only reads and records travel in batches.
+pub(super) fn batch_request(requests: Vec<(Key, ReplicaRequest)>, issued: Hlc) -> Request {
+    let whole = match requests.first() {
+        Some((_, ReplicaRequest::Version)) => false,
+        Some((_, ReplicaRequest::Record)) => true,
+        _ => {
+            let entry = |(key, request)| match request {
+                ReplicaRequest::Store(record) => (key, record),
+                _ => unreachable!("a batch holds no elections"),
+            };
+            let entries = requests.into_iter().map(entry).collect();
+            return Request::WriteBatch { entries, issued };
+        }
+    };
+    let keys = requests.into_iter().map(|(key, _)| key).collect();
+    Request::ReadBatch { keys, whole }
+}
+
 impl ReplicaRequest {
-    pub(super) fn into_wire(self, key: &Key, issued: Hlc) -> Request {
-        let key = key.clone();
+    pub(super) fn into_wire(self, key: Key, issued: Hlc) -> Request {
         match self {
             Self::Version => Request::ReadVersion { key },
             Self::Record => Request::ReadRecord { key },

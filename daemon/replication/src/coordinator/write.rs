@@ -444,6 +444,11 @@ impl WriteMachine {
         stored && self.quorum.is_met_by(self.round.responders())
     }
 
+    /// Whether any replica has confirmed the record.
+    pub fn is_confirmed(&self) -> bool {
+        self.record().is_some() && !self.round.responders().is_empty()
+    }
+
     /// The record, once it has been created.
     pub fn record(&self) -> Option<&Record> {
         match &self.phase {

@@ -64,6 +64,8 @@ pub enum Wire {
     Held,
     /// Writes are never answered; other requests pass.
     WritesStalled,
+    /// To a node of a release that knows no batches.
+    NoBatches,
 }
 
 /// Picks requests by their receiver and their content.
@@ -74,6 +76,8 @@ pub struct Wires {
     holding: watch::Sender<Rule>,
     /// How many the rules have delayed so far.
     held: AtomicUsize,
+    /// Reads and writes of keys that have reached a node; a batch counts once.
+    carried: AtomicUsize,
     nodes: Mutex<BTreeMap<NodeId, (LocalReplica, Wire)>>,
     changes: watch::Sender<()>,
     members: watch::Sender<Members>,
@@ -131,10 +135,13 @@ impl Wires {
             });
         }
         let stalled = match wire {
-            Wire::Up | Wire::Held => false,
+            Wire::NoBatches if request.batch_len().is_some() => {
+                return Err(PeerError::Unsupported { address });
+            }
+            Wire::Up | Wire::Held | Wire::NoBatches => false,
             Wire::Cut => return Err(unreachable("cut")),
             Wire::Stalled => true,
-            Wire::WritesStalled => matches!(request, Request::Write { .. }),
+            Wire::WritesStalled => is_write(&request),
         };
         if stalled {
             tokio::time::sleep(timeout).await;
@@ -142,6 +149,9 @@ impl Wires {
                 address,
                 waited_ms: timeout.as_millis() as u64,
             });
+        }
+        if is_write(&request) || is_read(&request) {
+            self.carried.fetch_add(1, Ordering::Relaxed);
         }
         // a task of its own: the replica continues when the caller stops waiting
         let work = tokio::spawn(async move {
@@ -155,6 +165,18 @@ impl Wires {
         });
         work.await.map_err(|error| unreachable(&error.to_string()))
     }
+}
+
+pub fn is_write(request: &Request) -> bool {
+    matches!(request, Request::Write { .. } | Request::WriteBatch { .. })
+}
+
+pub fn is_read(request: &Request) -> bool {
+    use Request::{ReadBatch, ReadRecord, ReadVersion};
+    matches!(
+        request,
+        ReadVersion { .. } | ReadRecord { .. } | ReadBatch { .. }
+    )
 }
 
 struct TestNetwork(Arc<Wires>);
@@ -323,6 +345,7 @@ fn wires(names: &[&str]) -> Arc<Wires> {
     Arc::new(Wires {
         holding: watch::Sender::new(|_, _| false),
         held: AtomicUsize::new(0),
+        carried: AtomicUsize::new(0),
         nodes: Mutex::default(),
         changes: watch::Sender::new(()),
         members: sender,
@@ -393,6 +416,11 @@ impl TestCluster {
         self.wires.held.load(Ordering::Relaxed)
     }
 
+    /// The number of reads and writes that went from one node to another so far.
+    pub fn carried(&self) -> usize {
+        self.wires.carried.load(Ordering::Relaxed)
+    }
+
     pub fn node(&self, name: &str) -> &TestNode {
         &self.nodes[&id(name)]
     }
@@ -437,12 +465,8 @@ impl TestCluster {
         context: Option<VersionVector>,
     ) -> Result<WriteOutcome, ReplicationError> {
         let request = WriteRequest {
-            key: key(k),
-            value,
             context,
-            condition: Condition::Always,
-            consistency: Consistency::Quorum,
-            timeout: Duration::from_secs(10),
+            ..plain(k, value)
         };
         self.node(at).coordinator.write(request).await
     }
@@ -477,6 +501,18 @@ impl TestCluster {
             })
         };
         until("the replicas are equal", same).await;
+    }
+}
+
+/// A write without context or condition.
+pub fn plain(k: &str, value: Option<Value>) -> WriteRequest {
+    WriteRequest {
+        key: key(k),
+        value,
+        context: None,
+        condition: Condition::Always,
+        consistency: Consistency::Quorum,
+        timeout: Duration::from_secs(10),
     }
 }
 

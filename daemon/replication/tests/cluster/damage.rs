@@ -215,7 +215,12 @@ async fn a_write_without_a_context_replaces_an_unrecoverable_record() {
             })
             .await;
             let read = lab.get("a", name).await.expect("readable");
-            let values: Vec<_> = read.record.siblings.into_iter().map(|s| s.value).collect();
+            let values: Vec<_> = read
+                .record
+                .siblings
+                .iter()
+                .map(|s| s.value.clone())
+                .collect();
             assert_eq!(values, [value], "{name} with {} replicas", names.len());
         }
     }

@@ -71,7 +71,7 @@ async fn create(lab: &TestCluster, at: &str, k: &str, value: u64) -> Written {
 }
 
 async fn read(lab: &TestCluster, at: &str, k: &str) -> Record {
-    lab.get(at, k).await.expect("a quorum").record
+    Record::clone(&lab.get(at, k).await.expect("a quorum").record)
 }
 
 /// Another coordinator gets a promise from this replica, and is not heard of again.
@@ -207,7 +207,7 @@ async fn a_write_with_an_unknown_outcome_can_take_effect_until_another_one_succe
             "b",
             "k",
             None,
-            Condition::Exactly(created.record.clock),
+            Condition::Exactly(created.context),
             PATIENCE,
         );
         release.await.expect("no panic").expect("deleted");

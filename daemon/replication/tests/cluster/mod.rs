@@ -1,10 +1,12 @@
 //! Tests on an in-process cluster: real stores, identities, topologies and coordinators over a simulated
 //! network.
 
+mod batches;
 mod bulk_reads;
 mod damage;
 mod elections;
 mod repairing;
 pub(super) mod ring_changes;
 mod serving;
+mod shared_rounds;
 mod tombstones;

@@ -4,6 +4,8 @@ use bytes::Bytes;
 use ringd_base::time::unix_ms;
 use ringmaster_shared::{clock::Hlc, event::EventCode, member::MemberStatus, version::Value};
 
+use ringmaster_shared::version::Record;
+
 use crate::testing::{
     alone, dot, head, id, key,
     lab::{TestCluster, Wire, settled, until},
@@ -50,7 +52,7 @@ async fn anti_entropy_repairs_differences_between_replicas() {
     let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
     for (n, at) in (0..90).zip(THREE.iter().cycle()) {
         let k = format!("k{n}");
-        let record = donor.put("x", &k, n + 1).await.expect("written").record;
+        let record = Record::clone(&donor.put("x", &k, n + 1).await.expect("written").record);
         let merged = lab.node(at).replica.store.merge(key(&k), record).await;
         assert!(merged.expect("stored"));
     }
@@ -76,7 +78,7 @@ async fn a_read_repairs_outdated_replicas_before_it_returns() {
     lab.converge(&["k"]).await;
     // a newer version that only a has, as left by a coordinator that crashed during the write
     let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
-    let newer = donor.put("x", "k", 2).await.expect("written").record;
+    let newer = Record::clone(&donor.put("x", "k", 2).await.expect("written").record);
     let store = &lab.node("a").replica.store;
     assert!(store.merge(key("k"), newer).await.expect("stored"));
     lab.wire("c", Wire::Cut);

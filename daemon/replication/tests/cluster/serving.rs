@@ -38,7 +38,7 @@ async fn a_write_through_one_node_is_read_through_every_node() {
         let read = lab.get(at, "k").await.expect("read");
         assert_eq!(head(&read.record), 1);
     }
-    let seen = lab.get("b", "k").await.expect("read").record.clock;
+    let seen = lab.get("b", "k").await.expect("read").record.clock.clone();
     lab.put("c", "k", 2).await.expect("written");
     let concurrent = lab.write("a", "k", Some(number(3)), Some(seen)).await;
     assert_eq!(
@@ -48,7 +48,7 @@ async fn a_write_through_one_node_is_read_through_every_node() {
     );
     let both = lab.get("b", "k").await.expect("read").record;
     assert_eq!(head(&both), 3);
-    let resolved = lab.write("b", "k", None, Some(both.clock)).await;
+    let resolved = lab.write("b", "k", None, Some(both.clock.clone())).await;
     assert!(resolved.expect("deleted").record.is_deleted());
     assert_eq!(head(&lab.get("c", "k").await.expect("read").record), 0);
     lab.converge(&["k"]).await;

@@ -64,7 +64,7 @@ async fn deliver(lab: &TestCluster, to: &str, request: Request) -> Response {
 #[tokio::test]
 async fn late_messages_are_refused_after_a_tombstone_is_dropped() {
     let lab = TestCluster::start_with(&settled(1, &THREE), &THREE, hasty());
-    let old: Record = lab.put("a", "k", 1).await.expect("written").record;
+    let old = Record::clone(&lab.put("a", "k", 1).await.expect("written").record);
     let began = lab.node("b").replica.clock.next(Hlc(0), 0);
     lab.write("a", "k", None, None).await.expect("deleted");
     until("no replica holds the tombstone", || is_forgotten(&lab, "k")).await;
@@ -232,7 +232,7 @@ async fn a_pending_hint_on_any_member_blocks_a_tombstone() {
     let k = k.into_iter().find(|k| stranger(k) == Some(&"d"));
     let k = k.expect("one of many");
     let target = topology.replicas(topology.partition_of(&key(&k)))[2].clone();
-    let old = lab.put("d", &k, 1).await.expect("written").record;
+    let old = Record::clone(&lab.put("d", &k, 1).await.expect("written").record);
     let store = &lab.node("d").replica.store;
     lab.wire("d", Wire::Cut);
     lab.gossip("d", MemberStatus::Dead);
@@ -263,7 +263,7 @@ async fn a_pending_hint_on_any_member_blocks_a_tombstone() {
 async fn old_copies_are_dropped_before_an_epoch_that_gains_the_partition() {
     let before = settled(1, &THREE);
     let lab = TestCluster::start(&before, &FOUR);
-    let old = lab.put("a", "k", 1).await.expect("written").record;
+    let old = Record::clone(&lab.put("a", "k", 1).await.expect("written").record);
     let partition = before.partition_of(&key("k"));
     let store = &lab.node("d").replica.store;
     store.merge(key("k"), old).await.expect("left behind");

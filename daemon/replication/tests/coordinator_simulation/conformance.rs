@@ -89,7 +89,7 @@ impl Pair<'_> {
             _ => ReplicaRequest::Propose { ballot, record },
         };
         let issued = self.around_now();
-        let wire = request.clone().into_wire(&self.key, Hlc(issued));
+        let wire = request.clone().into_wire(self.key.clone(), Hlc(issued));
         let real = self.real.serve(EPOCH, wire).await;
         let in_memory = self.memory.answer(request.clone(), issued, EPOCH);
         let kind = format!("{real:?}");

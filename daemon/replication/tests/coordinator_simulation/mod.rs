@@ -131,6 +131,19 @@ fn elections_decide_each_version_once() {
 }
 
 #[test]
+fn writes_that_wait_for_the_key_share_rounds() {
+    let mut shared = 0;
+    for seed in 0..1000 {
+        let end = Simulation::with_hot_key(seed).run();
+        assert_eq!(fault(&end), None, "seed {seed}");
+        shared += end.counters.shared;
+    }
+    assert!(shared > 100, "only {shared} writes shared a round");
+    let fails = |seed| fault(&Simulation::with_hot_key(seed).run()).is_some();
+    assert!(while_broken("shared-late", || (0..5000).any(fails)));
+}
+
+#[test]
 fn the_checks_notice_each_missing_rule_of_elections() {
     // `exhaustive` has all of them
     for rule in ["promises", "open-proposals", "own-dot", "same-record"] {

@@ -3,6 +3,7 @@
 mod changes;
 mod messages;
 mod operations;
+mod shared_rounds;
 mod verdict;
 mod writes;
 
@@ -17,11 +18,13 @@ use ringmaster_shared::{
     version::{Dot, Record, VersionVector},
 };
 
+use self::shared_rounds::Waiting;
 use super::{
     super::{
         operation::WriteOperation,
         read::{ReadDone, ReadMachine},
         round::{FailureKind, Reach, ReplicaRequest, RoundStep},
+        shared_round::OpenRounds,
         unresolved::UnresolvedDots,
         write::Condition,
     },
@@ -79,6 +82,20 @@ struct Op {
     round: u32,
     /// When the current attempt started.
     issued: u64,
+    sharing: Sharing,
+}
+
+/// What a write has to do with a shared round.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Sharing {
+    #[default]
+    None,
+    /// It waits for the lock, and others may join it.
+    Leads,
+    /// Another write decides its outcome.
+    Follows,
+    /// It is stored, and supersedes these.
+    Supersedes(Vec<OpId>),
 }
 
 enum Event {
@@ -160,6 +177,7 @@ struct Node {
     /// The write that holds the key's lock, and those that wait for it.
     holder: Option<OpId>,
     queue: VecDeque<OpId>,
+    open_rounds: OpenRounds<Waiting>,
 }
 
 impl Node {
@@ -176,6 +194,7 @@ impl Node {
             unresolved: UnresolvedDots::default(),
             holder: None,
             queue: VecDeque::new(),
+            open_rounds: OpenRounds::default(),
         }
     }
 
@@ -210,6 +229,8 @@ pub struct Counters {
     pub losses: usize,
     pub equal_rounds: usize,
     pub late_writes: usize,
+    /// Acknowledged writes that a later one of their round superseded.
+    pub shared: usize,
 }
 
 pub struct Simulation {
@@ -229,6 +250,8 @@ pub struct Simulation {
     bidders: BTreeMap<u64, OpId>,
     /// The cluster decides conditional writes by elections.
     elections: bool,
+    /// Clients use only the last so many nodes.
+    coordinators: usize,
     pub counters: Counters,
 }
 
@@ -257,6 +280,7 @@ impl Simulation {
             lateness,
             bidders: BTreeMap::new(),
             elections: false,
+            coordinators: NODES,
             counters: Counters::default(),
         };
         for client in 0..CLIENTS {
@@ -281,6 +305,18 @@ impl Simulation {
         let mut simulation = Self::new(seed);
         simulation.elections = true;
         simulation.plan_changes();
+        simulation
+    }
+
+    /// With elections, and with twice as many clients on half as many coordinators.
+    pub fn with_hot_key(seed: u64) -> Self {
+        let mut simulation = Self::with_elections(seed);
+        simulation.coordinators = NODES / 2;
+        simulation.left = vec![OPERATIONS / 2; 2 * CLIENTS];
+        simulation.contexts = vec![None; 2 * CLIENTS];
+        for client in CLIENTS..2 * CLIENTS {
+            simulation.within(60, Event::Begin { client });
+        }
         simulation
     }
 
@@ -361,6 +397,7 @@ impl Simulation {
         self.nodes[node].up = false;
         self.nodes[node].queue.clear();
         self.nodes[node].holder = None;
+        self.nodes[node].open_rounds = OpenRounds::default();
         for id in 0..self.ops.len() {
             let op = &mut self.ops[id];
             if op.home != node {

@@ -231,7 +231,7 @@ fn order(
 async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<Response> {
     let (key, value) = (order.key.clone(), order.value.clone());
     let outcome = service.write(order).await?;
-    let token = service.token(&key, &outcome.record.clock);
+    let token = service.token(&key, &outcome.context);
     let answer = value::write_answer(&key, token.clone(), &outcome, value.as_ref())?.response()?;
     // the ETag that a read in the same form returns
     let form = match value {

@@ -222,6 +222,14 @@ fn requests() -> Vec<Request> {
             padding: "p".to_owned(),
         },
         Request::Figures,
+        Request::ReadBatch {
+            keys: vec![key("k")],
+            whole: true,
+        },
+        Request::WriteBatch {
+            entries: vec![(key("k"), record().into())],
+            issued: Hlc(1),
+        },
     ]
 }
 
@@ -384,6 +392,24 @@ fn responses() -> Vec<Response> {
         takes_deletes: true,
         answer: Box::new(super::KeyAnswer::Read(super::Held::Record(None))),
     });
+    let nothing = || super::Held::Version(None);
+    let answers = vec![
+        super::BatchAnswer::Read(nothing()),
+        super::BatchAnswer::ReadOnly {
+            takes_deletes: true,
+            answer: Box::new(super::KeyAnswer::Read(nothing())),
+        },
+        super::BatchAnswer::Done,
+        super::BatchAnswer::Stale {
+            gc_watermark: Hlc(1),
+        },
+        super::BatchAnswer::Refused {
+            code: RefusalCode::Storage,
+            reason: "r".to_owned(),
+        },
+        super::BatchAnswer::Skipped,
+    ];
+    all.push(Response::Batch { answers });
     all
 }
 

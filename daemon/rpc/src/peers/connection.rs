@@ -52,6 +52,8 @@ pub enum Fault {
     Timeout,
     /// The request cannot be encoded; nothing was sent.
     Frame(CodecError),
+    /// The release of the other node does not know the request; nothing was sent.
+    Unsupported,
 }
 
 /// Cheap to clone; the connection closes when the last clone is dropped.
@@ -172,6 +174,9 @@ impl Connection {
         deadline_ms: u32,
         request: &Request,
     ) -> Result<Pending, Fault> {
+        if request.batch_len().is_some() && !self.peer().takes_batches {
+            return Err(Fault::Unsupported);
+        }
         let answer = self.shared.wait_for(id)?;
         let pending = Pending {
             connection: self.clone(),

@@ -55,6 +55,8 @@ pub const HEADER_PROCESS: &str = "x-ring-process";
 pub const HEADER_ECHO: &str = "x-ring-echo";
 /// The responder answers `Request::Figures`; 0.2.0 and earlier would close the connection.
 pub const HEADER_FIGURES: &str = "x-ring-figures";
+/// The responder answers `Request::ReadBatch` and `WriteBatch`; 0.2.0 and earlier would close the connection.
+pub const HEADER_BATCHES: &str = "x-ring-batches";
 /// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
 pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
@@ -342,6 +344,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         process: process_of(headers),
         echoes: headers.contains_key(HEADER_ECHO),
         has_figures: headers.contains_key(HEADER_FIGURES),
+        takes_batches: headers.contains_key(HEADER_BATCHES),
     })
 }
 
@@ -383,6 +386,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_TIME), unix_ms().into());
     headers.insert(HeaderName::from_static(HEADER_ECHO), 1.into());
     headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

@@ -1,20 +1,38 @@
-//! Runs a read, including the read repair that its result needs. Then, for at most `TAIL`, it
+//! Runs reads, including the read repair that their results need. Then, for at most `TAIL`, it
 //! repairs other replicas that turn out to be behind.
 //!
 //! A read stores nothing new, so it can restart at any time.
 
 use std::{sync::Arc, time::Duration};
 
-use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
-use tokio::time::{Instant, timeout_at};
+use ringmaster_shared::{api::data::Consistency, key::Key};
+use tokio::time::Instant;
 
-use super::{ClientOperation, Input, TAIL, View};
+use super::{Drive, TAIL};
 use crate::coordinator::{
-    Inner, ReadOutcome, ReplicationError,
+    Inner, ReadOutcome, ReadResult, ReplicationError,
+    batch::Input,
+    interrupted,
     read::{ReadDone, ReadMachine},
-    round::{FailureKind, ReplicaRequest, RoundStep},
+    round::{FailureKind, RoundStep},
     write::AGAIN_MAX,
 };
+
+/// The read of one key.
+struct Read {
+    machine: ReadMachine,
+    again_left: u32,
+    has_ended: bool,
+}
+
+struct Reads {
+    drive: Drive,
+    consistency: Consistency,
+    keys: Vec<Read>,
+    /// `None` while a key is running, and if it was skipped.
+    results: Vec<Option<ReadResult>>,
+    running: usize,
+}
 
 /// Runs one read in the caller's task; remaining read repair continues in the background.
 pub async fn read(
@@ -22,101 +40,154 @@ pub async fn read(
     key: Key,
     consistency: Consistency,
     timeout: Duration,
-) -> Result<ReadOutcome, ReplicationError> {
-    let mut drive = ClientOperation::new(inner, key, timeout)?;
-    let (mut machine, result) = drive.run_read(consistency).await;
-    let done = result?;
-    let outcome = ReadOutcome {
-        partition: drive.view.partition,
-        replicas: drive.replicas(),
-        responded: done.responded,
-        repaired: done.repaired,
-        quorum_achieved: done.quorum_achieved,
-        record: Arc::unwrap_or_clone(done.record),
-    };
-    let leftovers = machine.leftovers();
-    if !drive.calls.is_empty() || !leftovers.is_empty() {
-        tokio::spawn(drive.read_tail(machine, leftovers));
-    }
-    Ok(outcome)
+) -> ReadResult {
+    let mut results = read_batch(inner, [key], consistency, timeout).await?;
+    // only a key in a batch is ever skipped
+    results.pop().flatten().ok_or_else(interrupted)?
 }
 
-impl ClientOperation {
-    pub(super) async fn run_read(
-        &mut self,
-        consistency: Consistency,
-    ) -> (ReadMachine, Result<ReadDone, ReplicationError>) {
-        let start = |view: &View| ReadMachine::start(consistency, view.needs(), &view.reach);
-        let (mut machine, mut step) = start(&self.view);
-        let mut again_left = AGAIN_MAX;
-        loop {
-            match step {
-                RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {
-                    self.arm(machine.can_hedge(), false);
-                }
-                RoundStep::Ask(asks) => {
-                    self.send(asks, self.deadline);
-                    self.arm(machine.can_hedge(), true);
-                }
-                RoundStep::Done(done) => return (machine, Ok(done)),
-                RoundStep::Failed(unmet) => {
-                    let view = &self.view;
-                    if let Some(second) = machine.among_read_only(view.needs(), &view.reach) {
-                        self.begin_again();
-                        (machine, step) = second;
-                        continue;
-                    }
-                    let mut error = self.error(unmet);
-                    if let ReplicationError::ReadOnly { is_read, .. } = &mut error {
-                        *is_read = true;
-                    }
-                    return (machine, Err(error));
-                }
-            }
-            step = match self.next_input().await {
-                Ok(Input::Response(replica, response)) => machine.on_response(&replica, response),
-                Ok(Input::Failed(_, failure))
-                    if failure.kind == FailureKind::Stale && again_left > 0 =>
+/// As [`read`], for each key. `None` for a key that has to be read alone.
+pub async fn read_batch(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    consistency: Consistency,
+    timeout: Duration,
+) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+    let drive = Drive::new(inner, keys, Instant::now() + timeout)?;
+    let mut reads = Reads::start(drive, consistency);
+    while reads.running > 0 {
+        let can_hedge = |read: &Read| !read.has_ended && read.machine.can_hedge();
+        let can_hedge = reads.keys.iter().any(can_hedge);
+        reads.drive.exchange(can_hedge).await;
+        reads.take_inputs();
+    }
+    let results = std::mem::take(&mut reads.results);
+    reads.drive.cancel_dropped();
+    if !reads.drive.calls.is_empty() || reads.drive.batch.has_messages() {
+        tokio::spawn(reads.tail());
+    }
+    Ok(results)
+}
+
+impl Reads {
+    fn start(drive: Drive, consistency: Consistency) -> Self {
+        let count = drive.batch.keys().len();
+        let mut all = Self {
+            drive,
+            consistency,
+            keys: Vec::with_capacity(count),
+            results: vec![None; count],
+            running: count,
+        };
+        for at in 0..count {
+            let (machine, step) = all.machine(at);
+            all.keys.push(Read {
+                machine,
+                again_left: AGAIN_MAX,
+                has_ended: false,
+            });
+            all.step(at, step);
+        }
+        all
+    }
+
+    fn machine(&self, at: usize) -> (ReadMachine, RoundStep<ReadDone>) {
+        ReadMachine::start(self.consistency, self.drive.needs(at), &self.drive.reach)
+    }
+
+    fn restart(&mut self, at: usize, (machine, step): (ReadMachine, RoundStep<ReadDone>)) {
+        self.drive.begin_again(at);
+        self.keys[at].machine = machine;
+        self.step(at, step);
+    }
+
+    fn take_inputs(&mut self) {
+        while let Some((at, input)) = self.drive.batch.next_input() {
+            let read = &mut self.keys[at];
+            if read.has_ended {
+                if let Input::Response(replica, response) = input
+                    && let RoundStep::Ask(repairs) = read.machine.on_response(&replica, response)
                 {
-                    // the record to write back may have been deleted since it was read
-                    again_left -= 1;
-                    self.begin_again();
-                    let (fresh, first) = start(&self.view);
-                    machine = fresh;
-                    first
+                    self.drive.batch.ask(at, repairs);
                 }
-                Ok(Input::Failed(replica, failure)) => machine.on_failure(&replica, failure),
-                Ok(Input::TopologyChanged(_)) => {
-                    // a read has no state to keep
-                    let (fresh, first) = start(&self.view);
-                    machine = fresh;
-                    first
+                continue;
+            }
+            let step = match input {
+                Input::Response(replica, response) => read.machine.on_response(&replica, response),
+                // the record to write back may have been deleted since it was read
+                Input::Failed(_, failure)
+                    if failure.kind == FailureKind::Stale && read.again_left > 0 =>
+                {
+                    read.again_left -= 1;
+                    self.restart(at, self.machine(at));
+                    continue;
                 }
-                Ok(Input::Late) => machine.on_late(),
-                Ok(Input::Deadline) => RoundStep::Failed(machine.on_deadline()),
-                Err(error) => return (machine, Err(error)),
+                Input::Failed(replica, failure) => read.machine.on_failure(&replica, failure),
+                // a read has no state to keep
+                Input::TopologyChanged(_) => {
+                    self.restart(at, self.machine(at));
+                    continue;
+                }
+                Input::Skipped => {
+                    self.end(at, None);
+                    continue;
+                }
+                Input::Late => read.machine.on_late(),
+                Input::Deadline => RoundStep::Failed(read.machine.on_deadline()),
             };
+            self.step(at, step);
         }
     }
 
+    fn step(&mut self, at: usize, step: RoundStep<ReadDone>) {
+        let (drive, machine) = (&mut self.drive, &mut self.keys[at].machine);
+        match step {
+            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
+            RoundStep::Ask(asks) => drive.batch.ask(at, asks),
+            RoundStep::Done(done) => {
+                drive.batch.ask(at, machine.leftovers());
+                let partition = drive.partition(at);
+                let outcome = ReadOutcome {
+                    partition,
+                    replicas: drive.topology.replicas(partition),
+                    responded: done.responded,
+                    repaired: done.repaired,
+                    quorum_achieved: done.quorum_achieved,
+                    record: done.record,
+                };
+                self.end(at, Some(Ok(outcome)));
+            }
+            RoundStep::Failed(unmet) => {
+                if let Some(second) = machine.among_read_only(drive.needs(at), &drive.reach) {
+                    return self.restart(at, second);
+                }
+                let mut error = drive.error(at, unmet);
+                if let ReplicationError::ReadOnly { is_read, .. } = &mut error {
+                    *is_read = true;
+                }
+                self.end(at, Some(Err(error)));
+            }
+        }
+    }
+
+    fn end(&mut self, at: usize, result: Option<ReadResult>) {
+        if !matches!(result, Some(Ok(_))) {
+            self.drive.batch.drop_pending(at);
+        }
+        self.keys[at].has_ended = true;
+        self.results[at] = result;
+        self.running -= 1;
+    }
+
     /// Repairs replicas that are behind, also those that answer late, for at most `TAIL`.
-    async fn read_tail(
-        mut self,
-        mut machine: ReadMachine,
-        leftovers: Vec<(NodeId, ReplicaRequest)>,
-    ) {
-        let Some(_room) = self.inner.tail_room(Some(machine.record())) else {
+    async fn tail(mut self) {
+        let records = self.keys.iter().map(|read| read.machine.record());
+        let Some(_room) = self.drive.inner.tail_room(records) else {
             return;
         };
         let until = Instant::now() + TAIL;
-        self.send(leftovers, until);
-        while let Ok(Some(answer)) = timeout_at(until, self.calls.next()).await {
-            let (replica, outcome) = self.record_latency(answer);
-            if let Ok(response) = outcome
-                && let RoundStep::Ask(asks) = machine.on_response(&replica, response)
-            {
-                self.send(asks, until);
-            }
+        while self.drive.exchange_in_tail(until).await {
+            self.take_inputs();
         }
     }
 }

@@ -1,194 +1,315 @@
-//! Runs a write until the client has its answer. Then, for at most `TAIL`, it waits for the
-//! remaining replicas and stores hints for those that do not confirm the record.
+//! Runs writes until their clients have the answers. Then, for at most `TAIL`, it waits for the
+//! remaining replicas and stores hints for those that do not confirm a record.
 //!
-//! The key's lock is held from the first request until the write is acknowledged or has failed.
+//! A key's lock is held from the first request until its write is acknowledged or has failed.
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use rand::Rng;
 use ringd_base::{backoff::Backoff, identity::IdentityError};
 use ringmaster_shared::{
     clock::Hlc,
     key::Key,
     proposal::WriteBallot,
-    version::{Dot, Record},
+    version::{Dot, Record, VersionVector},
 };
-use tokio::{
-    sync::oneshot,
-    time::{Instant, sleep_until, timeout_at},
-};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{ClientOperation, Input, TAIL};
+use super::{Drive, TAIL};
 use crate::{
     coordinator::{
-        Ended, Inner, ReplicationError, WriteOutcome, WriteRequest,
-        operation::{Replicas, Requests, Step, WriteOperation},
+        Inner, ReplicationError, WriteOutcome, WriteRequest, WriteResult,
+        batch::Input,
+        operation::{Replicas, Step, WriteOperation},
         round::{FailureKind, ReplicaFailure},
         unresolved::ActorChangeError,
-        write::{WriteMachine, Written},
+        write::Written,
     },
+    key_locks::KeyGuard,
     rounds,
 };
 
 /// The longest pause after a ballot was outbid.
 const BACKOFF: Backoff = Backoff::from_millis(8, 250);
 
-/// The caller of a write, and the callback that runs even if the caller is gone.
-pub struct Reply {
-    pub ended: Ended,
-    pub to: oneshot::Sender<Result<WriteOutcome, ReplicationError>>,
+/// A write that has the lock of its key.
+pub struct Locked {
+    pub request: WriteRequest,
+    pub lock: KeyGuard,
+    /// One for itself, and one for each earlier write that shares its round.
+    pub dots: u64,
 }
 
-impl Reply {
-    fn send(self, outcome: Result<WriteOutcome, ReplicationError>) {
-        (self.ended)(&outcome);
-        let _ = self.to.send(outcome);
+/// The write of one key.
+struct Write {
+    operation: WriteOperation,
+    context: Option<VersionVector>,
+    dots: u64,
+    /// `None` once it has ended.
+    lock: Option<KeyGuard>,
+}
+
+/// The writes of one driver. Several are either all deletes or all values, and none has a condition: an election
+/// pauses the whole driver.
+pub struct Writes {
+    drive: Drive,
+    keys: Vec<Write>,
+    /// `None` while a key is running, if it was skipped, and for a finished proposal.
+    results: Vec<Option<WriteResult>>,
+    running: usize,
+    backoffs: u32,
+    attempt_began: Instant,
+}
+
+impl Writes {
+    pub fn new(
+        inner: Arc<Inner>,
+        locked: Vec<Locked>,
+        deadline: Instant,
+    ) -> Result<Self, ReplicationError> {
+        let keys = locked.iter().map(|write| write.request.key.clone());
+        let mut drive = Drive::new(inner, keys, deadline)?;
+        if locked.iter().any(|w| w.request.condition.excludes_others()) {
+            drive.end_before_tombstone_gc();
+        }
+        if locked.iter().any(|w| w.request.value.is_some()) {
+            drive.avoid_read_only();
+        }
+        let me = drive.inner.ctx.me();
+        let write = |(at, locked): (usize, Locked)| Write {
+            context: locked.request.context.clone(),
+            operation: WriteOperation::new(locked.request, drive.replicas(at), me.clone()),
+            dots: locked.dots,
+            lock: Some(locked.lock),
+        };
+        let writes = locked.into_iter().enumerate().map(write).collect();
+        Ok(Self::of(drive, writes))
+    }
+
+    /// Finishes the open proposal of a key, and repairs this node's copy.
+    pub fn finishing(
+        inner: Arc<Inner>,
+        key: Key,
+        lock: KeyGuard,
+        deadline: Instant,
+    ) -> Result<Self, ReplicationError> {
+        let me = inner.ctx.me().clone();
+        let drive = Drive::new(inner, [key.clone()], deadline)?;
+        let write = Write {
+            operation: WriteOperation::finishing(key, drive.replicas(0), me),
+            context: None,
+            dots: 1,
+            lock: Some(lock),
+        };
+        Ok(Self::of(drive, vec![write]))
+    }
+
+    fn of(drive: Drive, writes: Vec<Write>) -> Self {
+        Self {
+            drive,
+            results: vec![None; writes.len()],
+            running: writes.len(),
+            keys: writes,
+            backoffs: 0,
+            attempt_began: Instant::now(),
+        }
+    }
+
+    /// Runs all writes to their end, and returns their results.
+    pub async fn run(&mut self) -> Vec<Option<WriteResult>> {
+        let least = self.drive.least_ballot();
+        for at in 0..self.keys.len() {
+            let step = self.keys[at].operation.attempt(least);
+            self.advance(at, step).await;
+        }
+        while self.running > 0 {
+            let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
+            let can_hedge = self.keys.iter().any(can_hedge);
+            self.drive.exchange(can_hedge).await;
+            while let Some((at, input)) = self.drive.batch.next_input() {
+                let step = self.take(at, input);
+                if step != Step::Wait {
+                    self.advance(at, step).await;
+                }
+            }
+        }
+        std::mem::take(&mut self.results)
+    }
+
+    fn take(&mut self, at: usize, input: Input) -> Step {
+        let write = &mut self.keys[at];
+        if write.lock.is_none() {
+            write.take_after_end(input);
+            return Step::Wait;
+        }
+        let operation = &mut write.operation;
+        match input {
+            Input::Response(replica, response) => operation.on_response(&replica, response),
+            Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
+            Input::Skipped => Step::Done(None),
+            Input::TopologyChanged(refuser) => {
+                if !operation.is_delete() {
+                    self.drive.avoid_read_only();
+                }
+                operation.on_topology_change(refuser.as_ref(), self.drive.replicas(at))
+            }
+            Input::Late => operation.on_late(),
+            Input::Deadline => Step::Failed(operation.on_deadline()),
+        }
+    }
+
+    /// Does what the state machine of a key says, until it waits for replicas or ends.
+    async fn advance(&mut self, at: usize, mut step: Step) {
+        loop {
+            let (drive, write) = (&mut self.drive, &mut self.keys[at]);
+            step = match step {
+                Step::Wait => return,
+                Step::Ask(requests) => return drive.batch.ask(at, requests),
+                Step::Begin(requests) => {
+                    drive.batch.drop_pending(at);
+                    Step::Ask(requests)
+                }
+                Step::Publish { round, requests } => {
+                    if rounds::is_paced(round, drive.inner.ctx.replica.clock.wall_ms()) {
+                        drive.pause(self.attempt_began + rounds::PACE).await;
+                    }
+                    Step::Begin(requests)
+                }
+                Step::Stamp { seen } => {
+                    drive.batch.drop_pending(at);
+                    match drive.issue(at, write, seen).await {
+                        Ok((dot, hlc)) => write.operation.stamp(dot, hlc),
+                        Err(error) => return self.end(at, Some(Err(error))),
+                    }
+                }
+                Step::BackOff => {
+                    let longest = BACKOFF.delay(self.backoffs);
+                    let pause = rand::rng().random_range(rounds::PACE..longest);
+                    self.backoffs += 1;
+                    let until = (Instant::now() + pause).min(drive.deadline);
+                    drive.pause(until).await;
+                    Step::Attempt
+                }
+                Step::Attempt => {
+                    drive.begin_again(at);
+                    self.attempt_began = Instant::now();
+                    if self.attempt_began >= drive.deadline {
+                        Step::Failed(write.operation.on_deadline())
+                    } else {
+                        if !write.operation.is_delete() {
+                            drive.avoid_read_only();
+                        }
+                        write.operation.avoid(&drive.reach);
+                        write.operation.attempt(drive.least_ballot())
+                    }
+                }
+                Step::Done(written) => {
+                    let outcome = written.map(|written| drive.outcome(at, write, written));
+                    return self.end(at, outcome.map(Ok));
+                }
+                Step::Failed(failure) => {
+                    let error = drive.error(at, failure);
+                    return self.end(at, Some(Err(error)));
+                }
+            };
+        }
+    }
+
+    fn end(&mut self, at: usize, result: Option<WriteResult>) {
+        let write = &mut self.keys[at];
+        self.drive.note_outcome(at, &write.operation);
+        // acknowledged or failed: the next write of the key may issue its dot
+        write.lock = None;
+        if write.confirmed_record().is_none() {
+            self.drive.batch.drop_pending(at);
+        }
+        self.results[at] = result;
+        self.running -= 1;
+    }
+
+    /// Waits for the remaining replicas, then stores hints for those that did not confirm a record.
+    pub async fn tail(mut self) {
+        let records = self.keys.iter_mut().filter_map(Write::confirmed_record);
+        let room = self.drive.inner.tail_room(records);
+        let until = Instant::now() + TAIL;
+        while room.is_some() && self.drive.exchange_in_tail(until).await {
+            while let Some((at, input)) = self.drive.batch.next_input() {
+                self.keys[at].take_after_end(input);
+            }
+        }
+        // a pending request to the local replica holds its epoch
+        self.drive.calls.clear();
+        let (drive, hints) = (&self.drive, &self.drive.inner.hints);
+        let mut storing = Vec::new();
+        for (at, write) in self.keys.iter_mut().enumerate() {
+            let machine = write.operation.storing();
+            let Some((record, behind)) = machine.and_then(|m| m.replicas_without_record()) else {
+                continue;
+            };
+            // late confirmations may have completed a quorum
+            drive.note_outcome(at, &write.operation);
+            let key = drive.batch.key(at);
+            for target in behind {
+                if room.is_some() {
+                    let record = Arc::clone(&record);
+                    storing.push(async move { hints.store(&target, key, &record).await });
+                } else {
+                    // this does not wait for the store; anti-entropy repairs the replica
+                    hints.mark_dirty(&target, drive.partition(at), key);
+                }
+            }
+        }
+        join_all(storing).await;
+        // the records were in memory until here
+        drop(room);
     }
 }
 
-/// Runs one write, answers through `reply`, then serves the remaining replicas.
-pub async fn write(inner: Arc<Inner>, request: WriteRequest, reply: Reply) {
-    let began = Instant::now();
-    let deadline = began + request.timeout;
-    let locking = inner.ctx.replica.own_writes.lock(&request.key);
-    // waiting for the key until the deadline counts as too busy, like too many waiters
-    let Ok(Ok(lock)) = timeout_at(deadline, locking).await else {
-        return reply.send(Err(ReplicationError::TooBusy));
-    };
-    let waited = began.elapsed();
-    let left = request.timeout.saturating_sub(waited);
-    let mut drive = match ClientOperation::new(inner, request.key.clone(), left) {
-        Ok(drive) => drive,
-        Err(error) => return reply.send(Err(error)),
-    };
-    if request.condition.excludes_others() {
-        drive.end_before_tombstone_gc();
+impl Write {
+    /// The record, if any replica has confirmed it. Otherwise the others miss nothing.
+    fn confirmed_record(&mut self) -> Option<&Record> {
+        let machine = self.operation.storing()?;
+        machine.record().filter(|_| machine.is_confirmed())
     }
-    let context = request.context.clone();
-    let me = drive.inner.ctx.me().clone();
-    let replicas = drive.replicas_for_write(request.value.is_none());
-    let mut operation = WriteOperation::new(request, replicas, me);
-    let result = drive.run_write(&mut operation).await;
-    drive.note_outcome(&operation);
-    // acknowledged or failed: the next write of the key may issue its dot
-    drop(lock);
-    let written = result.and_then(|written| written.ok_or(ReplicationError::TooBusy));
-    reply.send(written.map(|written| WriteOutcome {
-        partition: drive.view.partition,
-        replicas: drive.replicas(),
-        successful: written.successful,
-        failed: written.failed,
-        quorum_achieved: written.quorum_achieved,
-        record: Record {
-            clock: written.record.context_for_writer(context.as_ref()),
-            siblings: written.record.siblings.clone(),
-        },
-        waited,
-    }));
-    drive.write_tail(operation).await;
+
+    /// Notes which of the remaining replicas have the record.
+    fn take_after_end(&mut self, input: Input) {
+        match (self.operation.storing(), input) {
+            (Some(machine), Input::Response(replica, response)) => {
+                machine.on_response(&replica, response);
+            }
+            (Some(machine), Input::Failed(replica, ReplicaFailure { why, .. })) => {
+                let kind = FailureKind::Unknown;
+                machine.on_failure(&replica, ReplicaFailure { kind, why });
+            }
+            _ => {}
+        }
+    }
 }
 
-/// Finishes the open proposal of a key, and repairs this node's copy.
-pub async fn finish_proposal(
-    inner: Arc<Inner>,
-    key: Key,
-    timeout: Duration,
-) -> Result<(), ReplicationError> {
-    let locking = inner.ctx.replica.own_writes.lock(&key);
-    let Ok(Ok(_lock)) = tokio::time::timeout(timeout, locking).await else {
-        return Err(ReplicationError::TooBusy);
-    };
-    let me = inner.ctx.me().clone();
-    let mut drive = ClientOperation::new(inner, key.clone(), timeout)?;
-    let mut operation = WriteOperation::finishing(key, drive.replicas_for_write(true), me);
-    drive.run_write(&mut operation).await.map(drop)
-}
-
-impl ClientOperation {
-    fn replicas_for_write(&mut self, is_delete: bool) -> Replicas {
-        self.avoid_read_only(is_delete);
+impl Drive {
+    fn replicas(&self, at: usize) -> Replicas {
         Replicas {
-            needs: self.view.needs(),
-            reach: self.view.reach.clone(),
-            hold_elections: self.view.topology.holds_elections(),
+            needs: self.needs(at),
+            reach: self.reach.clone(),
+            hold_elections: self.topology.holds_elections(),
         }
     }
 
     /// Tombstone GC waits for the writes of members only. A conditional write through another node must end
     /// before a tombstone that covers it can be removed, which takes a whole grace period.
     fn end_before_tombstone_gc(&mut self) {
-        if !self.view.topology.contains(self.inner.ctx.me()) {
+        if !self.topology.contains(self.inner.ctx.me()) {
             let longest = Duration::from_millis(self.inner.ctx.replica.grace_ms / 2);
             self.deadline = self.deadline.min(Instant::now() + longest);
         }
     }
 
-    async fn run_write(
-        &mut self,
-        operation: &mut WriteOperation,
-    ) -> Result<Option<Written>, ReplicationError> {
-        let mut retries = 0;
-        let mut attempt_began = Instant::now();
-        let mut step = operation.attempt(self.least_ballot());
-        loop {
-            match step {
-                Step::Wait => self.arm(operation.can_hedge(), false),
-                Step::Ask(requests) => self.ask(operation, requests),
-                Step::Begin(requests) => {
-                    self.calls.clear();
-                    self.ask(operation, requests);
-                }
-                Step::Publish { round, requests } => {
-                    self.calls.clear();
-                    if rounds::is_paced(round, self.inner.ctx.replica.clock.wall_ms()) {
-                        sleep_until(attempt_began + rounds::PACE).await;
-                    }
-                    self.ask(operation, requests);
-                }
-                Step::Stamp { seen } => {
-                    self.calls.clear();
-                    let (dot, hlc) = self.issue(operation, seen).await?;
-                    step = operation.stamp(dot, hlc);
-                    continue;
-                }
-                Step::BackOff => {
-                    self.calls.clear();
-                    let pause = rand::rng().random_range(rounds::PACE..BACKOFF.delay(retries));
-                    retries += 1;
-                    sleep_until((Instant::now() + pause).min(self.deadline)).await;
-                    step = Step::Attempt;
-                    continue;
-                }
-                Step::Attempt => {
-                    self.begin_again();
-                    attempt_began = Instant::now();
-                    if attempt_began >= self.deadline {
-                        return Err(self.error(operation.on_deadline()));
-                    }
-                    self.avoid_read_only(operation.is_delete());
-                    operation.avoid(&self.view.reach);
-                    step = operation.attempt(self.least_ballot());
-                    continue;
-                }
-                Step::Done(written) => return Ok(written),
-                Step::Failed(failure) => return Err(self.error(failure)),
-            }
-            step = match self.next_input().await? {
-                Input::Response(replica, response) => operation.on_response(&replica, response),
-                Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
-                Input::TopologyChanged(refuser) => {
-                    let replicas = self.replicas_for_write(operation.is_delete());
-                    operation.on_topology_change(refuser.as_ref(), replicas)
-                }
-                Input::Late => operation.on_late(),
-                Input::Deadline => Step::Failed(operation.on_deadline()),
-            };
-        }
-    }
-
-    fn ask(&mut self, operation: &WriteOperation, requests: Requests) {
-        self.send(requests, self.deadline);
-        self.arm(operation.can_hedge(), true);
+    /// Drops the pending requests of an election, and waits.
+    async fn pause(&mut self, until: Instant) {
+        self.calls.clear();
+        sleep_until(until).await;
     }
 
     fn least_ballot(&self) -> WriteBallot {
@@ -203,16 +324,20 @@ impl ClientOperation {
     /// neither seen nor superseded.
     async fn issue(
         &mut self,
-        operation: &WriteOperation,
+        at: usize,
+        write: &Write,
         seen: Hlc,
     ) -> Result<(Dot, Hlc), ReplicationError> {
-        let identity = &self.inner.ctx.replica.identity;
+        if self.is_single() {
+            self.cancel_dropped();
+        }
+        let (identity, operation) = (&self.inner.ctx.replica.identity, &write.operation);
         if operation.must_keep_unseen() {
             let unseen = |dot: &Dot| !operation.has_seen(dot);
             let unresolved = &self.inner.unresolved;
-            let protecting = unresolved.protect_unseen(identity, &self.key, unseen);
+            let protecting = unresolved.protect_unseen(identity, self.batch.key(at), unseen);
             let Ok(protected) = timeout_at(self.deadline, protecting).await else {
-                return Err(self.error(operation.on_deadline()));
+                return Err(self.error(at, operation.on_deadline()));
             };
             protected.map_err(|why| match why {
                 ActorChangeError::TooOften => ReplicationError::TooManyUnknownOutcomes,
@@ -220,66 +345,30 @@ impl ClientOperation {
             })?;
         }
         let failed = |error: IdentityError| ReplicationError::Storage(error.to_string());
-        let dot = identity.next_dot().map_err(failed)?;
+        let dot = identity.next_dots(write.dots).map_err(failed)?;
         let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
         Ok((dot, hlc))
     }
 
     /// See [`unresolved`](crate::coordinator::unresolved).
-    fn note_outcome(&self, operation: &WriteOperation) {
+    fn note_outcome(&self, at: usize, operation: &WriteOperation) {
         if let Some(state) = operation.dot_state() {
-            self.inner.unresolved.dots().record(&self.key, &state);
+            let key = self.batch.key(at);
+            self.inner.unresolved.dots().record(key, &state);
         }
     }
 
-    /// Waits for the remaining replicas, then stores hints for those that did not confirm the
-    /// record.
-    async fn write_tail(mut self, mut operation: WriteOperation) {
-        let storing = operation.storing();
-        let Some(machine) = storing.filter(|m| m.replicas_without_record().is_some()) else {
-            return;
-        };
-        let Some(room) = self.inner.tail_room(machine.record()) else {
-            return self.write_without_tail(machine);
-        };
-        let until = Instant::now() + TAIL;
-        while let Ok(Some(answer)) = timeout_at(until, self.calls.next()).await {
-            let (replica, outcome) = self.record_latency(answer);
-            match outcome {
-                Ok(response) => drop(machine.on_response(&replica, response)),
-                Err(error) => {
-                    let failure = ReplicaFailure {
-                        kind: FailureKind::Unknown,
-                        why: error.why(),
-                    };
-                    drop(machine.on_failure(&replica, failure));
-                }
-            }
-        }
-        // a pending request to the local replica holds its epoch
-        self.calls.clear();
-        let unconfirmed = machine.replicas_without_record();
-        self.note_outcome(&operation);
-        let Some((record, behind)) = unconfirmed else {
-            return;
-        };
-        for target in behind {
-            self.inner.hints.store(&target, &self.key, &record).await;
-        }
-        // the record was in memory until here
-        drop(room);
-    }
-
-    /// Without memory for a tail: marks the partition for anti-entropy with each replica that did
-    /// not confirm the record. Does not wait for the store.
-    fn write_without_tail(self, machine: &WriteMachine) {
-        for target in machine
-            .replicas_without_record()
-            .into_iter()
-            .flat_map(|(_, behind)| behind)
-        {
-            let partition = self.view.partition;
-            self.inner.hints.mark_dirty(&target, partition, &self.key);
+    fn outcome(&self, at: usize, write: &Write, written: Written) -> WriteOutcome {
+        let partition = self.partition(at);
+        WriteOutcome {
+            partition,
+            replicas: self.topology.replicas(partition),
+            successful: written.successful,
+            failed: written.failed,
+            quorum_achieved: written.quorum_achieved,
+            context: written.record.context_for_writer(write.context.as_ref()),
+            record: written.record,
+            waited: Duration::ZERO,
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::{
         operation::{Replicas, Requests, Step, WriteOperation},
         read::{ReadDone, ReadMachine},
         round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+        shared_round::earlier_context,
         unresolved::UnresolvedDots,
         write::Condition,
     },
@@ -25,7 +26,7 @@ use crate::{
 };
 
 /// Dots that one write may take. The counter of a dot tells which write took it.
-const DOTS_OF_A_WRITE: u64 = 8;
+pub const DOTS_OF_A_WRITE: u64 = 8;
 
 pub fn write_of(dot: &Dot) -> WriteId {
     (dot.counter / DOTS_OF_A_WRITE) as WriteId
@@ -62,8 +63,8 @@ pub struct Output {
     /// Responses to earlier requests are not awaited any more.
     pub drops_pending: bool,
     pub requests: Vec<(usize, ReplicaRequest)>,
-    pub called: Option<(WriteId, Call)>,
-    pub returned: Option<(WriteId, Outcome)>,
+    pub called: Vec<(WriteId, Call)>,
+    pub returned: Vec<(WriteId, Outcome)>,
 }
 
 #[derive(Debug, Clone)]
@@ -88,7 +89,7 @@ pub struct Client {
     unresolved: UnresolvedDots,
 }
 
-fn replicas() -> Replicas {
+pub fn replicas() -> Replicas {
     Replicas {
         needs: needs(),
         reach: Reach::default(),
@@ -203,20 +204,42 @@ impl Turn<'_> {
         let op = self.program.ops[self.client.ended];
         let operation = match op {
             Op::Read => {
-                self.output.called = Some((id, Call::Read));
+                self.output.called.push((id, Call::Read));
                 let (machine, step) =
                     ReadMachine::start(Consistency::Quorum, needs(), &Reach::default());
                 return self.read(Box::new(machine), step);
+            }
+            Op::Superseded => {
+                let (requires, deletes) = (Requires::Nothing, false);
+                self.output
+                    .called
+                    .push((id, Call::Write { requires, deletes }));
+                self.client.ended += 1;
+                return self.start();
             }
             Op::Finish => WriteOperation::finishing(key("k"), replicas(), me),
             Op::Put(_) | Op::Delete(_) | Op::Add(..) => {
                 let (request, requires) = self.request(op);
                 let deletes = request.value.is_none();
-                self.output.called = Some((id, Call::Write { requires, deletes }));
+                self.output
+                    .called
+                    .push((id, Call::Write { requires, deletes }));
                 WriteOperation::new(request, replicas(), me)
             }
         };
         self.write(Box::new(operation), Step::Attempt);
+    }
+
+    fn shares_round(&self) -> bool {
+        self.program.ops[..self.client.ended].last() == Some(&Op::Superseded)
+    }
+
+    /// What the client of the superseded write knows after the round has stored this.
+    fn superseded_version(&self, stored: &Record) -> Record {
+        let mut siblings = stored.siblings.clone();
+        siblings[0].dot.counter = u64::from(self.id() - 1) * DOTS_OF_A_WRITE;
+        let clock = earlier_context(stored, 1);
+        Record { clock, siblings }
     }
 
     fn known(&self, known: Known) -> &Record {
@@ -271,7 +294,10 @@ impl Turn<'_> {
     fn end(&mut self, outcome: Outcome) {
         self.drop_pending();
         if self.program.ops[self.client.ended] != Op::Finish {
-            self.output.returned = Some((self.id(), outcome));
+            self.output.returned.push((self.id(), outcome));
+        }
+        if self.shares_round() {
+            self.output.returned.push((self.id() - 1, outcome));
         }
         let client = &mut *self.client;
         client.ended += 1;
@@ -331,7 +357,11 @@ impl Turn<'_> {
                 Step::Attempt | Step::BackOff => self.attempt(&mut operation),
                 Step::Done(written) => {
                     if let Some(written) = written {
-                        self.client.last = (*written.record).clone();
+                        self.client.last = if self.shares_round() {
+                            self.superseded_version(&written.record)
+                        } else {
+                            (*written.record).clone()
+                        };
                     }
                     return self.end_write(&operation, Outcome::Acknowledged);
                 }
@@ -365,8 +395,9 @@ impl Turn<'_> {
     fn stamp(&mut self, operation: &mut WriteOperation, seen: Hlc) -> Step {
         self.drop_pending();
         let first = u64::from(self.id()) * DOTS_OF_A_WRITE;
+        let dots = 1 + u64::from(self.shares_round());
         let (client, me) = (&mut *self.client, node_id(self.program.node));
-        client.dots += 1;
+        client.dots += dots;
         assert!(client.dots < DOTS_OF_A_WRITE);
         let mut dot = dot_of(me.as_str(), client.actor_epoch, first + client.dots);
         let unseen = |dot: &Dot| !operation.has_seen(dot);
@@ -396,7 +427,7 @@ impl Turn<'_> {
     }
 }
 
-fn outcome_of(failure: &OperationFailure) -> Outcome {
+pub fn outcome_of(failure: &OperationFailure) -> Outcome {
     match failure {
         OperationFailure::Precondition { .. } => Outcome::Refused,
         OperationFailure::Unanswered {

@@ -6,6 +6,7 @@
 //!
 //! To test the check, the same search must find a broken promise with any one rule left out.
 
+mod batches;
 mod client;
 mod scenario;
 mod search;
@@ -18,7 +19,7 @@ use ringmaster_shared::api::data::Consistency::{One, Quorum};
 use self::{
     scenario::{
         Known::{First, Last},
-        Op::{self, Add, Delete, Finish, Put, Read},
+        Op::{self, Add, Delete, Finish, Put, Read, Superseded},
         Scenario,
         When::{Absent, Always, Matches},
     },
@@ -108,6 +109,24 @@ fn plain_writes_and_reads_are_linearizable() {
         &["version-query", "write-back", "early-ack"],
         scenario.in_every_order(),
     );
+}
+
+#[test]
+fn writes_that_share_a_round_are_linearizable() {
+    let scenario = Scenario::present(Mixed)
+        .client(0, &[Superseded, Put(Always), Read])
+        .client(0, &[Superseded, Put(Always)]);
+    holds(scenario.with(|faults| faults.timeouts = 1).in_every_order());
+}
+
+#[test]
+fn the_context_of_a_superseded_write_replaces_nothing() {
+    let scenario = Scenario::present(Mixed)
+        .client(1, &[Superseded, Put(Always), Put(Matches(Last))])
+        .client(0, &[Read]);
+    let broken = while_broken("shared-context", || search(scenario.clone()));
+    assert!(broken.counterexample.is_some());
+    assert_eq!(outcomes(&scenario, 3), [Outcome::Refused]);
 }
 
 #[test]

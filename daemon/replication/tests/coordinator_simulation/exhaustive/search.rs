@@ -146,10 +146,10 @@ impl Search {
         state.turn = goes_on.then_some(client);
         let message = |&(to, sent): &(u8, Id)| Message { to, sent, client };
         state.messages.extend(step.requests.iter().map(message));
-        if let Some((id, call)) = step.called {
+        for &(id, call) in &step.called {
             state.history = self.steps.record(state.history, id, Ok(call));
         }
-        if let Some((id, outcome)) = step.returned {
+        for &(id, outcome) in &step.returned {
             state.history = self.steps.record(state.history, id, Err(outcome));
         }
         state

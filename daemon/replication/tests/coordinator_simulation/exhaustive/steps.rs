@@ -72,8 +72,8 @@ pub struct ClientStep {
     pub drops_pending: bool,
     /// To which replica, and what.
     pub requests: Vec<(u8, Id)>,
-    pub called: Option<(WriteId, Call)>,
-    pub returned: Option<(WriteId, Outcome)>,
+    pub called: Vec<(WriteId, Call)>,
+    pub returned: Vec<(WriteId, Outcome)>,
 }
 
 #[derive(Default)]
@@ -185,7 +185,7 @@ impl Steps {
         if step.next > id {
             self.origins.entry(step.next).or_insert(turn);
         }
-        self.outcomes.extend(step.returned);
+        self.outcomes.extend(&step.returned);
         self.of_clients.insert(turn, step.clone());
         step
     }

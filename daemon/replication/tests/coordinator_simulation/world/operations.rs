@@ -9,7 +9,9 @@ impl Simulation {
             return;
         }
         self.left[client] -= 1;
-        let up: Vec<usize> = (0..NODES).filter(|n| self.nodes[*n].up).collect();
+        let up: Vec<usize> = (NODES - self.coordinators..NODES)
+            .filter(|n| self.nodes[*n].up)
+            .collect();
         let Some(home) = up.get(self.random.random_range(0..NODES) % up.len().max(1)) else {
             return self.within(50, Event::Begin { client });
         };
@@ -44,6 +46,7 @@ impl Simulation {
             condition: condition.unwrap_or_default(),
             round: 0,
             issued: self.now,
+            sharing: Sharing::None,
         });
         self.at(self.now + PATIENCE, Event::Deadline { op: id });
         if !write {
@@ -51,7 +54,7 @@ impl Simulation {
         } else if self.nodes[*home].holder.is_none() {
             self.start_write(id);
         } else {
-            self.nodes[*home].queue.push_back(id);
+            self.wait_for_lock(id);
         }
     }
 
@@ -135,6 +138,7 @@ impl Simulation {
     pub(super) fn decide(&mut self, id: OpId, action: Option<Action>, returned: bool) {
         let op = &mut self.ops[id];
         op.decided = true;
+        let may_have_written = action.is_some();
         if let Some(action) = action {
             self.history.push(Operation {
                 client: format!("client {}", op.client),
@@ -154,16 +158,17 @@ impl Simulation {
         if !op.finishes {
             self.within(40, Event::Begin { client });
         }
+        self.decide_superseded(id, may_have_written, returned);
         if self.nodes[home].holder == Some(id) {
             self.nodes[home].holder = None;
             if let Some(next) = self.nodes[home].queue.pop_front() {
-                self.start_write(next);
+                self.start_round(next);
             }
         }
     }
 
     pub(super) fn deadline(&mut self, id: OpId) {
-        if self.ops[id].decided {
+        if self.ops[id].decided || self.ops[id].sharing == Sharing::Follows {
             return;
         }
         match &self.ops[id].machine {
@@ -176,6 +181,9 @@ impl Simulation {
                 // the write never got the key's lock
                 let home = self.ops[id].home;
                 self.nodes[home].queue.retain(|waiting| *waiting != id);
+                for follower in self.close_round(id) {
+                    self.decide(follower, None, false);
+                }
                 self.decide(id, None, false);
             }
         }

@@ -94,6 +94,7 @@ impl Simulation {
         self.counters.conditional_writes += usize::from(op.condition != Condition::Always);
         self.contexts[op.client] = Some(written.record.clock.clone().without_decision());
         let action = Action::Write(op.value);
+        self.give_earlier_contexts(id, &written.record);
         self.decide(id, Some(action), true);
     }
 
@@ -117,6 +118,8 @@ impl Simulation {
 
     /// Issues a dot and a timestamp for a new record.
     fn stamp(&mut self, id: OpId, seen: Hlc) {
+        self.join_late(id);
+        let dots = self.superseded(id).len() as u64 + 1;
         let op = &mut self.ops[id];
         let node = &mut self.nodes[op.home];
         let Machine::Write(operation) = &mut op.machine else {
@@ -130,7 +133,7 @@ impl Simulation {
         {
             node.actor_epoch += 1;
         }
-        node.counter += 1;
+        node.counter += dots;
         let wall = self.now + node.skew;
         node.clock = node.clock.next(seen, wall);
         if let Some(bound) = bound_to_store(node.clock, wall, node.clock_bound) {
@@ -172,6 +175,7 @@ impl Simulation {
             condition: Condition::Always,
             round: 0,
             issued: self.now,
+            sharing: Sharing::None,
         });
         self.at(self.now + PATIENCE, Event::Deadline { op: id });
         self.start_write(id);

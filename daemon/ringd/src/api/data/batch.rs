@@ -1,5 +1,5 @@
-//! Several keys in one request. No transactions: each key is read or written by itself, a few at a time,
-//! with the result of the equivalent single request.
+//! Several keys in one request. No transactions: each key has the result of the equivalent single request.
+//! The keys share their messages to the replicas, and their syncs.
 
 use std::collections::HashMap;
 
@@ -13,20 +13,23 @@ use axum::{
 use futures_util::{StreamExt, stream};
 use ringd_base::{large::LARGE_BYTES, time::unix_ms};
 use ringd_node::{Node, SharedNode, access::tokens::Need};
-use ringd_replication::coordinator::{Condition, WriteRequest};
+use ringd_replication::coordinator::{
+    Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
+};
 use ringmaster_shared::{
     api::{
         HEADER_REQUEST_ID,
         data::{BATCH_MAX, BatchGetRequest, BatchPutRequest, BatchResponse, Consistency},
     },
     error::ErrorCode,
+    key::Key,
+    version::Value,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{
     json,
     value::{RawValue, to_raw_value},
 };
-use tokio::sync::Semaphore;
 
 use super::{ENVELOPE_BYTES, Level, absent, conditions, key, service::DataService, value};
 use crate::api::{
@@ -39,8 +42,8 @@ use crate::api::{
 
 /// Only reads, although it is a POST.
 pub const GET_PATH: &str = "/api/v1/batch/get";
-/// Keys of one batch in flight at once.
-const AT_ONCE: usize = 16;
+/// Bytes of the values that are written together.
+const PART_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of a batch's body, unless a single value may be larger, and of its answer.
 const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -78,6 +81,11 @@ struct Entry<'a> {
     context: Option<String>,
 }
 
+/// The body of the response about one key.
+type Answer = ApiResult<Box<RawValue>>;
+/// A key, and its outcome if it was read with the others.
+type Read = (Key, Option<ReadOutcome>);
+
 /// One batch in progress.
 struct Batch<'a> {
     service: DataService<'a>,
@@ -103,8 +111,10 @@ pub async fn get(
     let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
     let wanted: BatchGetRequest = parsed(&headers, &held)?;
     bounded(wanted.keys.len())?;
-    let reads = wanted.keys.into_iter().map(|text| batch.read(text));
-    let mut reads = stream::iter(reads).buffered(AT_ONCE);
+    let together = batch.read_together(&wanted.keys).await;
+    let reads = wanted.keys.into_iter().zip(together);
+    let reads = reads.map(|(text, read)| batch.finish_read(text, read));
+    let mut reads = stream::iter(reads).buffered(SINGLES_AT_ONCE);
     let (mut results, mut bytes) = (Vec::new(), 0);
     while let Some(mut result) = reads.next().await {
         bytes += result.answer.get().len();
@@ -134,40 +144,47 @@ pub async fn put(
     conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
-    let slots = Semaphore::new(AT_ONCE);
-    let chains = by_key(wanted.entries.iter().map(|entry| entry.key.as_str()));
-    let chains = chains.into_iter().map(|chain| {
-        let (batch, entries, slots) = (&batch, &wanted.entries, &slots);
-        async move {
-            let mut results = Vec::with_capacity(chain.len());
-            for n in chain {
-                results.push((n, batch.write(&entries[n], slots).await));
-            }
-            results
-        }
-    });
-    let done: Vec<Vec<(usize, KeyResult)>> = stream::iter(chains)
-        .buffer_unordered(AT_ONCE)
-        .collect()
-        .await;
-    let mut results: Vec<(usize, KeyResult)> = done.into_iter().flatten().collect();
-    results.sort_by_key(|(n, _)| *n);
-    let results = results.into_iter().map(|(_, result)| result).collect();
-    held.answer(whole(results)).await
+    let requests = wanted.entries.iter().map(|entry| batch.request(entry));
+    let answers = batch.write_all(requests.collect()).await;
+    let results = wanted.entries.into_iter().zip(answers);
+    let results = results.map(|(entry, answer)| batch.result(entry.key, answer));
+    let answer = whole(results.collect());
+    held.answer(answer).await
 }
 
-/// Indexes of entries, those of one key together and in their order.
-fn by_key<'a>(keys: impl Iterator<Item = &'a str>) -> Vec<Vec<usize>> {
-    let mut places: HashMap<&str, usize> = HashMap::new();
-    let mut chains: Vec<Vec<usize>> = Vec::new();
-    for (n, key) in keys.enumerate() {
-        let place = *places.entry(key).or_insert_with(|| {
-            chains.push(Vec::new());
-            chains.len() - 1
-        });
-        chains[place].push(n);
+/// Divides writes into parts that are written one after the other. A part has each key once, so the writes of a key
+/// keep their order. A large value is a part of its own, so that a batch does not reach the admission limit by itself.
+fn parts<T>(writes: Vec<(T, WriteRequest)>) -> Vec<Vec<(T, WriteRequest)>> {
+    let mut seen: HashMap<Key, usize> = HashMap::with_capacity(writes.len());
+    // the n-th writes of all keys
+    let mut waves: Vec<Vec<(T, WriteRequest)>> = Vec::new();
+    for write in writes {
+        let earlier = seen.entry(write.1.key.clone()).or_default();
+        if *earlier == waves.len() {
+            waves.push(Vec::new());
+        }
+        waves[*earlier].push(write);
+        *earlier += 1;
     }
-    chains
+    let mut parts = Vec::new();
+    for wave in waves {
+        let (mut part, mut part_bytes) = (Vec::new(), 0);
+        for write in wave {
+            let bytes = write.1.value.as_ref().map_or(0, Value::len);
+            if bytes > LARGE_BYTES {
+                parts.push(vec![write]);
+                continue;
+            }
+            if part_bytes + bytes > PART_BYTES_MAX {
+                parts.push(std::mem::take(&mut part));
+                part_bytes = 0;
+            }
+            part_bytes += bytes;
+            part.push(write);
+        }
+        parts.extend((!part.is_empty()).then_some(part));
+    }
+    parts
 }
 
 async fn body_of(
@@ -229,11 +246,33 @@ impl<'a> Batch<'a> {
         })
     }
 
-    async fn read(&self, text: String) -> KeyResult {
+    /// For each text: its key and what was read, unless the key has to be read alone.
+    async fn read_together(&self, texts: &[String]) -> Vec<ApiResult<Read>> {
+        let allowed = |text: &String| {
+            let key = key::parse(text)?;
+            login::check(self.permit, Need::Read(text))?;
+            Ok(key)
+        };
+        let checked: Vec<ApiResult<Key>> = texts.iter().map(allowed).collect();
+        let keys: Vec<Key> = checked.iter().flatten().cloned().collect();
+        let outcomes = self.service.read_batch(&keys, self.level).await;
+        let mut outcomes = outcomes.map(Vec::into_iter);
+        let read = |key: ApiResult<Key>| {
+            let key = key?;
+            let outcomes = outcomes.as_mut().map_err(|error| error.clone())?;
+            Ok((key, outcomes.next().flatten().transpose()?))
+        };
+        checked.into_iter().map(read).collect()
+    }
+
+    async fn finish_read(&self, text: String, read: ApiResult<Read>) -> KeyResult {
         let answer = async {
-            let key = key::parse(&text)?;
-            login::check(self.permit, Need::Read(&text))?;
-            let outcome = self.service.read(&key, self.level).await?;
+            let (key, outcome) = read?;
+            let outcome = match outcome {
+                Some(outcome) => outcome,
+                // boxed, because its state would enlarge the futures of all keys
+                None => Box::pin(self.service.read(&key, self.level)).await?,
+            };
             let head = outcome.record.winner().and_then(|s| s.value.as_ref());
             let value = head.ok_or_else(|| absent(&self.service, &key, &outcome))?;
             let token = self.service.token(&key, &outcome.record.clock);
@@ -243,40 +282,57 @@ impl<'a> Batch<'a> {
         self.result(text, answer)
     }
 
-    async fn write(&self, entry: &Entry<'_>, slots: &Semaphore) -> KeyResult {
-        let answer = async {
-            let key = key::parse(&entry.key)?;
-            login::check(self.permit, Need::Write(&entry.key))?;
-            let value = value::kept(entry.value, self.node.config.limits.value_bytes)?;
-            let context = entry.context.as_deref();
-            let context = context
-                .map(|token| self.service.seen(&key, token))
-                .transpose()?;
-            // large values go alone, so that a batch does not reach the admission limit by itself
-            let share = if value.len() > LARGE_BYTES {
-                AT_ONCE
-            } else {
-                1
-            };
-            let _slot = slots.acquire_many(share as u32).await;
-            let order = WriteRequest {
-                key: key.clone(),
-                value: Some(value.clone()),
-                context,
-                condition: Condition::Always,
-                consistency: self.level,
-                timeout: self.service.timeout(),
-            };
-            let outcome = self.service.write(order).await?;
-            let token = self.service.token(&key, &outcome.record.clock);
-            // without the value, because the client has it
-            shown(&value::write_answer(&key, token, &outcome, None)?)
-        };
-        let answer = answer.await;
-        self.result(entry.key.clone(), answer)
+    fn request(&self, entry: &Entry<'_>) -> ApiResult<WriteRequest> {
+        let key = key::parse(&entry.key)?;
+        login::check(self.permit, Need::Write(&entry.key))?;
+        let value = value::kept(entry.value, self.node.config.limits.value_bytes)?;
+        let context = entry.context.as_deref();
+        let context = context.map(|token| self.service.seen(&key, token));
+        Ok(WriteRequest {
+            context: context.transpose()?,
+            key,
+            value: Some(value),
+            condition: Condition::Always,
+            consistency: self.level,
+            timeout: self.service.timeout(),
+        })
     }
 
-    fn result(&self, key: String, answer: ApiResult<Box<RawValue>>) -> KeyResult {
+    /// The answers, in the order of the requests.
+    async fn write_all(&self, requests: Vec<ApiResult<WriteRequest>>) -> Vec<Answer> {
+        let mut answers = Vec::with_capacity(requests.len());
+        let mut writes = Vec::with_capacity(requests.len());
+        for (at, request) in requests.into_iter().enumerate() {
+            match request {
+                Ok(request) => writes.push(((at, request.key.clone()), request)),
+                Err(error) => answers.push((at, Err(error))),
+            }
+        }
+        for part in parts(writes) {
+            let (places, requests): (Vec<_>, Vec<_>) = part.into_iter().unzip();
+            for ((at, key), outcome) in places.into_iter().zip(self.write(requests).await) {
+                let answer = outcome.and_then(|outcome| {
+                    let token = self.service.token(&key, &outcome.context);
+                    // without the value, because the client has it
+                    shown(&value::write_answer(&key, token, &outcome, None)?)
+                });
+                answers.push((at, answer));
+            }
+        }
+        answers.sort_by_key(|(at, _)| *at);
+        answers.into_iter().map(|(_, answer)| answer).collect()
+    }
+
+    async fn write(&self, mut part: Vec<WriteRequest>) -> Vec<ApiResult<WriteOutcome>> {
+        let keys = part.len();
+        if keys == 1 {
+            return vec![self.service.write(part.remove(0)).await];
+        }
+        let outcomes = self.service.write_batch(part).await;
+        outcomes.unwrap_or_else(|error| vec![Err(error); keys])
+    }
+
+    fn result(&self, key: String, answer: Answer) -> KeyResult {
         let (status, answer) = match answer {
             Ok(answer) => (200, answer),
             Err(error) => {
@@ -295,7 +351,7 @@ impl<'a> Batch<'a> {
     }
 }
 
-fn shown<T: Serialize>(answer: &T) -> ApiResult<Box<RawValue>> {
+fn shown<T: Serialize>(answer: &T) -> Answer {
     to_raw_value(answer).map_err(|e| {
         let why = format!("the answer cannot be written: {e}");
         ApiError::new(ErrorCode::Internal, why)
@@ -306,10 +362,36 @@ fn shown<T: Serialize>(answer: &T) -> ApiResult<Box<RawValue>> {
 mod tests {
     use super::*;
 
+    /// The indexes in each part, for writes of these keys and sizes.
+    fn parts_of(writes: &[(&str, usize)]) -> Vec<Vec<usize>> {
+        let request = |(key, bytes): &(&str, usize)| WriteRequest {
+            key: Key::new(key).expect("valid"),
+            value: Some(Value::Raw(vec![0; *bytes].into())),
+            context: None,
+            condition: Condition::Always,
+            consistency: Consistency::Quorum,
+            timeout: std::time::Duration::ZERO,
+        };
+        let parts = parts(writes.iter().map(request).enumerate().collect());
+        let indexes = |part: Vec<(usize, _)>| part.into_iter().map(|(at, _)| at).collect();
+        parts.into_iter().map(indexes).collect()
+    }
+
     #[test]
     fn entries_of_one_key_stay_in_order() {
-        let chains = by_key(["a", "b", "a", "c", "b", "a"].into_iter());
-        assert_eq!(chains, [vec![0, 2, 5], vec![1, 4], vec![3]]);
+        let parts = parts_of(&["a", "b", "a", "c", "b", "a"].map(|key| (key, 1)));
+        assert_eq!(parts, [vec![0, 1, 3], vec![2, 4], vec![5]]);
+        let large = LARGE_BYTES + 1;
+        let parts = parts_of(&[("a", 1), ("a", large), ("b", large), ("b", 1), ("c", 1)]);
+        assert_eq!(parts, [vec![2], vec![0, 4], vec![1], vec![3]]);
+    }
+
+    #[test]
+    fn the_bytes_of_a_part_are_bounded() {
+        let keys: Vec<String> = (0..40).map(|n| n.to_string()).collect();
+        let writes: Vec<_> = keys.iter().map(|key| (&**key, LARGE_BYTES)).collect();
+        let lengths: Vec<usize> = parts_of(&writes).iter().map(Vec::len).collect();
+        assert_eq!(lengths, [16, 16, 8]);
     }
 
     #[test]

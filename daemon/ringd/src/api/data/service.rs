@@ -1,4 +1,4 @@
-//! One read or write of one key, the same for every path: admission, the coordinator, context tokens
+//! Reads and writes of keys, the same for every path: admission, the coordinator, context tokens
 //! and errors.
 
 use std::{
@@ -9,7 +9,8 @@ use std::{
 use ringd_base::time;
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
-    Condition, Coordinator, ReadOutcome, ReplicationError, WriteOutcome, WriteRequest,
+    Condition, Coordinator, ReadOutcome, ReadResult, ReplicationError, WriteOutcome, WriteRequest,
+    WriteResult,
 };
 use ringmaster_shared::{
     api::data::Consistency,
@@ -97,15 +98,62 @@ impl<'a> DataService<'a> {
         outcome.map_err(|error| self.refusal(&key, error))
     }
 
+    /// Reads the keys together. `None` for a key that has to be read alone.
+    pub async fn read_batch(
+        &self,
+        keys: &[Key],
+        level: Consistency,
+    ) -> ApiResult<Vec<Option<ApiResult<ReadOutcome>>>> {
+        let slot = self.node.admission.enter_batch(keys.len(), 0)?;
+        let began = Instant::now();
+        let reading = self
+            .coordinator()
+            .read_batch(keys.to_vec(), level, self.timeout());
+        let results = reading.await?;
+        slot.ended(began.elapsed());
+        let answered = results.iter().flatten();
+        self.count_all(Kind::Get, began, answered.map(|r| r.as_ref().err()));
+        let judge = |(result, key): (Option<ReadResult>, &Key)| {
+            Some(result?.map_err(|error| self.refusal(key, error)))
+        };
+        Ok(results.into_iter().zip(keys).map(judge).collect())
+    }
+
+    /// Writes small values of different keys together.
+    pub async fn write_batch(
+        &self,
+        requests: Vec<WriteRequest>,
+    ) -> ApiResult<Vec<ApiResult<WriteOutcome>>> {
+        let values = requests.iter().filter_map(|request| request.value.as_ref());
+        let bytes = values.map(Value::len).sum();
+        let slot = self.node.admission.enter_batch(requests.len(), bytes)?;
+        let began = Instant::now();
+        let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
+        let ended = move || slot.ended(began.elapsed());
+        let results = self.coordinator().write_batch_then(requests, ended).await?;
+        self.count_all(Kind::Put, began, results.iter().map(|r| r.as_ref().err()));
+        let judge = |(result, key): (WriteResult, &Key)| result.map_err(|e| self.refusal(key, e));
+        Ok(results.into_iter().zip(&keys).map(judge).collect())
+    }
+
     pub fn timeout(&self) -> Duration {
         self.node.config.limits.request_timeout
     }
 
     /// Failures are counted where they become a response: in `framing`, or for the key of a batch.
     fn count(&self, kind: Kind, began: Instant, error: Option<&ReplicationError>) {
-        if error.is_none_or(is_answer) {
-            let rates = &self.node.metrics.rates;
-            rates.record(time::unix_ms() / 1000, kind, began.elapsed());
+        self.count_all(kind, began, [error].into_iter());
+    }
+
+    fn count_all<'e>(
+        &self,
+        kind: Kind,
+        began: Instant,
+        errors: impl Iterator<Item = Option<&'e ReplicationError>>,
+    ) {
+        let (now_s, took) = (time::unix_ms() / 1000, began.elapsed());
+        for _ in errors.filter(|error| error.is_none_or(is_answer)) {
+            self.node.metrics.rates.record(now_s, kind, took);
         }
     }
 

@@ -353,7 +353,7 @@ mod tests {
             responded: vec![id("a")],
             repaired: vec![],
             quorum_achieved: true,
-            record: record.clone(),
+            record: record.clone().into(),
         };
         let value = raw.clone().expect("set");
         let answer = read_answer(&key, "token".into(), &read, &value).expect("shown");
@@ -376,7 +376,8 @@ mod tests {
             successful: vec![id("a")],
             failed: vec![],
             quorum_achieved: true,
-            record,
+            context: record.clock.clone(),
+            record: record.into(),
             waited: std::time::Duration::ZERO,
         };
         let answer = write_answer(&key, "token".into(), &write, None).expect("shown");
