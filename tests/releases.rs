@@ -1,5 +1,6 @@
 //! Today's programs with the real programs of each release.
 
+mod batches;
 mod consoles;
 mod features;
 mod figures;

@@ -1,6 +1,6 @@
 //! Quorum arithmetic and partition health. Only this module says how many replicas suffice.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -48,7 +48,15 @@ impl ReplicaGroup {
 /// The quorums of an operation: every group must be met.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumRequirement {
-    pub groups: Vec<ReplicaGroup>,
+    /// Shared, because each round of each key has a clone.
+    pub groups: Arc<[ReplicaGroup]>,
+}
+
+impl FromIterator<ReplicaGroup> for QuorumRequirement {
+    fn from_iter<I: IntoIterator<Item = ReplicaGroup>>(groups: I) -> Self {
+        let groups = groups.into_iter().collect();
+        Self { groups }
+    }
 }
 
 impl QuorumRequirement {
@@ -64,7 +72,7 @@ impl QuorumRequirement {
     /// `consistency=one`: one response per group.
     #[must_use]
     pub fn one(mut self) -> Self {
-        for g in &mut self.groups {
+        for g in Arc::make_mut(&mut self.groups) {
             g.need = g.need.min(1);
         }
         self
@@ -73,7 +81,7 @@ impl QuorumRequirement {
     /// `consistency=all`.
     #[must_use]
     pub fn all(mut self) -> Self {
-        for g in &mut self.groups {
+        for g in Arc::make_mut(&mut self.groups) {
             g.need = g.members.len();
         }
         self
@@ -286,9 +294,11 @@ mod tests {
 
     #[test]
     fn consistency_levels_change_the_requirement() {
-        let need = QuorumRequirement {
-            groups: vec![ReplicaGroup::majority_of(vec![id("a"), id("b"), id("c")])],
-        };
+        let need = QuorumRequirement::from_iter([ReplicaGroup::majority_of(vec![
+            id("a"),
+            id("b"),
+            id("c"),
+        ])]);
         assert!(need.is_met(&set(&["a", "c"])) && !need.is_met(&set(&["a", "x"])));
         assert!(need.clone().one().is_met(&set(&["c"])));
         assert!(!need.clone().all().is_met(&set(&["a", "b"])));

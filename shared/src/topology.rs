@@ -229,14 +229,12 @@ impl Topology {
     pub fn requirement(&self, partition: PartitionId, access: Access) -> QuorumRequirement {
         let old = ReplicaGroup::majority_of(self.replicas(partition));
         let Some(target) = self.target_replicas(partition) else {
-            return QuorumRequirement { groups: vec![old] };
+            return QuorumRequirement::from_iter([old]);
         };
         let step = self.transition.as_ref().map(|t| t.step);
         match (access, step) {
-            (Access::Read, Some(Step::Filling)) => QuorumRequirement { groups: vec![old] },
-            _ => QuorumRequirement {
-                groups: vec![old, ReplicaGroup::majority_of(target)],
-            },
+            (Access::Read, Some(Step::Filling)) => QuorumRequirement::from_iter([old]),
+            _ => QuorumRequirement::from_iter([old, ReplicaGroup::majority_of(target)]),
         }
     }
 

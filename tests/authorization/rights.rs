@@ -124,6 +124,16 @@ async fn keys_outside_the_path_are_checked_one_by_one() {
             .collect()
     };
     assert_eq!(statuses(&put), [200, 403, 403], "{put}");
+    let body = json!({"entries": [{"key": "shop:2"}, {"key": "config:1"}, {"key": "other"}]});
+    let deleted = send(
+        &shop,
+        port,
+        Method::POST,
+        "/api/v1/batch/delete",
+        Some(body),
+    )
+    .await;
+    assert_eq!(statuses(&deleted), [200, 403, 403], "{deleted}");
     let body = json!({"keys": ["shop:1", "config:1", "other"]});
     let got = send(&shop, port, Method::POST, "/api/v1/batch/get", Some(body)).await;
     assert_eq!(statuses(&got), [200, 404, 403], "{got}");

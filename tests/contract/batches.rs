@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 use ringmaster_shared::{
-    api::data::{BATCH_MAX, BatchResponse, ListResponse, ReadResponse, WriteResponse},
+    api::data::{BATCH_MAX, BatchResponse, BatchResult, ListResponse, ReadResponse, WriteResponse},
     error::{ErrorBody, ErrorCode},
 };
 use serde_json::{Value, json};
@@ -148,4 +148,31 @@ async fn a_batch_with_a_condition_writes_nothing() {
         assert!(error.error.contains(header), "{error:?}");
     }
     assert_eq!(api.value("k").await.expect("an answer"), None);
+}
+
+#[tokio::test]
+async fn a_delete_with_a_context_keeps_what_it_has_not_seen() {
+    let cluster = Cluster::start(1).await;
+    let api = cluster.api(0);
+    let entries = ["a", "b", "c", "c"].map(|key| json!({"key": key, "value": 1}));
+    let put = batch(&api, "put", &json!({ "entries": entries })).await;
+    let context = |at: usize| put.results[at].answer.to_value()["context"].clone();
+    let entries = json!([
+        {"key": "a"},
+        {"key": "b", "context": context(1)},
+        {"key": "c", "context": context(2)},
+        {"key": "missing"},
+        {"key": "a", "context": context(1)},
+    ]);
+    let deleted = batch(&api, "delete", &json!({ "entries": entries })).await;
+    let statuses: Vec<u16> = deleted.results.iter().map(|r| r.status).collect();
+    assert_eq!(statuses, [200, 200, 200, 200, 400]);
+    let got = batch(&api, "get", &json!({"keys": ["a", "b", "c"]})).await;
+    let has_siblings = |r: &BatchResult| r.answer.to_value()["details"]["siblings"].is_array();
+    let found: Vec<_> = got
+        .results
+        .iter()
+        .map(|r| (r.status, has_siblings(r)))
+        .collect();
+    assert_eq!(found, [(404, false), (404, false), (404, true)]);
 }

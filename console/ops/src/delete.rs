@@ -6,12 +6,12 @@
 use std::{pin::pin, time::Duration};
 
 use anyhow::Context;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::TryStreamExt;
 use ringmaster_client::{
     Client, Error as ClientError, ErrorCode,
-    admin::{KeyAnswer, Mutation, Retry},
+    admin::{KeyAnswer, Retry},
 };
-use serde::de::IgnoredAny;
+use ringmaster_shared::api::data::BatchDelete;
 
 use crate::{
     backup::Observer,
@@ -21,8 +21,6 @@ use crate::{
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
 const LOCKS_NAMED: usize = 1000;
-/// There is no request that deletes several keys.
-const DELETES_AT_ONCE: usize = 16;
 /// How long a request is repeated.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -92,21 +90,14 @@ pub async fn by_prefix(
             let Some(state) = state else { continue };
             match state.other(&[]) {
                 Some(lock) => tally.add_lock(key, lock),
-                None => unlocked.push((key, state.into_context())),
+                None if applies => unlocked.push(BatchDelete {
+                    key,
+                    context: Some(state.into_context()),
+                }),
+                None => tally.add_key(key),
             }
         }
-        tally.has_begun |= applies && !unlocked.is_empty();
-        let deletes = stream::iter(unlocked).map(|(key, context)| async move {
-            if applies {
-                let deleted = delete(client, retry, &key, context).await;
-                deleted.with_context(|| format!("cannot delete {key:?}"))?;
-            }
-            anyhow::Ok(key)
-        });
-        let mut deletes = deletes.buffered(DELETES_AT_ONCE);
-        while let Some(key) = deletes.try_next().await? {
-            tally.add_key(key);
-        }
+        delete(client, retry, unlocked, tally).await?;
         meter(tally.keys, None);
     }
     Ok(())
@@ -125,21 +116,35 @@ fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<State>> {
     }
 }
 
+/// Repeats the deletes that fail for a while, also those with an unknown outcome.
 async fn delete(
     client: &Client,
     retry: &Retry,
-    key: &str,
-    context: String,
-) -> Result<(), ClientError> {
-    let delete = &Mutation::delete().with_context(Some(context));
+    mut left: Vec<BatchDelete>,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let mut backoff = retry.begin();
-    loop {
-        let written = client.write(|node| node.write::<IgnoredAny>(key, delete));
-        match written.await {
-            Err(error) if error.is_temporary() && !backoff.is_exhausted() => {
-                backoff.pause_after(error.why()).await;
+    while !left.is_empty() {
+        tally.has_begun = true;
+        let answers = client.delete_batch(&left).await;
+        let mut failed = Vec::new();
+        for (entry, answer) in left.into_iter().zip(answers) {
+            match answer {
+                KeyAnswer::Answered(Ok(_)) => tally.add_key(entry.key),
+                KeyAnswer::Answered(Err(error))
+                | KeyAnswer::RequestFailed(error)
+                | KeyAnswer::NotSent(error) => failed.push((entry, error)),
             }
-            written => return written.map(drop),
         }
+        let is_exhausted = backoff.is_exhausted();
+        let is_final = |(_, error): &&(_, ClientError)| is_exhausted || !error.is_temporary();
+        if let Some((BatchDelete { key, .. }, error)) = failed.iter().find(is_final) {
+            return Err(error.clone()).with_context(|| format!("cannot delete {key:?}"));
+        }
+        if let Some((_, error)) = failed.first() {
+            backoff.pause_after(error.why()).await;
+        }
+        left = failed.into_iter().map(|(entry, _)| entry).collect();
     }
+    Ok(())
 }

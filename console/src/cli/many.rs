@@ -3,17 +3,11 @@
 //! Each key succeeds or fails by itself; the exit code is 0 only if all succeeded. If a request fails, the results
 //! of those before it are still shown.
 
-use std::cell::OnceCell;
-
 use anyhow::Context;
-use futures_util::{StreamExt, stream};
-use ringmaster_client::{
-    Client, Error as ClientError, Outcome,
-    admin::{KeyAnswer, Mutation},
-};
+use ringmaster_client::{Client, Error as ClientError, Outcome, admin::KeyAnswer};
 use ringmaster_ops::{format, key_lines::KeyLines};
 use ringmaster_shared::{
-    api::data::{BatchPut, BatchResponse, BatchResult},
+    api::data::{BatchDelete, BatchPut, BatchResponse, BatchResult},
     json_text::JsonText,
 };
 use serde::Deserialize;
@@ -31,8 +25,6 @@ use crate::{
 
 /// The status of a key for which there is no HTTP status, because no node answered.
 const NO_ANSWER: u16 = 0;
-/// Deletes in flight; there is no request for several.
-const DELETES: usize = 16;
 
 /// A result for every key, and the error that ended the requests early.
 #[derive(Debug, Default)]
@@ -63,26 +55,14 @@ pub async fn put(client: &Client, entries: &[BatchPut], output: Output) -> Resul
     show(&Gathered::of(answers, may_be_stored)?, output, synced)
 }
 
-/// Deletes all keys, each with a request of its own; shows the replicas or the error of each, in order.
+/// Deletes all keys; shows the replicas or the error of each, in order.
 pub async fn delete(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
-    let delete = &Mutation::delete();
-    // after a request has failed, those in flight end, and no other begins
-    let cut = &OnceCell::new();
-    let send = |key| async move {
-        if let Some(error) = cut.get() {
-            return KeyAnswer::NotSent(ClientError::clone(error));
-        }
-        match client.write(|node| node.write(key, delete)).await {
-            Err(error) if error.code().is_none() => {
-                cut.get_or_init(|| error.clone());
-                KeyAnswer::RequestFailed(error)
-            }
-            answer => KeyAnswer::Answered(answer),
-        }
+    let entry = |key: &String| BatchDelete {
+        key: key.clone(),
+        context: None,
     };
-    let requests = stream::iter(keys).map(String::as_str).map(send);
-    let answers: Vec<KeyAnswer> = requests.buffered(DELETES).collect().await;
-    let answers = keys.iter().zip(answers);
+    let entries: Vec<BatchDelete> = keys.iter().map(entry).collect();
+    let answers = keys.iter().zip(client.delete_batch(&entries).await);
     show(&Gathered::of(answers, may_be_stored)?, output, synced)
 }
 
@@ -195,9 +175,12 @@ pub fn key_lines(file: &str) -> anyhow::Result<KeyLines> {
 
 #[cfg(test)]
 mod tests {
-    use fake_node::{FakeNode, Reply, nobody};
+    use fake_node::{FakeNode, Reply, document, nobody, refused};
     use ringmaster_ops::fixture::client;
-    use ringmaster_shared::api::data::BATCH_MAX;
+    use ringmaster_shared::{
+        api::{data::BATCH_MAX, feature::DOCUMENT_PATH},
+        error::ErrorCode,
+    };
 
     use super::*;
 
@@ -299,6 +282,9 @@ mod tests {
     async fn each_delete_in_flight_has_its_own_result() {
         let node = FakeNode::start(|request, _| match request {
             "DELETE /api/v1/data/d0" => Reply::text(429, "<html>"),
+            // a node of an earlier release
+            "POST /api/v1/batch/delete" => refused(ErrorCode::NotFound, "unknown path"),
+            _ if request.ends_with(DOCUMENT_PATH) => document(&[]),
             _ => Reply::text(200, "{}"),
         })
         .await;

@@ -151,15 +151,33 @@ impl ReplicaClient {
         request: Request,
         deadline: Instant,
     ) -> Result<Response, AskError> {
+        let asking = self.ask_without_timer(to, class, epoch, request, deadline);
+        if to == &self.local.node_id {
+            return asking.await;
+        }
+        let left = deadline.saturating_duration_since(Instant::now());
+        let late = |_| AskError::failed(FailureKind::Unknown, no_answer(left));
+        tokio::time::timeout_at(deadline, asking)
+            .await
+            .map_err(late)?
+    }
+
+    /// As [`Self::ask`], for a caller that stops waiting by itself.
+    pub async fn ask_without_timer(
+        &self,
+        to: &NodeId,
+        class: Class,
+        epoch: Epoch,
+        request: Request,
+        deadline: Instant,
+    ) -> Result<Response, AskError> {
         if to == &self.local.node_id {
             // boxed, because its state would enlarge the futures of all remote requests
             let response = Box::pin(self.local.serve(epoch, request)).await;
             return self.classify(response);
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let call = self.network.call(to, class, epoch, &request, left);
-        let first = within(to, deadline, left, call).await;
-        let first = match first {
+        let first = match self.network.call(to, class, epoch, &request, left).await {
             Ok(response) if !matches!(response, Response::EpochAhead { .. }) => {
                 return self.classify(response);
             }
@@ -382,10 +400,14 @@ fn may_arrive(error: &PeerError) -> bool {
     }
 }
 
+fn no_answer(waited: Duration) -> String {
+    format!("no answer within {} ms", waited.as_millis())
+}
+
 /// The reason without the address; the caller puts the node's name in front.
 fn reason_of(error: &PeerError) -> String {
     match error {
-        PeerError::Timeout { waited_ms, .. } => format!("no answer within {waited_ms} ms"),
+        PeerError::Timeout { waited_ms, .. } => no_answer(Duration::from_millis(*waited_ms)),
         other => other.to_string(),
     }
 }

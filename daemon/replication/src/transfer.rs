@@ -91,9 +91,7 @@ struct Sources {
 impl Sources {
     fn of(topology: &Topology, partition: PartitionId, me: &NodeId, recovery: bool) -> Self {
         let group = if recovery {
-            QuorumRequirement {
-                groups: vec![ReplicaGroup::majority_of(topology.replicas(partition))],
-            }
+            QuorumRequirement::from_iter([ReplicaGroup::majority_of(topology.replicas(partition))])
         } else {
             topology.requirement(partition, Access::Read)
         };

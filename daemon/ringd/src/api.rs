@@ -147,6 +147,7 @@ fn data_keys() -> OpenApiRouter<ApiState> {
         .routes(routes!(data::records::records))
         .routes(routes!(data::batch::get))
         .routes(routes!(data::batch::put))
+        .routes(routes!(data::batch::delete))
 }
 
 /// `GET /api/v1/openapi.json`.

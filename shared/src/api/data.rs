@@ -159,6 +159,22 @@ pub struct BatchPut {
     pub context: Option<String>,
 }
 
+/// `POST /api/v1/batch/delete`: several deletes in one request. Not a transaction: each succeeds or
+/// fails separately.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchDeleteRequest {
+    pub entries: Vec<BatchDelete>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BatchDelete {
+    pub key: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub context: Option<String>,
+}
+
 /// Response to a batch: one result per key, in the order of the request.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BatchResponse {

@@ -40,6 +40,7 @@ features! {
     LOG: "get /api/v1/log", "show its log";
     PATHS: "post /api/v1/admin/paths", "test its connections";
     RECORDS: "get /api/v1/records", "read whole partitions";
+    BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
 }
 

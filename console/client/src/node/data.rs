@@ -9,8 +9,8 @@ use ringmaster_shared::{
     api::{
         HEADER_SIBLINGS,
         data::{
-            BatchGetRequest, BatchPutRequest, BatchResponse, BatchResult, DeleteRequest,
-            ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
+            BatchDeleteRequest, BatchGetRequest, BatchPutRequest, BatchResponse, BatchResult,
+            DeleteRequest, ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
         },
         feature::Feature,
     },
@@ -166,6 +166,14 @@ impl Node<'_> {
     pub async fn put_batch(self, request: &BatchPutRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/put{}", self.query());
         self.results(self.post(&path, request).await?, request.entries.len())
+    }
+
+    /// As [`Self::put_batch`], for deletes.
+    pub async fn delete_batch(self, request: &BatchDeleteRequest) -> Result<Vec<Result<JsonText>>> {
+        let path = format!("/api/v1/batch/delete{}", self.query());
+        let response = self.post(&path, request).await;
+        let response = self.using(Feature::BATCH_DELETE, response).await?;
+        self.results(response, request.entries.len())
     }
 
     fn results(self, response: BatchResponse, keys: usize) -> Result<Vec<Result<JsonText>>> {

@@ -16,7 +16,7 @@ use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
     key::Key,
-    topology::{Access, Topology},
+    topology::Topology,
     version::Record,
 };
 use tokio::{
@@ -29,6 +29,7 @@ use super::{
     batch::{Batch, Envelope, Input},
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
+    replica_selector::Quorums,
     round::{FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaResponse},
     write::Needs,
 };
@@ -48,7 +49,7 @@ struct Drive {
     inner: Arc<Inner>,
     batch: Batch,
     deadline: Instant,
-    topology: Arc<Topology>,
+    quorums: Arc<Quorums>,
     /// For the replicas of all keys. So the keys prefer the same ones, which saves messages.
     reach: Reach,
     calls: Calls,
@@ -72,10 +73,10 @@ impl Drive {
         let batch = Batch::new(keys, inner.ctx.issued());
         Ok(Self {
             reach: inner.reach(&topology, &batch),
+            quorums: inner.selector.quorums(topology),
             inner,
             batch,
             deadline,
-            topology,
             calls: Calls::default(),
             hedge_at: None,
             topology_changes: 0,
@@ -90,15 +91,11 @@ impl Drive {
     }
 
     fn partition(&self, at: usize) -> PartitionId {
-        self.topology.partition_of(self.batch.key(at))
+        self.quorums.topology.partition_of(self.batch.key(at))
     }
 
     fn needs(&self, at: usize) -> Needs {
-        let partition = self.partition(at);
-        Needs {
-            read: self.topology.requirement(partition, Access::Read),
-            write: self.topology.requirement(partition, Access::Write),
-        }
+        self.quorums.needs[usize::from(self.partition(at))].clone()
     }
 
     /// Sends what the keys have asked for, and waits until the batch has further inputs.
@@ -209,7 +206,7 @@ impl Drive {
         match adopted.and_then(|()| self.inner.topology().map_err(|e| e.to_string())) {
             Ok(topology) => {
                 self.reach = self.inner.reach(&topology, &self.batch);
-                self.topology = topology;
+                self.quorums = self.inner.selector.quorums(topology);
                 self.batch.change_topology(refused);
             }
             Err(why) => {

@@ -120,11 +120,11 @@ impl Inner {
             for id in need.replicas() {
                 partitions.entry(id).or_default().push(partition);
             }
-            groups.extend(need.groups);
+            groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
         let reach = self.off(topology).into_iter().collect();
-        let mut round = Round::open(QuorumRequirement { groups }, &replicas, &reach);
+        let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         require_quorums(topology, round.waiting(), round.missing())?;
         let request = |id: &NodeId| Request::ListKeys {
             partitions: partitions[id].clone(),
@@ -175,11 +175,11 @@ impl Inner {
             for id in need.replicas() {
                 wanted.entry(id).or_default().push(key.clone());
             }
-            groups.extend(need.groups);
+            groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = wanted.keys().cloned().collect();
         let reach = self.off(&topology).into_iter().collect();
-        let mut round = Round::open(QuorumRequirement { groups }, &replicas, &reach);
+        let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         let request = |id: &NodeId| Request::FetchRecords {
             keys: wanted[id].clone(),
         };

@@ -32,8 +32,8 @@ use ringmaster_shared::{
 
 use super::{
     round::{
-        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
-        Round, RoundStep,
+        FailureKind, Nodes, OperationFailure, Reach, ReplicaFailure, ReplicaRequest,
+        ReplicaResponse, Round, RoundStep,
     },
     write::Needs,
 };
@@ -69,12 +69,11 @@ pub struct ReadMachine {
     /// All responses to the query, merged.
     merged: Arc<Record>,
     /// Replicas that returned exactly `merged`.
-    agree: Vec<NodeId>,
+    agree: Nodes,
     /// Replicas that returned less, or that refuse reads but take writes.
     behind: Vec<NodeId>,
     /// Replicas that were sent `merged`.
     sent: BTreeSet<NodeId>,
-    responded: Vec<NodeId>,
     repaired: Vec<NodeId>,
     /// Replicas that refused the write-back because their disks are nearly full.
     read_only: BTreeSet<NodeId>,
@@ -95,12 +94,11 @@ impl ReadMachine {
         };
         let same = read == write;
         let mut query = Round::choose(read, reach);
-        let mut asked = query.waiting().to_vec();
+        let mut asked = Nodes::from(query.waiting());
         let holding = if same {
             query.clone()
         } else {
-            let replicas = write.replicas();
-            let mut holding = Round::reserved(write, replicas, reach);
+            let mut holding = Round::reserved(write, reach);
             for id in query.waiting() {
                 holding.asked(id);
             }
@@ -116,7 +114,7 @@ impl ReadMachine {
             holding
         };
         let step = if query.can_be_met() {
-            records(asked)
+            records(&asked)
         } else {
             RoundStep::Failed(query.quorum_unmet())
         };
@@ -136,12 +134,11 @@ impl ReadMachine {
         if !may_repeat || !query.can_be_met() || broken("read-only-quorum") {
             return None;
         }
-        let replicas = needs.write.replicas();
-        let mut holding = Round::reserved(needs.write, replicas, reach);
+        let mut holding = Round::reserved(needs.write, reach);
         for id in query.waiting() {
             holding.asked(id);
         }
-        let step = records(query.waiting().to_vec());
+        let step = records(query.waiting());
         let machine = Self {
             is_second_attempt: true,
             ..Self::new(self.consistency, needs.read, query, holding)
@@ -162,10 +159,9 @@ impl ReadMachine {
             query,
             holding,
             merged: Arc::default(),
-            agree: Vec::new(),
+            agree: Nodes::new(),
             behind: Vec::new(),
             sent: BTreeSet::new(),
-            responded: Vec::new(),
             repaired: Vec::new(),
             read_only: BTreeSet::new(),
             is_second_attempt: false,
@@ -180,7 +176,6 @@ impl ReadMachine {
         match (&self.phase, response.without_read_only()) {
             (ReadPhase::Query, ReplicaResponse::Record(record)) => {
                 self.merge_response(replica, record.unwrap_or_default());
-                self.responded.push(replica.clone());
                 self.query.answered(replica);
                 self.judge_query()
             }
@@ -203,15 +198,15 @@ impl ReadMachine {
 
     /// Updates `merged`, `agree` and `behind` with a response.
     fn merge_response(&mut self, replica: &NodeId, record: Record) {
-        if self.responded.is_empty() {
-            self.merged = Arc::new(record);
+        if self.query.responders().is_empty() {
+            *Arc::make_mut(&mut self.merged) = record;
             self.agree.push(replica.clone());
         } else if record == *self.merged {
             self.agree.push(replica.clone());
         } else {
             let merged = self.merged.merge(&record);
             if merged != *self.merged {
-                self.behind.append(&mut self.agree);
+                self.behind.extend(self.agree.drain(..));
             }
             if merged == record {
                 self.agree.push(replica.clone());
@@ -253,7 +248,7 @@ impl ReadMachine {
         match self.phase {
             ReadPhase::Query => {
                 let more = self.query.ask_for_late();
-                self.ask_also(more)
+                self.ask_also(&more)
             }
             ReadPhase::WriteBack => {
                 let more = self.holding.ask_for_late();
@@ -272,8 +267,8 @@ impl ReadMachine {
         }
     }
 
-    fn ask_also(&mut self, more: Vec<NodeId>) -> RoundStep<ReadDone> {
-        for id in &more {
+    fn ask_also(&mut self, more: &[NodeId]) -> RoundStep<ReadDone> {
+        for id in more {
             self.holding.asked(id);
         }
         if more.is_empty() {
@@ -289,7 +284,7 @@ impl ReadMachine {
                 return RoundStep::Failed(self.query.quorum_unmet());
             }
             let more = self.query.ask_for_failed();
-            return self.ask_also(more);
+            return self.ask_also(&more);
         }
         for id in &self.agree {
             self.holding.answered(id);
@@ -346,7 +341,7 @@ impl ReadMachine {
         self.phase = ReadPhase::Settled;
         RoundStep::Done(ReadDone {
             record: self.merged.clone(),
-            responded: self.responded.clone(),
+            responded: self.query.responders().to_vec(),
             repaired: self.repaired.clone(),
             quorum_achieved: self.quorum.is_met_by(self.query.responders()),
         })
@@ -373,12 +368,9 @@ impl ReadMachine {
     }
 }
 
-fn records(from: Vec<NodeId>) -> RoundStep<ReadDone> {
-    RoundStep::Ask(
-        from.into_iter()
-            .map(|id| (id, ReplicaRequest::Record))
-            .collect(),
-    )
+fn records(from: &[NodeId]) -> RoundStep<ReadDone> {
+    let ask = |id: &NodeId| (id.clone(), ReplicaRequest::Record);
+    RoundStep::Ask(from.iter().map(ask).collect())
 }
 
 /// Whether merging `wanted` into `record` would change nothing.

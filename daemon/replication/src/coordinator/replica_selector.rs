@@ -1,5 +1,5 @@
 //! Selects the replicas to ask for a key, their order, and the hedge delay. Caches what changes
-//! only with the member list.
+//! only with the member list or the topology.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,17 +15,25 @@ use ringd_gossip::Members;
 use ringmaster_shared::{
     id::NodeId,
     member::{Lifecycle, MemberStatus},
+    topology::{Access, Topology},
 };
 use tokio::time::Instant;
 
-use super::{latency::Latencies, round::Reach};
+use super::{latency::Latencies, round::Reach, write::Needs};
 use crate::reach;
 
 pub struct ReplicaSelector {
     standings: ArcSwapOption<Standings>,
+    quorums: ArcSwapOption<Quorums>,
     latencies: Mutex<Latencies>,
     /// Time zero of `latencies`.
     began: Instant,
+}
+
+/// A topology, and what each of its partitions needs.
+pub struct Quorums {
+    pub topology: Arc<Topology>,
+    pub needs: Vec<Needs>,
 }
 
 struct Standings {
@@ -72,9 +80,26 @@ impl ReplicaSelector {
     pub fn new() -> Self {
         Self {
             standings: ArcSwapOption::empty(),
+            quorums: ArcSwapOption::empty(),
             latencies: Mutex::default(),
             began: Instant::now(),
         }
+    }
+
+    pub fn quorums(&self, topology: Arc<Topology>) -> Arc<Quorums> {
+        if let Some(kept) = self.quorums.load_full()
+            && Arc::ptr_eq(&kept.topology, &topology)
+        {
+            return kept;
+        }
+        let needs = |partition| Needs {
+            read: topology.requirement(partition, Access::Read),
+            write: topology.requirement(partition, Access::Write),
+        };
+        let needs = (0..topology.partition_count()).map(needs).collect();
+        let fresh = Arc::new(Quorums { topology, needs });
+        self.quorums.store(Some(Arc::clone(&fresh)));
+        fresh
     }
 
     /// The reachable ones of `replicas`, fastest expected response first.
@@ -101,6 +126,7 @@ impl ReplicaSelector {
         let in_doubt = |id: &NodeId| !standings.all_good && standings.get(id) == Standing::InDoubt;
         let now_ms = self.now_ms();
         let order = self.latencies.lock().rank(replicas, me.0, in_doubt, now_ms);
+        let order = order.into();
         Reach { unreachable, order }
     }
 

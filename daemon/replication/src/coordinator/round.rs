@@ -11,6 +11,10 @@ use ringmaster_shared::{
     quorum::{QuorumRequirement, ReplicaGroup},
     version::{Record, RecordVersion, VersionVector},
 };
+use smallvec::SmallVec;
+
+/// Some replicas of a key. With the usual replication factor they need no allocation.
+pub type Nodes = SmallVec<[NodeId; 3]>;
 
 /// Which replicas can be asked, and in which order.
 #[derive(Debug, Clone, Default)]
@@ -18,21 +22,21 @@ pub struct Reach {
     /// Unreachable replicas, with the reason; all others can be asked.
     pub unreachable: BTreeMap<NodeId, String>,
     /// Preferred replicas, fastest expected response first; others follow.
-    pub order: Vec<NodeId>,
+    pub order: Nodes,
 }
 
 impl FromIterator<(NodeId, String)> for Reach {
     fn from_iter<I: IntoIterator<Item = (NodeId, String)>>(off: I) -> Self {
         Self {
             unreachable: off.into_iter().collect(),
-            order: Vec::new(),
+            order: Nodes::new(),
         }
     }
 }
 
 impl Reach {
     /// Sorts replicas by [`Self::order`].
-    fn ranked(&self, mut replicas: Vec<NodeId>) -> Vec<NodeId> {
+    fn ranked(&self, mut replicas: Nodes) -> Nodes {
         if !self.order.is_empty() {
             let place = |id: &NodeId| self.order.iter().position(|o| o == id);
             replicas.sort_by_key(|id| place(id).unwrap_or(usize::MAX));
@@ -206,29 +210,45 @@ pub enum RoundStep<D> {
 #[derive(Debug, Clone)]
 pub struct Round {
     need: QuorumRequirement,
-    reserve: Vec<NodeId>,
-    waiting: Vec<NodeId>,
-    answered: Vec<NodeId>,
+    reserve: Nodes,
+    waiting: Nodes,
+    answered: Nodes,
     missing: BTreeMap<NodeId, String>,
 }
 
 impl Round {
     /// Asks all of `asked` (a superset of the replicas that count) that are reachable.
     pub fn open(need: QuorumRequirement, asked: &[NodeId], reach: &Reach) -> Self {
-        let mut round = Self::reserved(need, asked.to_vec(), reach);
-        round.waiting = std::mem::take(&mut round.reserve);
-        round
+        Self::among(need, asked.into(), reach).ask_all()
+    }
+
+    /// Asks all replicas of the requirement that are reachable.
+    pub fn open_all(need: QuorumRequirement, reach: &Reach) -> Self {
+        Self::reserved(need, reach).ask_all()
+    }
+
+    fn ask_all(mut self) -> Self {
+        self.waiting = std::mem::take(&mut self.reserve);
+        self
     }
 
     /// Asks only as many replicas as the requirement needs, fastest expected response first.
     pub fn choose(need: QuorumRequirement, reach: &Reach) -> Self {
-        let all = need.replicas();
-        let mut round = Self::reserved(need, all, reach);
-        round.ask_for_failed();
+        let mut round = Self::reserved(need, reach);
+        round.take(true);
         round
     }
 
-    pub fn reserved(need: QuorumRequirement, replicas: Vec<NodeId>, reach: &Reach) -> Self {
+    /// Asks no replica yet.
+    pub fn reserved(need: QuorumRequirement, reach: &Reach) -> Self {
+        let all = match &*need.groups {
+            [only] => only.members.as_slice().into(),
+            _ => need.replicas().into(),
+        };
+        Self::among(need, all, reach)
+    }
+
+    fn among(need: QuorumRequirement, replicas: Nodes, reach: &Reach) -> Self {
         let mut reserve = reach.ranked(replicas);
         let mut missing = BTreeMap::new();
         if !reach.unreachable.is_empty() {
@@ -242,8 +262,8 @@ impl Round {
         }
         Self {
             need,
-            waiting: Vec::with_capacity(reserve.len()),
-            answered: Vec::with_capacity(reserve.len()),
+            waiting: Nodes::new(),
+            answered: Nodes::new(),
             reserve,
             missing,
         }
@@ -251,16 +271,16 @@ impl Round {
 
     /// Further replicas to ask, so that the pending responses can meet the requirement.
     pub fn ask_for_failed(&mut self) -> Vec<NodeId> {
-        self.take(true)
+        self.take(true).into_vec()
     }
 
     /// Further replicas to ask when responses are late, as if none of those would arrive.
     pub fn ask_for_late(&mut self) -> Vec<NodeId> {
-        self.take(false)
+        self.take(false).into_vec()
     }
 
-    fn take(&mut self, count_waiting: bool) -> Vec<NodeId> {
-        let mut taken: Vec<NodeId> = Vec::new();
+    fn take(&mut self, count_waiting: bool) -> Nodes {
+        let mut taken = Nodes::new();
         for id in &self.reserve {
             let has = |m: &NodeId| {
                 self.answered.contains(m)
@@ -405,9 +425,7 @@ mod tests {
         ];
         for (n, (unreachable, answered, failed, met, possible)) in cases.into_iter().enumerate() {
             let all = ids(&["a", "b", "c"]);
-            let need = QuorumRequirement {
-                groups: vec![ReplicaGroup::majority_of(all.clone())],
-            };
+            let need = QuorumRequirement::from_iter([ReplicaGroup::majority_of(all.clone())]);
             let off: Reach = unreachable
                 .iter()
                 .map(|n| (id(n), "dead".to_owned()))
@@ -434,12 +452,12 @@ mod tests {
 
     #[test]
     fn a_round_asks_as_few_replicas_as_needed_and_replaces_failed_ones() {
-        let need = QuorumRequirement {
-            groups: vec![ReplicaGroup::majority_of(ids(&["a", "b", "c", "d", "e"]))],
-        };
+        let need = QuorumRequirement::from_iter([ReplicaGroup::majority_of(ids(&[
+            "a", "b", "c", "d", "e",
+        ]))]);
         let reach = Reach {
             unreachable: [(id("b"), "dead".to_owned())].into(),
-            order: ids(&["d", "e", "c"]),
+            order: ids(&["d", "e", "c"]).into(),
         };
         let mut round = Round::choose(need, &reach);
         assert_eq!(round.waiting(), ids(&["d", "e", "c"]));
@@ -452,12 +470,10 @@ mod tests {
 
     #[test]
     fn late_responses_are_hedged_in_each_unmet_group() {
-        let need = QuorumRequirement {
-            groups: vec![
-                ReplicaGroup::majority_of(ids(&["a", "b", "c"])),
-                ReplicaGroup::majority_of(ids(&["b", "c", "d"])),
-            ],
-        };
+        let need = QuorumRequirement::from_iter([
+            ReplicaGroup::majority_of(ids(&["a", "b", "c"])),
+            ReplicaGroup::majority_of(ids(&["b", "c", "d"])),
+        ]);
         let mut round = Round::choose(need, &Reach::default());
         assert_eq!(round.waiting(), ids(&["a", "b", "c"]));
         round.answered(&id("a"));
@@ -472,12 +488,10 @@ mod tests {
 
     #[test]
     fn the_error_describes_the_unmet_group() {
-        let need = QuorumRequirement {
-            groups: vec![
-                ReplicaGroup::majority_of(ids(&["a", "b", "c"])),
-                ReplicaGroup::majority_of(ids(&["d", "e", "f"])),
-            ],
-        };
+        let need = QuorumRequirement::from_iter([
+            ReplicaGroup::majority_of(ids(&["a", "b", "c"])),
+            ReplicaGroup::majority_of(ids(&["d", "e", "f"])),
+        ]);
         let off = ids(&["e", "f"])
             .into_iter()
             .map(|n| (n, "dead for 3 s".to_owned()))

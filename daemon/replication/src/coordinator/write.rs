@@ -13,7 +13,7 @@
 //! **Conditional writes** (`Exactly`, `Absent`) win an election before they come here: see `election`.
 //! While nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
@@ -31,8 +31,8 @@ use self::final_query::{Exclusion, FinalQuery};
 use super::{
     WriteRequest,
     round::{
-        FailureKind, OperationFailure, Reach, ReplicaFailure, ReplicaRequest, ReplicaResponse,
-        Round, RoundStep,
+        FailureKind, Nodes, OperationFailure, Reach, ReplicaFailure, ReplicaRequest,
+        ReplicaResponse, Round, RoundStep,
     },
 };
 
@@ -62,11 +62,11 @@ enum WritePhase {
     Store {
         record: Arc<Record>,
         /// Replicas that may hold the record.
-        possible: BTreeSet<NodeId>,
+        possible: Nodes,
         /// A replica may have stored the record before the topology changed.
         earlier: bool,
         /// Begins when a write quorum has the record.
-        final_query: Option<FinalQuery>,
+        final_query: Option<Box<FinalQuery>>,
     },
 }
 
@@ -124,23 +124,26 @@ impl WriteMachine {
         needs: Needs,
         unreachable: &Reach,
     ) -> (Self, RoundStep<Written>) {
+        let mut machine = Self::new(request, needs);
+        let step = machine.query(unreachable);
+        (machine, step)
+    }
+
+    fn new(request: WriteRequest, needs: Needs) -> Self {
         let quorum = needs.write.clone();
         let needs = needs_at(&request, needs);
-        let round = Round::choose(needs.read.clone(), unreachable);
-        let mut machine = Self {
+        Self {
             request,
+            round: Round::open(needs.read.clone(), &[], &Reach::default()),
             needs,
             quorum,
             phase: WritePhase::Query,
-            round,
             seen: Seen::default(),
             refused: false,
             stale: false,
             attempts_left: AGAIN_MAX,
             exclusion: Exclusion::Query,
-        };
-        let step = machine.query(unreachable);
-        (machine, step)
+        }
     }
 
     /// Stores the record of a conditional write that has won.
@@ -150,7 +153,7 @@ impl WriteMachine {
         needs: Needs,
         reach: &Reach,
     ) -> (Self, RoundStep<Written>) {
-        let (mut machine, _) = Self::start(request, needs, reach);
+        let mut machine = Self::new(request, needs);
         machine.exclusion = Exclusion::Elected;
         // others may store it as well
         let step = machine.store(record, true, reach);
@@ -163,14 +166,12 @@ impl WriteMachine {
     }
 
     fn query(&mut self, unreachable: &Reach) -> RoundStep<Written> {
-        let write = Round::open(
-            self.needs.write.clone(),
-            &self.needs.write.replicas(),
-            unreachable,
-        );
         // fail before the query if the record could not be stored anyway
-        if !write.can_be_met() {
-            return RoundStep::Failed(write.quorum_unmet());
+        if !unreachable.unreachable.is_empty() {
+            let write = Round::open_all(self.needs.write.clone(), unreachable);
+            if !write.can_be_met() {
+                return RoundStep::Failed(write.quorum_unmet());
+            }
         }
         self.seen = Seen::default();
         self.phase = WritePhase::Query;
@@ -182,10 +183,10 @@ impl WriteMachine {
         if !self.round.can_be_met() {
             return RoundStep::Failed(self.round.quorum_unmet());
         }
-        self.send_query(self.round.waiting().to_vec())
+        self.send_query(self.round.waiting())
     }
 
-    fn send_query(&self, to: Vec<NodeId>) -> RoundStep<Written> {
+    fn send_query(&self, to: &[NodeId]) -> RoundStep<Written> {
         if to.is_empty() {
             return RoundStep::Wait;
         }
@@ -194,7 +195,7 @@ impl WriteMachine {
         } else {
             ReplicaRequest::Version
         };
-        RoundStep::Ask(to.into_iter().map(|id| (id, ask.clone())).collect())
+        RoundStep::Ask(to.iter().map(|id| (id.clone(), ask.clone())).collect())
     }
 
     /// Responses to the version query are late: asks further replicas, if any are left. Records are
@@ -203,7 +204,7 @@ impl WriteMachine {
         match self.phase {
             WritePhase::Query => {
                 let more = self.round.ask_for_late();
-                self.send_query(more)
+                self.send_query(&more)
             }
             _ => RoundStep::Wait,
         }
@@ -253,7 +254,7 @@ impl WriteMachine {
                 }
             }
             if !matches!(failure.kind, FailureKind::Unknown | FailureKind::Storage) {
-                possible.remove(replica);
+                possible.retain(|id| id != replica);
             }
         }
         self.stale |= failure.kind == FailureKind::Stale;
@@ -270,7 +271,7 @@ impl WriteMachine {
             }
             WritePhase::Query => {
                 let more = self.round.ask_for_failed();
-                self.send_query(more)
+                self.send_query(&more)
             }
             WritePhase::Store {
                 final_query: Some(_),
@@ -346,18 +347,10 @@ impl WriteMachine {
         earlier: bool,
         unreachable: &Reach,
     ) -> RoundStep<Written> {
-        self.round = Round::open(
-            self.needs.write.clone(),
-            &self.needs.write.replicas(),
-            unreachable,
-        );
+        self.round = Round::open_all(self.needs.write.clone(), unreachable);
         (self.refused, self.stale) = (false, false);
         let feasible = self.round.can_be_met();
-        let possible = if feasible {
-            self.round.waiting().iter().cloned().collect()
-        } else {
-            BTreeSet::new()
-        };
+        let possible = Nodes::from(if feasible { self.round.waiting() } else { &[] });
         let asks = possible
             .iter()
             .map(|id| (id.clone(), ReplicaRequest::Store(record.clone())))
@@ -396,7 +389,7 @@ impl WriteMachine {
                 // a replica that refused only the final query still holds the record
                 let holds = |id: &NodeId| self.round.responders().contains(id);
                 if let Some(refuser) = refuser.filter(|id| !holds(id)) {
-                    possible.remove(refuser);
+                    possible.retain(|id| id != refuser);
                 }
                 let earlier = *earlier || !possible.is_empty();
                 let record = record.clone();
@@ -473,8 +466,12 @@ impl WriteMachine {
 }
 
 fn in_order(need: &QuorumRequirement, keep: impl Fn(&NodeId) -> bool) -> Vec<NodeId> {
-    let mut ids = need.replicas();
-    ids.retain(|id| keep(id));
+    let mut ids = Vec::new();
+    for id in need.groups.iter().flat_map(|group| &group.members) {
+        if keep(id) && !ids.contains(id) {
+            ids.push(id.clone());
+        }
+    }
     ids
 }
 

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use ringd_rpc::frames::{BatchAnswer, Held, KeyAnswer, RefusalCode, Response};
 use ringd_topology::EpochGuard;
 use ringmaster_shared::{api::data::BATCH_MAX, clock::Hlc, id::Epoch, key::Key, version::Record};
@@ -74,15 +73,23 @@ impl LocalReplica {
         self.must_know_topology()?;
         // held until the records are synced, so that the epoch cannot settle before
         let guard = self.topology.guard(epoch)?;
-        let write = async |(key, record): (Key, Arc<Record>)| {
-            self.must_hold(&guard, guard.topology.partition_of(&key))?;
-            self.must_not_be_far_ahead(record.max_hlc())?;
-            let record = Arc::unwrap_or_clone(record);
-            self.store.merge_issued(key, record, issued).await?;
-            Ok::<_, ReplicaRefusal>(BatchAnswer::Done)
-        };
-        let answers = join_all(entries.into_iter().map(write)).await.into_iter();
-        let answers = answers.map(|a| a.unwrap_or_else(Into::into)).collect();
+        let mut answers = vec![BatchAnswer::Done; entries.len()];
+        let (mut places, mut accepted) = (Vec::new(), Vec::with_capacity(entries.len()));
+        for (at, (key, record)) in entries.into_iter().enumerate() {
+            let held = self.must_hold(&guard, guard.topology.partition_of(&key));
+            if let Err(refusal) = held.and_then(|()| self.must_not_be_far_ahead(record.max_hlc())) {
+                answers[at] = refusal.into();
+                continue;
+            }
+            places.push(at);
+            accepted.push((key, Arc::unwrap_or_clone(record)));
+        }
+        let merged = self.store.merge_each(accepted, issued).await;
+        for (at, result) in places.into_iter().zip(merged) {
+            if let Err(error) = result {
+                answers[at] = ReplicaRefusal::from(error).into();
+            }
+        }
         Ok(Response::Batch { answers })
     }
 }

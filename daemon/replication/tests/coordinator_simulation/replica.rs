@@ -35,9 +35,7 @@ pub fn index_of(node: &NodeId) -> usize {
 
 pub fn needs() -> Needs {
     let replicas = (0..REPLICAS).map(node_id).collect();
-    let need = QuorumRequirement {
-        groups: vec![ReplicaGroup::majority_of(replicas)],
-    };
+    let need = QuorumRequirement::from_iter([ReplicaGroup::majority_of(replicas)]);
     Needs {
         read: need.clone(),
         write: need,

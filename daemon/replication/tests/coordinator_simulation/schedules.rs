@@ -100,7 +100,7 @@ impl Trio {
     fn ballot_with(&mut self, attempt: &mut Attempt, asked: [usize; 2], ballot: WriteBallot) {
         self.now += 1;
         let reach = Reach {
-            order: asked.map(node_id).into(),
+            order: asked.map(node_id).into_iter().collect(),
             ..Reach::default()
         };
         attempt.decision = None;

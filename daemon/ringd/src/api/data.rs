@@ -25,7 +25,7 @@ use ringmaster_shared::{
     key::Key,
     version::Value,
 };
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::{conditions::Form, service::DataService};
@@ -112,21 +112,29 @@ fn another_version(context: &str) -> ApiError {
 }
 
 fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
-    let details = json!({
-        "key": key,
-        "read_result": value::read_result(outcome),
-        // Also of a key that was never written: clients that write it at the same moment with this context
-        // leave siblings, and none replaces what the other has written.
-        "context": service.token(key, &outcome.record.clock),
-    });
-    if outcome.record.is_deleted() {
-        return ApiError::new(ErrorCode::KeyNotFound, "key not found").details(details);
+    #[derive(Serialize)]
+    struct Details<'a, R, S> {
+        key: &'a Key,
+        read_result: R,
+        /// Also of a key that was never written: clients that write it at the same moment with this context
+        /// leave siblings, and none replaces what the other has written.
+        context: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        siblings: Option<S>,
     }
-    // a delete won over a concurrent write, which must stay visible
-    let why = "the key was deleted, but a concurrent write is still there: see details.siblings";
-    ApiError::new(ErrorCode::KeyNotFound, why)
-        .details(details)
-        .siblings(&value::siblings(&outcome.record))
+    // a delete may have won over a concurrent write, which must stay visible
+    let has_values = !outcome.record.is_deleted();
+    let why = if has_values {
+        "the key was deleted, but a concurrent write is still there: see details.siblings"
+    } else {
+        "key not found"
+    };
+    ApiError::new(ErrorCode::KeyNotFound, why).exact_details(&Details {
+        key,
+        read_result: value::read_result(outcome),
+        context: service.token(key, &outcome.record.clock),
+        siblings: has_values.then(|| value::siblings(&outcome.record)),
+    })
 }
 
 /// Writes one key; the response is sent when a quorum has it on disk.

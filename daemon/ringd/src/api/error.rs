@@ -30,8 +30,8 @@ struct Inner {
     code: ErrorCode,
     message: String,
     details: Value,
-    /// `details.siblings` as text: a [`Value`] would round the numbers of users.
-    siblings: Option<Box<RawValue>>,
+    /// In place of `details`: a [`Value`] would round the numbers of users.
+    details_text: Option<Box<RawValue>>,
     retry_after_s: Option<u32>,
     headers: Vec<(HeaderName, HeaderValue)>,
     /// The request's body was not read to its end, so the connection cannot be used again.
@@ -46,8 +46,8 @@ impl ApiError {
         Self(Box::new(Inner {
             code,
             message: message.into(),
-            details: json!({}),
-            siblings: None,
+            details: Value::Object(serde_json::Map::new()),
+            details_text: None,
             retry_after_s: None,
             headers: Vec::new(),
             close: false,
@@ -115,9 +115,10 @@ impl ApiError {
         self
     }
 
+    /// Sets all details, for those that may contain values of users.
     #[must_use]
-    pub fn siblings(mut self, siblings: &impl Serialize) -> Self {
-        self.0.siblings = to_raw_value(siblings).ok();
+    pub fn exact_details(mut self, details: &impl Serialize) -> Self {
+        self.0.details_text = to_raw_value(details).ok();
         self
     }
 
@@ -135,16 +136,13 @@ impl ApiError {
             request_id: &'a str,
         }
         #[derive(Serialize)]
-        struct Details<'a> {
-            #[serde(flatten)]
-            others: &'a Value,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            siblings: Option<&'a RawValue>,
+        #[serde(untagged)]
+        enum Details<'a> {
+            Tree(&'a Value),
+            Text(&'a RawValue),
         }
-        let details = Details {
-            others: &self.0.details,
-            siblings: self.0.siblings.as_deref(),
-        };
+        let exact = self.0.details_text.as_deref();
+        let details = exact.map_or(Details::Tree(&self.0.details), Details::Text);
         let text = Text {
             error: &self.0.message,
             code: self.0.code,

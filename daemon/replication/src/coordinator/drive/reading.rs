@@ -149,7 +149,7 @@ impl Reads {
                 let partition = drive.partition(at);
                 let outcome = ReadOutcome {
                     partition,
-                    replicas: drive.topology.replicas(partition),
+                    replicas: drive.quorums.topology.replicas(partition),
                     responded: done.responded,
                     repaired: done.repaired,
                     quorum_achieved: done.quorum_achieved,

@@ -31,7 +31,7 @@ const CALL_GRACE: Duration = Duration::from_millis(100);
 impl Drive {
     /// Begins the calls for all new messages. Returns the answer to a single read of the local store.
     pub(super) fn send(&mut self, deadline: Instant) -> Option<Answer> {
-        let (epoch, deadline) = (self.topology.epoch, deadline + CALL_GRACE);
+        let (epoch, deadline) = (self.quorums.topology.epoch, deadline + CALL_GRACE);
         let mut here = None;
         for message in self.batch.take_messages() {
             let Message {
@@ -60,7 +60,10 @@ impl Drive {
                     continue;
                 }
                 Box::pin(async move {
-                    let answer = inner.ctx.client.ask(&to, class, epoch, request, deadline);
+                    let answer = inner
+                        .ctx
+                        .client
+                        .ask_without_timer(&to, class, epoch, request, deadline);
                     let response = answer.await?;
                     inner.one_input(to, response)
                 })

@@ -293,14 +293,14 @@ impl Drive {
         Replicas {
             needs: self.needs(at),
             reach: self.reach.clone(),
-            hold_elections: self.topology.holds_elections(),
+            hold_elections: self.quorums.topology.holds_elections(),
         }
     }
 
     /// Tombstone GC waits for the writes of members only. A conditional write through another node must end
     /// before a tombstone that covers it can be removed, which takes a whole grace period.
     fn end_before_tombstone_gc(&mut self) {
-        if !self.topology.contains(self.inner.ctx.me()) {
+        if !self.quorums.topology.contains(self.inner.ctx.me()) {
             let longest = Duration::from_millis(self.inner.ctx.replica.grace_ms / 2);
             self.deadline = self.deadline.min(Instant::now() + longest);
         }
@@ -362,7 +362,7 @@ impl Drive {
         let partition = self.partition(at);
         WriteOutcome {
             partition,
-            replicas: self.topology.replicas(partition),
+            replicas: self.quorums.topology.replicas(partition),
             successful: written.successful,
             failed: written.failed,
             quorum_achieved: written.quorum_achieved,

@@ -286,12 +286,10 @@ fn a_late_write_back_is_hedged_to_replicas_not_asked_before() {
 #[test]
 fn the_agreeing_replicas_are_updated_with_every_merge() {
     // b is newer than a, and c agrees with b: a's response no longer counts
-    let three = QuorumRequirement {
-        groups: vec![ReplicaGroup {
-            members: vec![id("a"), id("b"), id("c")],
-            need: 3,
-        }],
-    };
+    let three = QuorumRequirement::from_iter([ReplicaGroup {
+        members: vec![id("a"), id("b"), id("c")],
+        need: 3,
+    }]);
     let needs = Needs {
         read: three,
         write: settled().write,

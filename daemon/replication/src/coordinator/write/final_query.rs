@@ -61,16 +61,16 @@ impl WriteMachine {
             unreachable: self.round.missing().clone(),
             ..Reach::default()
         };
-        let round = Round::open(self.needs.read.clone(), &self.needs.read.replicas(), &off);
+        let round = Round::open_all(self.needs.read.clone(), &off);
         let asks = round.waiting().iter();
         let asks: Vec<_> = asks
             .map(|id| (id.clone(), ReplicaRequest::Version))
             .collect();
         let feasible = round.can_be_met();
-        *final_query = Some(FinalQuery {
+        *final_query = Some(Box::new(FinalQuery {
             round,
             clock: VersionVector::default(),
-        });
+        }));
         if feasible {
             RoundStep::Ask(asks)
         } else {

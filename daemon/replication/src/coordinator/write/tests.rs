@@ -296,7 +296,7 @@ fn the_size_of_siblings_is_limited_including_the_new_value() {
 #[test]
 fn the_version_query_asks_a_quorum_and_hedges() {
     let reach = Reach {
-        order: ["c", "a"].map(id).to_vec(),
+        order: ["c", "a"].into_iter().map(id).collect(),
         ..Reach::default()
     };
     let (mut machine, step) = WriteMachine::start(intent(), needs(), &reach);

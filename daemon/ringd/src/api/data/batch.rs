@@ -19,7 +19,10 @@ use ringd_replication::coordinator::{
 use ringmaster_shared::{
     api::{
         HEADER_REQUEST_ID,
-        data::{BATCH_MAX, BatchGetRequest, BatchPutRequest, BatchResponse, Consistency},
+        data::{
+            BATCH_MAX, BatchDelete, BatchDeleteRequest, BatchGetRequest, BatchPutRequest,
+            BatchResponse, Consistency,
+        },
     },
     error::ErrorCode,
     key::Key,
@@ -144,12 +147,38 @@ pub async fn put(
     conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
-    let requests = wanted.entries.iter().map(|entry| batch.request(entry));
+    let request = |e: &Entry| batch.request(&e.key, Some(e.value), e.context.as_deref());
+    let requests = wanted.entries.iter().map(request);
     let answers = batch.write_all(requests.collect()).await;
     let results = wanted.entries.into_iter().zip(answers);
     let results = results.map(|(entry, answer)| batch.result(entry.key, answer));
     let answer = whole(results.collect());
     held.answer(answer).await
+}
+
+/// Deletes several keys independently.
+#[utoipa::path(post, path = "/api/v1/batch/delete", tag = "data", security(("token" = ["write"])), request_body = BatchDeleteRequest,
+    params(("consistency" = Option<Consistency>, Query, description = "quorum by default")),
+    responses((status = 200, body = BatchResponse)))]
+pub async fn delete(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    permit: Option<Extension<Permit>>,
+    Query(level): Query<Level>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Response> {
+    let held = body_of((&node, &api), &headers, body).await?;
+    let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
+    conditions::refuse_in_batch(&headers)?;
+    let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
+    bounded(wanted.entries.len())?;
+    let request = |e: &BatchDelete| batch.request(&e.key, None, e.context.as_deref());
+    let requests = wanted.entries.iter().map(request);
+    let answers = batch.write_all(requests.collect()).await;
+    let results = wanted.entries.into_iter().zip(answers);
+    let results = results.map(|(entry, answer)| batch.result(entry.key, answer));
+    held.answer(whole(results.collect())).await
 }
 
 /// Divides writes into parts that are written one after the other. A part has each key once, so the writes of a key
@@ -282,16 +311,21 @@ impl<'a> Batch<'a> {
         self.result(text, answer)
     }
 
-    fn request(&self, entry: &Entry<'_>) -> ApiResult<WriteRequest> {
-        let key = key::parse(&entry.key)?;
-        login::check(self.permit, Need::Write(&entry.key))?;
-        let value = value::kept(entry.value, self.node.config.limits.value_bytes)?;
-        let context = entry.context.as_deref();
+    /// Without a value it is a delete.
+    fn request(
+        &self,
+        text: &str,
+        value: Option<&RawValue>,
+        context: Option<&str>,
+    ) -> ApiResult<WriteRequest> {
+        let key = key::parse(text)?;
+        login::check(self.permit, Need::Write(text))?;
+        let value = value.map(|value| value::kept(value, self.node.config.limits.value_bytes));
         let context = context.map(|token| self.service.seen(&key, token));
         Ok(WriteRequest {
+            value: value.transpose()?,
             context: context.transpose()?,
             key,
-            value: Some(value),
             condition: Condition::Always,
             consistency: self.level,
             timeout: self.service.timeout(),

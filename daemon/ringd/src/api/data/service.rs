@@ -119,7 +119,7 @@ impl<'a> DataService<'a> {
         Ok(results.into_iter().zip(keys).map(judge).collect())
     }
 
-    /// Writes small values of different keys together.
+    /// Writes small values of different keys together, or deletes them.
     pub async fn write_batch(
         &self,
         requests: Vec<WriteRequest>,

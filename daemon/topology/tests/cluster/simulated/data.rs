@@ -451,7 +451,7 @@ impl SimulatedNode {
             if filling == Filling::FromOne {
                 let old = topology.replicas(partition);
                 let one = self.cluster.draw(0..old.len() as u64);
-                needed.groups = vec![ReplicaGroup::majority_of(vec![old[one as usize].clone()])];
+                needed.groups = [ReplicaGroup::majority_of(vec![old[one as usize].clone()])].into();
             }
             if !self.copy(topology, partition, needed).await {
                 return false;
@@ -481,7 +481,7 @@ impl SimulatedNode {
             }];
             if need > 0
                 && !self
-                    .copy(topology, partition, QuorumRequirement { groups })
+                    .copy(topology, partition, QuorumRequirement::from_iter(groups))
                     .await
             {
                 return false;
