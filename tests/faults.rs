@@ -27,6 +27,7 @@ mod resurrection;
 mod returning;
 mod signals;
 mod slow;
+mod space;
 mod synced;
 mod unread_log;
 mod unseen;

@@ -44,6 +44,7 @@ use self::{
 use super::{
     StorageError,
     commit_log::{CommitError, CommitLog, LogOp},
+    compactor::Compactor,
     core::{Core, split_item_key},
     space::guard::{Change, Guard},
     table::TableError,
@@ -84,6 +85,7 @@ pub(super) struct Parts {
     pub log: CommitLog,
     pub applier: Arc<Applier>,
     pub checkpointer: Arc<Checkpointer>,
+    pub compactor: Arc<Compactor>,
     pub line: CommitQueue,
     /// Directory of the store, for messages.
     pub dir: PathBuf,
@@ -158,6 +160,7 @@ impl Committer {
     }
 
     fn close(&mut self, reply: Reply<()>) -> End {
+        self.parts.compactor.end();
         match self.parts.checkpointer.last() {
             Ok(()) => End::Closed(reply),
             Err(

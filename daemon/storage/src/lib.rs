@@ -13,6 +13,7 @@ mod answers;
 mod checkpoint;
 mod commit_log;
 mod committer;
+mod compactor;
 mod core;
 mod damaged;
 mod digest;

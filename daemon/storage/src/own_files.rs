@@ -13,7 +13,7 @@ use ringd_base::{
     permissions::{self, Need},
 };
 
-use crate::commit_log::files::is_log_file;
+use crate::{commit_log::files::is_log_file, table::compaction};
 
 /// A directory that the store writes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,11 +46,15 @@ impl Directory {
         };
         Some(match (self, name) {
             (Self::Store, "log") => Own::Directory(Self::Log),
-            (Self::Store, "table") => Own::Directory(Self::Table),
+            (Self::Store, "table") | (Self::Table, compaction::DIRECTORY) => {
+                Own::Directory(Self::Table)
+            }
             (Self::Table, "blobs") => Own::Directory(Self::Blobs),
             (Self::Table, "bodies") => Own::Directory(Self::Bodies),
             (Self::Bodies, "records" | "hints" | "proposals") => Own::Directory(Self::BodiesOfTree),
-            (Self::Store, "lock") | (Self::Table, "db") => Own::File(Need::Write),
+            (Self::Store, "lock") | (Self::Table, "db" | compaction::SUCCESSOR) => {
+                Own::File(Need::Write)
+            }
             (Self::Store, "in-use" | "checkpoint") | (Self::Table, "conf") => Own::File(Need::Read),
             (
                 Self::Store,

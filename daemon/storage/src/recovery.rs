@@ -12,8 +12,8 @@
 //!
 //! The log is the source of truth. An unusable table is rebuilt if the log still starts at entry 1.
 //! Otherwise, or if the log is damaged before its torn tail, everything is set aside, the store starts
-//! empty, and the report says so. Only two things are deleted here: the torn tail, which was never
-//! acknowledged, and a summary that does not fit.
+//! empty, and the report says so. Only three things are deleted here: the torn tail, which was never
+//! acknowledged, a summary that does not fit, and the copy of an interrupted compaction.
 
 use std::{
     fs::{self, File, OpenOptions, TryLockError},
@@ -39,7 +39,7 @@ use super::{
     own_files::{Directory, Own},
     space::{SpaceLimits, guard::Guard},
     summary,
-    table::{Table, TableError, set_aside_unfinished_snapshots},
+    table::{Table, TableError, compaction, set_aside_unfinished_snapshots},
 };
 
 /// How long to wait for a held lock. A process that is ending may hold it, or a child that was just
@@ -147,6 +147,8 @@ pub(super) fn recover(
     let layout = Layout::new(&config.dir);
     let lock = take_lock(&layout)?;
     let mut report = RecoveryReport::default();
+    // first, because it frees space
+    compaction::remove_leftovers(&layout.table).map_err(|e| layout.error(e.to_string()))?;
     let guard = Guard::new(&layout.dir, limits(config));
     // opening the table and replaying the log write, and must not find a full disk
     let room = guard.make_room();
@@ -369,6 +371,7 @@ fn try_open(
     let replay = replay(&core, segments, checkpoint, layout, disk)?;
     core.load_proposals()?;
     let end = replay.log.next_lsn - 1;
+    core.table.db.restore_live_bytes(end);
     let summary = summary::read(&layout.dir).filter(|summary| {
         // after a power failure, files of replaced values may be back, and only a scan finds them
         let same_boot = !summary.boot.is_empty() && summary.boot == summary::boot();

@@ -8,6 +8,7 @@
 //! start of the node), and recreated as far as space allows.
 
 pub(super) mod guard;
+mod temporary;
 
 /// The configured limits, bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +65,15 @@ impl SpaceLimits {
     /// Free space below which the ballast is released.
     fn critical(self) -> u64 {
         self.reserve / 8
+    }
+
+    /// Free space that a compaction must leave: the ballast must not be needed, and a writable store
+    /// needs a margin for its writes until the copy is removed.
+    pub fn left_by_compaction(self, mode: Mode) -> u64 {
+        match mode {
+            Mode::Writable => (2 * self.critical()).max(self.min_free / 4),
+            Mode::ReadOnly => 2 * self.critical(),
+        }
     }
 
     /// Whether free space is far from every limit.

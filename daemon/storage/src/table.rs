@@ -8,9 +8,12 @@
 //!   our own.
 //! - It overwrites old copies of pages before the new ones are sure to be on disk, so its file is
 //!   written through: see [`write_through`].
+//! - Its file does not shrink after deletes, so a [`compaction`] copies the live items into a new one.
 //! - For a moment after a handle was dropped, opening fails with a lock error, so it is retried.
 //! - It may panic on damaged files, so panics are caught while it opens.
 
+pub(super) mod compaction;
+mod database;
 mod files;
 mod memtable;
 mod rows;
@@ -20,16 +23,19 @@ use std::{
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::OnceLock,
+    sync::{Arc, OnceLock},
     thread,
     time::{Duration, Instant},
 };
 
 use ringd_base::durable::sync_dir;
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
-use sled::{Db, Tree};
+use sled::Db;
 
-use self::rows::RecordTree;
+use self::{
+    database::{DEFAULT_TREE, Database, Tree},
+    rows::RecordTree,
+};
 use super::space::guard::is_full;
 
 pub(super) use self::rows::Row;
@@ -89,10 +95,7 @@ pub(super) struct Table {
     /// See `proposals`.
     pub proposals: RecordTree,
     pub notes: Notes,
-    db: Db,
-    /// A second descriptor of sled's file: fsync covers writes through any descriptor.
-    file: File,
-    dir: PathBuf,
+    pub db: Arc<Database>,
     /// Why a checkpoint failed. The kernel reports a failed write once, and considers it written from
     /// then on, so no later checkpoint can be trusted.
     failed: OnceLock<TableError>,
@@ -100,24 +103,13 @@ pub(super) struct Table {
 
 impl Table {
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<Self, TableError> {
-        // pages that an earlier process left in the page cache, before sled writes over their old copies
-        if let Ok(file) = File::open(dir.join("db")) {
-            file.sync_all()?;
-        }
-        let db = open_with_retries(dir, cache_bytes)?;
-        let file = File::open(dir.join("db"))?;
-        if let Err(e) = write_through(&file) {
-            tracing::info!(
-                "this file system cannot write the table through ({e}): a power failure may cost this node its data, which it then copies from other replicas"
-            );
-        }
+        compaction::install_successor(dir)?;
+        let db = Database::open(dir, cache_bytes)?;
         Ok(Self {
             records: RecordTree::open(&db, dir, "records")?,
             hints: RecordTree::open(&db, dir, "hints")?,
             proposals: RecordTree::open(&db, dir, "proposals")?,
-            notes: Notes(db.open_tree("notes")?),
-            file,
-            dir: dir.to_owned(),
+            notes: Notes(db.tree("notes")?),
             failed: OnceLock::new(),
             db,
         })
@@ -125,7 +117,7 @@ impl Table {
 
     /// The LSN of the last checkpoint in this table.
     pub fn marker(&self) -> Result<Option<u64>, TableError> {
-        let Some(bytes) = self.db.get(MARKER)? else {
+        let Some(bytes) = self.db.tree(DEFAULT_TREE)?.get(MARKER)? else {
             return Ok(None);
         };
         let bytes = bytes.as_ref().try_into();
@@ -146,21 +138,20 @@ impl Table {
 
     fn make_durable(&self, lsn: u64) -> Result<(), TableError> {
         self.records.flush_through(lsn)?;
-        self.db.insert(MARKER, &lsn.to_le_bytes())?;
+        self.db
+            .tree(DEFAULT_TREE)?
+            .insert(MARKER, &lsn.to_le_bytes())?;
         for tree in self.trees() {
             tree.sync_files()?;
         }
-        self.db.flush()?;
-        self.file.sync_all()?;
-        sync_dir(&self.dir)?;
-        Ok(())
+        self.db.sync(lsn)
     }
 
     /// What the flusher and sled do in time: hands all data to the kernel and syncs no bodies.
     #[cfg(any(test, feature = "testing"))]
     pub fn flush(&self) {
         self.records.flush_through(u64::MAX).expect("flushed");
-        self.db.flush().expect("flushed");
+        self.db.current().db.flush().expect("flushed");
     }
 
     /// Whether an orphaned body could not be removed.
@@ -169,7 +160,7 @@ impl Table {
     }
 
     pub fn size_on_disk(&self) -> Option<u64> {
-        Some(self.db.size_on_disk().ok()? + self.body_bytes())
+        Some(self.db.current().db.size_on_disk().ok()? + self.body_bytes())
     }
 
     /// Bytes of the large bodies, which are files of their own.
@@ -207,7 +198,7 @@ impl Notes {
         &self,
         mut each: impl FnMut(&[u8], u64) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
-        for note in &self.0 {
+        for note in self.0.items() {
             let (name, bytes) = note?;
             let damaged = || TableError::Damaged("a note does not match its checksum".to_owned());
             let bytes: [u8; NOTE_LEN] = bytes.as_ref().try_into().map_err(|_| damaged())?;

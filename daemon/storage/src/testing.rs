@@ -52,6 +52,13 @@ impl super::Store {
         self.inner.core.table.hints.lose_body(&item);
     }
 
+    /// Compacts the table on this thread, whether that is due or not.
+    #[cfg(test)]
+    pub(crate) fn compact(&self) -> Result<bool, super::TableError> {
+        let (core, guard) = (self.inner.core.clone(), self.inner.guard.clone());
+        super::compactor::Compactor::new(core, guard, Duration::MAX).compact()
+    }
+
     pub fn flush_table(&self) {
         self.inner.core.table.flush();
     }

@@ -16,12 +16,13 @@ use super::{
         Committer, Parts, applier::Applier, checkpointer::Checkpointer, commit_queue::CommitQueue,
         flusher::Flusher, request::Ticket,
     },
+    compactor::Compactor,
     core::Core,
     space::guard::{Change, Guard},
 };
 
 /// Starts the threads: one commits, and stops the others when it ends; one applies batches, one flushes
-/// the memtable, one makes checkpoints, one monitors the disk.
+/// the memtable, one makes checkpoints, one monitors the disk, one compacts the table.
 pub(super) fn start(
     config: &StoreConfig,
     core: &Arc<Core>,
@@ -39,12 +40,18 @@ pub(super) fn start(
         config,
     ));
     core.log_bytes.store(log.files().bytes(), Ordering::Relaxed);
+    let compactor = Arc::new(Compactor::new(
+        Arc::clone(core),
+        Arc::clone(guard),
+        config.quiet,
+    ));
     let committer = Committer::new(Parts {
         core: Arc::clone(core),
         guard: Arc::clone(guard),
         log,
         applier: Arc::clone(&applier),
         checkpointer: Arc::clone(&checkpointer),
+        compactor: Arc::clone(&compactor),
         line: CommitQueue::new(queue),
         dir: config.dir.clone(),
     });
@@ -78,15 +85,27 @@ pub(super) fn start(
         };
         spawn("storage-space", core, work, || {})?
     };
+    let compacting = {
+        let work = Arc::clone(&compactor);
+        spawn("storage-compact", core, move || work.run(), || {})?
+    };
     let (shared, guard) = (Arc::clone(core), Arc::clone(guard));
     let last = move || {
         applier.end();
         shared.flusher.end();
         checkpointer.end();
+        compactor.end();
         guard.stop();
     };
     let committing = spawn("storage", core, move || committer.run(), last)?;
-    Ok(vec![committing, applying, flushing, checkpoints, watching])
+    Ok(vec![
+        committing,
+        applying,
+        flushing,
+        checkpoints,
+        watching,
+        compacting,
+    ])
 }
 
 /// Starts a thread. A panic in it stops the engine, and `last` runs in any case.

@@ -79,8 +79,8 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
         .step(case.on_machine(id, ", free some space:"))
         .step(case.disk_command(id))
         .advise(
-            "Or delete keys. Values under 64 KiB free their space only when the node re-replicates: \
-             see Disk full in the runbook.",
+            "Or delete keys. Values under 64 KiB free their space when the node compacts its \
+             table, which needs room for a copy of the rest: see Disk full in the runbook.",
         )
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }

@@ -9,7 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::table::Table;
+use crate::table::{Table, compaction};
 
 const TTL: Duration = Duration::from_secs(1);
 /// Unit of `st_blocks`, whatever the file system's own.
@@ -47,6 +47,8 @@ impl SizeCache {
 fn taken(dir: &Path, table: &Table) -> io::Result<u64> {
     // there may be very many large values, so these are counted as they change
     let mut sum = table.body_bytes();
+    let copy = dir.join("table").join(compaction::DIRECTORY).join("db");
+    sum += fs::metadata(copy).map_or(0, |found| found.blocks() * BLOCK_BYTES);
     for dir in [dir, &dir.join("log"), &dir.join("table")] {
         for entry in fs::read_dir(dir)? {
             match entry?.metadata() {

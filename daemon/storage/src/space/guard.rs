@@ -17,7 +17,10 @@ use std::{
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use super::{Ballast, Disk, Mode, SpaceLimits};
+use super::{
+    Ballast, Disk, Mode, SpaceLimits,
+    temporary::{self, Temporary},
+};
 #[cfg(test)]
 use crate::StorageError;
 
@@ -79,6 +82,8 @@ struct SpaceState {
     noise: u64,
     /// It became read-only since the last check, and this has not been reported.
     unreported: bool,
+    /// See [`Temporary`].
+    temporary: Option<File>,
 }
 
 /// A change of mode, reported by a check.
@@ -109,6 +114,7 @@ impl Guard {
                 ballast: allocated(&dir.join(NAME)),
                 noise: 0,
                 unreported: false,
+                temporary: None,
             }),
             read_only: AtomicBool::new(false),
             takes_deletes: AtomicBool::new(true),
@@ -149,6 +155,10 @@ impl Guard {
     pub fn look(&self) -> Option<Change> {
         let mut state = self.state();
         let free = free_bytes_of_store(&self.dir).ok()?;
+        let usable = match &state.temporary {
+            Some(file) => temporary::free_bytes_without(file, &self.dir).ok()?,
+            None => free,
+        };
         self.free.store(free, Ordering::Relaxed);
         self.measure(&mut state);
         let disk = Disk {
@@ -160,10 +170,14 @@ impl Guard {
         self.written.store(0, Ordering::Relaxed);
         self.roomy
             .store(self.limits.is_roomy(disk), Ordering::Relaxed);
+        let usable = Disk {
+            free: usable,
+            ..disk
+        };
         self.takes_deletes
-            .store(self.limits.takes_deletes(disk), Ordering::Release);
+            .store(self.limits.takes_deletes(usable), Ordering::Release);
         let before = state.mode;
-        self.set_mode(&mut state, self.limits.mode(before, disk));
+        self.set_mode(&mut state, self.limits.mode(before, usable));
         match self.limits.ballast(disk) {
             Ballast::Keep => {}
             Ballast::Release => self.release(&mut state),
@@ -242,6 +256,21 @@ impl Guard {
         state.unreported |= state.mode == Mode::Writable;
         self.set_mode(&mut state, Mode::ReadOnly);
         self.release(&mut state);
+    }
+
+    /// The bytes by which the copy of a compaction may still grow.
+    pub fn room_for_copy(&self) -> io::Result<u64> {
+        let left = self.limits.left_by_compaction(self.state().mode);
+        Ok(free_bytes(&self.dir.join("table"))?.saturating_sub(left))
+    }
+
+    pub fn temporary(&self) -> Temporary<'_> {
+        Temporary(self)
+    }
+
+    pub(super) fn set_temporary(&self, file: Option<File>) {
+        // closed outside the lock
+        let _old = std::mem::replace(&mut self.state().temporary, file);
     }
 
     /// Announces a write that must not fail.

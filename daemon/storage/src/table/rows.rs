@@ -5,15 +5,23 @@ use std::{
     io,
     ops::Bound,
     path::Path,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::version::{Record, RecordVersion};
 use rustix::io::Errno;
-use sled::{Db, IVec, Tree};
+use sled::IVec;
 
-use super::{TableError, files::Files, memtable::Memtable};
+use super::{
+    TableError,
+    database::{Database, Tree},
+    files::Files,
+    memtable::Memtable,
+};
 use crate::record::{self, BodyRef, Meta};
 
 /// Directory of the large bodies, inside that of the table, so that both are set aside together.
@@ -84,11 +92,11 @@ fn checked(key: &[u8], head: &[u8]) -> Result<Meta, TableError> {
 }
 
 impl RecordTree {
-    pub fn open(db: &Db, dir: &Path, name: &str) -> Result<Self, TableError> {
+    pub fn open(db: &Arc<Database>, dir: &Path, name: &str) -> Result<Self, TableError> {
         Ok(Self {
-            heads: db.open_tree(name)?,
+            heads: db.tree(name)?,
             memtable: Memtable::default(),
-            chunks: db.open_tree(format!("{name}-bodies"))?,
+            chunks: db.tree(&format!("{name}-bodies"))?,
             files: Files::open(&dir.join(FILES).join(name))?,
             orphans_left: AtomicBool::new(false),
         })
@@ -351,8 +359,8 @@ impl RecordTree {
     /// to an LSN. Returns the number of items and files removed.
     pub fn remove_orphans(&self, is_live: impl Fn(u64) -> bool) -> Result<usize, TableError> {
         let mut removed = 0;
-        for item in self.chunks.iter().keys() {
-            let key = item?;
+        for item in self.chunks.items() {
+            let (key, _) = item?;
             let lsn = key.get(..8).and_then(|s| s.try_into().ok());
             if !lsn.is_some_and(|s| is_live(u64::from_be_bytes(s))) {
                 self.chunks.remove(key)?;
@@ -379,7 +387,7 @@ mod tests {
     /// Items and files that bodies take.
     fn bodies(space: &RecordTree) -> (usize, usize) {
         let files = space.files.lsns().expect("listed");
-        (space.chunks.len(), files.len())
+        (space.chunks.items().count(), files.len())
     }
 
     #[test]

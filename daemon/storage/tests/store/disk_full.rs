@@ -39,7 +39,7 @@ impl SmallDisk {
         None
     }
 
-    fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.dir.path()
     }
 
@@ -47,7 +47,7 @@ impl SmallDisk {
         self.path().join("foreign-file")
     }
 
-    fn free(&self) -> u64 {
+    pub(super) fn free(&self) -> u64 {
         free_bytes(self.path()).expect("a file system")
     }
 

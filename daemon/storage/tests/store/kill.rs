@@ -1,5 +1,6 @@
-//! Kills a real process with SIGKILL at random moments, also during starts and checkpoints, again and
-//! again on one directory. Acknowledged writes must be there, others as a whole or not at all, and
+//! Kills a real process with SIGKILL at random moments, also during starts, checkpoints and
+//! compactions, again and again on one directory.
+//! Acknowledged writes must be there, others as a whole or not at all, and
 //! digests and counters must equal those of a scan.
 //!
 //! A short run by default. The long one:
@@ -45,6 +46,7 @@ fn tight(dir: &Path) -> StoreConfig {
 fn open_tight(dir: &Path) -> (Store, RecoveryReport) {
     let (store, report) = Store::open(tight(dir)).expect("opens");
     assert!(!report.lost_data, "{report:?}");
+    assert!(!dir.join("store/table/compaction").exists());
     (store, report)
 }
 
@@ -66,6 +68,13 @@ fn child() {
     say("");
     let (store, report) = open_tight(Path::new(&dir));
     say(&format!("open {} {}", report.replayed, report.counted));
+    let compacting = store.clone();
+    thread::spawn(move || {
+        while compacting.compact() == Ok(true) {
+            say("compacted");
+        }
+        say("compaction failed");
+    });
     runtime.block_on(async {
         let mut writers = tokio::task::JoinSet::new();
         for work in Work::all() {
@@ -125,13 +134,17 @@ struct Coverage {
     replayed: u64,
     uncounted: u64,
     acks: u64,
+    compactions: u64,
     /// Stores opened after a kill and compared.
     checks: u64,
 }
 
 impl Coverage {
     fn enough(&self) -> bool {
-        self.acks >= ACKS_MIN && self.checks >= CHECKS_MIN && self.killed_before_open > 0
+        self.acks >= ACKS_MIN
+            && self.compactions > 0
+            && self.checks >= CHECKS_MIN
+            && self.killed_before_open > 0
     }
 }
 
@@ -161,6 +174,11 @@ fn run_and_kill(dir: &Path, base: u64, moment: Moment, model: &mut Model, covera
                 if matches!(moment, Moment::Acks(n) if n == acks) {
                     child.kill().expect("killed");
                 }
+            }
+            ["compacted"] => coverage.compactions += 1,
+            ["compaction", "failed"] => {
+                child.kill().expect("killed");
+                panic!("a compaction failed");
             }
             [] if !begun => {
                 begun = true;

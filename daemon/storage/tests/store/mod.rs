@@ -4,6 +4,7 @@ mod bad_files;
 mod basics;
 mod bench;
 mod commit_order;
+mod compaction;
 mod crash;
 mod damage;
 pub(super) mod disk_full;

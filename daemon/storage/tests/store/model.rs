@@ -42,6 +42,7 @@ enum Step {
         table_lags: bool,
     },
     Close,
+    Compact,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -57,6 +58,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => any::<bool>().prop_map(|table_lags| Step::Crash { table_lags }),
         2 => Just(Step::Misses),
         1 => Just(Step::Close),
+        1 => Just(Step::Compact),
     ]
 }
 
@@ -232,6 +234,10 @@ async fn play(config: StoreConfig, steps: Vec<Step>) {
                 store = open();
                 model.check(&store);
                 check_digests(&store, &model.records);
+            }
+            Step::Compact => {
+                assert_eq!(store.compact(), Ok(true));
+                model.check(&store);
             }
             Step::Close => {
                 store.close().await.expect("closed");

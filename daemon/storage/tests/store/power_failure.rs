@@ -174,13 +174,13 @@ async fn the_table_never_shows_an_entry_before_the_log_has_it() {
 }
 
 /// An ext4 file system in a file, unmounted when dropped. The file has what reached the disk.
-struct DiskImage {
+pub(super) struct DiskImage {
     dir: TempDir,
 }
 
 impl DiskImage {
     /// `None` where it cannot be mounted.
-    fn create(mib: u64) -> Option<Self> {
+    pub(super) fn create(mib: u64) -> Option<Self> {
         if !Path::new("/dev/loop-control").exists() {
             skip::report("this kernel has no loop devices");
             return None;
@@ -209,7 +209,7 @@ impl DiskImage {
         self.dir.path().join("image")
     }
 
-    fn path(&self) -> PathBuf {
+    pub(super) fn path(&self) -> PathBuf {
         self.dir.path().join("mounted")
     }
 
@@ -226,7 +226,7 @@ impl DiskImage {
     }
 
     /// The disk as a power failure at this moment would leave it.
-    fn after_power_failure(&self) -> Self {
+    pub(super) fn after_power_failure(&self) -> Self {
         let copy = Self {
             dir: tempfile::tempdir().expect("temp dir"),
         };

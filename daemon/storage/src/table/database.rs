@@ -1,0 +1,284 @@
+//! The sled database behind the table. A [compaction](super::compaction) can replace it while it serves.
+//!
+//! Every write to sled passes through a [`Tree`]. It counts the live bytes, and queues its key for a
+//! running compaction.
+
+use std::{
+    collections::VecDeque,
+    fs::File,
+    io,
+    ops::{RangeBounds, RangeFull},
+    os::fd::OwnedFd,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicI64, Ordering},
+    },
+};
+
+use parking_lot::{Mutex, RwLock};
+use ringd_base::durable::sync_dir;
+use sled::IVec;
+
+use super::{TableError, open_with_retries, write_through};
+
+/// The name that stands for sled's default tree.
+pub(super) const DEFAULT_TREE: &str = "";
+/// All trees. A compaction copies no others.
+pub(super) const TREES: [&str; 8] = [
+    DEFAULT_TREE,
+    "records",
+    "records-bodies",
+    "hints",
+    "hints-bodies",
+    "proposals",
+    "proposals-bodies",
+    "notes",
+];
+/// The key in the default tree under which a checkpoint stores its LSN and the live bytes.
+const LIVE_BYTES: &[u8] = b"live-bytes";
+/// About what sled adds to each item in a page, bytes.
+const ITEM_OVERHEAD: usize = 8;
+
+/// The live bytes of one item.
+pub(super) fn item_bytes(key: &[u8], value: &[u8]) -> usize {
+    key.len() + value.len() + ITEM_OVERHEAD
+}
+
+pub(crate) struct Database {
+    pub(super) dir: PathBuf,
+    pub(super) cache_bytes: u64,
+    /// A write holds the read lock until its key is in `changed`.
+    pub(super) current: RwLock<Arc<Instance>>,
+    /// `Some` while a compaction runs.
+    pub(super) changed: Mutex<Option<Changed>>,
+    /// Whether a start would open the file of `current`. Held during a sync, and during a switch.
+    pub(super) in_place: Mutex<bool>,
+}
+
+/// The keys that were written since a compaction last looked, each with the index of its tree.
+#[derive(Default)]
+pub(super) struct Changed {
+    pub keys: VecDeque<(usize, IVec)>,
+    pub bytes: usize,
+}
+
+impl Changed {
+    /// The memory that a queued key takes.
+    pub fn bytes_of(key: &[u8]) -> usize {
+        key.len() + size_of::<(usize, IVec)>()
+    }
+}
+
+/// One open sled.
+pub(super) struct Instance {
+    /// In the order of [`TREES`].
+    pub trees: Vec<sled::Tree>,
+    pub db: sled::Db,
+    /// A second descriptor of sled's file: fsync covers writes through any descriptor.
+    pub file: File,
+    /// The live bytes when it was opened, once they are known.
+    pub live_at_open: OnceLock<i64>,
+    live_since: AtomicI64,
+    /// The descriptor through which a copy finds its directory. Closed last.
+    pub directory: Option<OwnedFd>,
+}
+
+impl Instance {
+    pub fn open(dir: &Path, cache_bytes: u64) -> Result<Self, TableError> {
+        let db = open_with_retries(dir, cache_bytes)?;
+        let tree = |name: &&str| match *name {
+            DEFAULT_TREE => Ok(sled::Tree::clone(&db)),
+            name => db.open_tree(name),
+        };
+        Ok(Self {
+            trees: TREES.iter().map(tree).collect::<Result<_, _>>()?,
+            file: File::options().write(true).open(dir.join("db"))?,
+            db,
+            live_at_open: OnceLock::new(),
+            live_since: AtomicI64::new(0),
+            directory: None,
+        })
+    }
+
+    /// Inserts or removes an item. Returns the old value.
+    pub fn set(&self, tree: usize, key: &[u8], value: Option<IVec>) -> sled::Result<Option<IVec>> {
+        let bytes = |value: Option<&IVec>| value.map_or(0, |v| item_bytes(key, v).cast_signed());
+        let added = bytes(value.as_ref());
+        let old = match value {
+            Some(value) => self.trees[tree].insert(key, value)?,
+            None => self.trees[tree].remove(key)?,
+        };
+        let change = added - bytes(old.as_ref());
+        self.live_since.fetch_add(change as i64, Ordering::Relaxed);
+        Ok(old)
+    }
+
+    pub fn sync(&self) -> Result<(), TableError> {
+        self.db.flush()?;
+        Ok(self.file.sync_all()?)
+    }
+
+    fn live_since(&self) -> i64 {
+        self.live_since.load(Ordering::Relaxed)
+    }
+}
+
+impl Database {
+    pub(super) fn open(dir: &Path, cache_bytes: u64) -> Result<Arc<Self>, TableError> {
+        // pages that an earlier process left in the page cache, before sled writes over their old copies
+        if let Ok(file) = File::open(dir.join("db")) {
+            file.sync_all()?;
+        }
+        let instance = Instance::open(dir, cache_bytes)?;
+        if let Err(e) = write_through(&instance.file) {
+            tracing::info!(
+                "this file system cannot write the table through ({e}): a power failure may cost this node its data, which it then copies from other replicas"
+            );
+        }
+        Ok(Arc::new(Self {
+            dir: dir.to_owned(),
+            cache_bytes,
+            current: RwLock::new(Arc::new(instance)),
+            changed: Mutex::new(None),
+            in_place: Mutex::new(true),
+        }))
+    }
+
+    /// One of [`TREES`].
+    pub(super) fn tree(self: &Arc<Self>, name: &str) -> Result<Tree, TableError> {
+        let index = TREES.iter().position(|tree| *tree == name);
+        Ok(Tree {
+            index: index.ok_or_else(|| TableError::Failed(format!("there is no tree {name}")))?,
+            database: Arc::clone(self),
+        })
+    }
+
+    pub(super) fn current(&self) -> Arc<Instance> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Makes all earlier writes durable, for the checkpoint at `lsn`.
+    pub(super) fn sync(self: &Arc<Self>, lsn: u64) -> Result<(), TableError> {
+        let in_place = self.in_place.lock();
+        if !*in_place {
+            let why = "the compacted file did not replace the old one";
+            return Err(TableError::Failed(why.to_owned()));
+        }
+        if let Some(live) = self.live_bytes() {
+            let value = [lsn.to_le_bytes(), live.to_le_bytes()].concat();
+            self.tree(DEFAULT_TREE)?.insert(LIVE_BYTES, value)?;
+        }
+        self.current().sync()?;
+        Ok(sync_dir(&self.dir)?)
+    }
+
+    /// The length of sled's file.
+    pub fn file_bytes(&self) -> io::Result<u64> {
+        Ok(self.current().file.metadata()?.len())
+    }
+
+    /// The bytes of all keys and values in sled. `None` until they are restored or counted.
+    pub fn live_bytes(&self) -> Option<u64> {
+        let current = self.current();
+        let live = current.live_at_open.get()? + current.live_since();
+        Some(live.try_into().unwrap_or(0))
+    }
+
+    /// Takes the live bytes from the last checkpoint, if that covers the whole log, which ends at `lsn`.
+    pub fn restore_live_bytes(&self, lsn: u64) {
+        let current = self.current();
+        if let Ok(Some(stored)) = current.db.get(LIVE_BYTES)
+            && let Some(live) = stored.strip_prefix(&lsn.to_le_bytes())
+            && let Ok(live) = live.try_into()
+        {
+            current
+                .live_at_open
+                .get_or_init(|| i64::from_le_bytes(live));
+        }
+    }
+
+    /// Counts the live bytes by a scan, unless `stopped` ends it.
+    pub fn count_live_bytes(&self, stopped: impl Fn() -> bool) -> Result<(), TableError> {
+        let current = self.current();
+        let before = current.live_since();
+        let mut sum = 0;
+        for item in current.trees.iter().flat_map(sled::Tree::iter) {
+            if stopped() {
+                return Ok(());
+            }
+            let (key, value) = item?;
+            sum += item_bytes(&key, &value).cast_signed() as i64;
+        }
+        // The scan saw some of the concurrent writes. Too low a count is the safe error: it can only
+        // cause an early compaction, which corrects it.
+        let seen = before.max(current.live_since());
+        current.live_at_open.get_or_init(|| sum - seen);
+        Ok(())
+    }
+}
+
+/// A tree of whichever sled is current.
+pub(super) struct Tree {
+    database: Arc<Database>,
+    /// In [`TREES`].
+    index: usize,
+}
+
+impl Tree {
+    pub fn get(&self, key: impl AsRef<[u8]>) -> sled::Result<Option<IVec>> {
+        self.database.current.read().trees[self.index].get(key)
+    }
+
+    pub fn insert(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl Into<IVec>,
+    ) -> sled::Result<Option<IVec>> {
+        self.set(key.as_ref(), Some(value.into()))
+    }
+
+    pub fn remove(&self, key: impl AsRef<[u8]>) -> sled::Result<Option<IVec>> {
+        self.set(key.as_ref(), None)
+    }
+
+    fn set(&self, key: &[u8], value: Option<IVec>) -> sled::Result<Option<IVec>> {
+        let current = self.database.current.read();
+        let old = current.set(self.index, key, value);
+        // after the write, so that the compaction reads its result
+        if let Some(changed) = self.database.changed.lock().as_mut() {
+            changed.keys.push_back((self.index, key.into()));
+            changed.bytes += Changed::bytes_of(key);
+        }
+        old
+    }
+
+    /// The items in a range, in key order. After a switch it goes on in the old sled, so it misses later
+    /// writes, as any scan may.
+    pub fn range<K: AsRef<[u8]>, R: RangeBounds<K>>(&self, range: R) -> Items {
+        let instance = self.database.current();
+        Items {
+            items: instance.trees[self.index].range(range),
+            _instance: instance,
+        }
+    }
+
+    pub fn items(&self) -> Items {
+        self.range::<IVec, RangeFull>(..)
+    }
+}
+
+/// See [`Tree::range`].
+pub(super) struct Items {
+    items: sled::Iter,
+    /// Keeps a compaction from freeing the file.
+    _instance: Arc<Instance>,
+}
+
+impl Iterator for Items {
+    type Item = sled::Result<(IVec, IVec)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.items.next()
+    }
+}
