@@ -18,6 +18,7 @@ use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHa
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
+    single_writes::SingleWrites,
 };
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
@@ -49,6 +50,7 @@ pub struct PeerServer {
     pub clock: HybridClock,
     pub promises: Promises,
     pub incoming_hints: IncomingHints,
+    pub single_writes: SingleWrites,
     /// The keys that the coordinator is writing.
     pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.

@@ -16,6 +16,7 @@ use ringd_replication::{
     coordinator::{Coordinator, CoordinatorParts},
     incoming_hints::IncomingHints,
     promises::Promises,
+    single_writes::SingleWrites,
 };
 use ringd_rpc::{names, peers::Peers};
 use ringd_storage::Store;
@@ -228,6 +229,7 @@ pub(crate) fn accept_peers(
         topology: node.topology.clone(),
         promises: Promises::of_this_node(&node.identity),
         incoming_hints: IncomingHints::default(),
+        single_writes: SingleWrites::default(),
         own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
@@ -300,6 +302,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         clock: server.clock.clone(),
         promises: server.promises.clone(),
         incoming_hints: server.incoming_hints.clone(),
+        single_writes: server.single_writes.clone(),
         own_writes: server.own_writes.clone(),
         repair: repair_settings(node),
         stop: node.stop.clone(),

@@ -71,6 +71,7 @@ use super::{
     promises::Promises,
     replica::LocalReplica,
     settings::RepairSettings,
+    single_writes::SingleWrites,
     tombstones::{self, Collector},
     traffic::Traffic,
     transfer::{
@@ -151,6 +152,8 @@ pub struct CoordinatorParts {
     /// Shared with the server for other nodes.
     pub incoming_hints: IncomingHints,
     /// Shared with the server for other nodes.
+    pub single_writes: SingleWrites,
+    /// Shared with the server for other nodes.
     pub own_writes: Arc<KeyLocks>,
     pub repair: RepairSettings,
     pub stop: CancellationToken,
@@ -207,6 +210,7 @@ impl Coordinator {
             clock: parts.clock,
             promises: parts.promises,
             incoming_hints: parts.incoming_hints,
+            single_writes: parts.single_writes,
             own_writes: parts.own_writes,
             grace_ms: parts.repair.grace_ms(),
         };
@@ -285,13 +289,13 @@ impl Coordinator {
     pub async fn write_batch_then(
         &self,
         requests: Vec<WriteRequest>,
-        ended: impl FnOnce() + Send + 'static,
+        ended: impl FnOnce(&[WriteResult]) + Send + 'static,
     ) -> Result<Vec<WriteResult>, ReplicationError> {
         let (slot, inner) = (self.inner.admit()?, self.inner.clone());
         let writing = tokio::spawn(async move {
             let results = drive::write_batch(&inner, requests).await;
             drop(slot);
-            ended();
+            ended(&results);
             results
         });
         let results = writing.await.map_err(|_| interrupted())?;

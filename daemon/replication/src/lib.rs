@@ -19,6 +19,7 @@ pub mod replica;
 mod replica_client;
 mod rounds;
 pub mod settings;
+pub mod single_writes;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]

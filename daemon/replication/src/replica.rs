@@ -31,7 +31,7 @@ use self::{
 };
 use super::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    traffic::wire_bytes,
+    single_writes::SingleWrites, traffic::wire_bytes,
 };
 
 /// Maximum bytes of records per response; a single larger record is still sent.
@@ -57,6 +57,8 @@ pub struct LocalReplica {
     pub promises: Promises,
     /// From other nodes; clones share them.
     pub incoming_hints: IncomingHints,
+    /// From all coordinators; clones share them.
+    pub single_writes: SingleWrites,
     /// The keys that this node's coordinator is writing.
     pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.
@@ -119,6 +121,7 @@ impl LocalReplica {
                 issued,
             } => {
                 self.must_know_topology()?;
+                self.single_writes.arrived();
                 // held until the record is synced, so that the epoch cannot settle before
                 let guard = self.topology.guard(epoch)?;
                 self.must_hold(&guard, guard.topology.partition_of(&key))?;

@@ -58,6 +58,7 @@ impl Dispatch {
             clock: node.clock.clone(),
             promises: node.promises.clone(),
             incoming_hints: node.incoming_hints.clone(),
+            single_writes: node.single_writes.clone(),
             own_writes: node.own_writes.clone(),
             grace_ms: node.grace_ms,
         };

@@ -53,6 +53,7 @@ impl TestServer {
             clock: HybridClock::default(),
             promises,
             incoming_hints: IncomingHints::default(),
+            single_writes: SingleWrites::default(),
             own_writes: Arc::default(),
             grace_ms: 600_000,
             gossip: tokio::sync::watch::channel(None).1,

@@ -91,7 +91,8 @@ impl Batch {
         for (to, request) in requests {
             let fits = |message: &&mut Message| {
                 discriminant(&message.requests[0].1) == discriminant(&request)
-                    && message.issued == *issued
+                    // only records are judged by it
+                    && (request.is_read() || message.issued == *issued)
                     && message.envelope.to == to
                     // so the messages of a single key have one request each
                     && message.envelope.tickets.last().is_some_and(|last| last.at != at)
@@ -192,6 +193,8 @@ impl Batch {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::testing::{id, key};
 
@@ -204,18 +207,18 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_one_replica_one_kind_and_one_timestamp() {
+    fn a_message_has_one_replica_one_kind_and_its_records_one_timestamp() {
         let mut batch = three_keys();
         batch.begin_again(2, Hlc(2));
         for at in 0..3 {
-            ask(&mut batch, at, "a", ReplicaRequest::Version);
+            ask(&mut batch, at, "a", ReplicaRequest::Store(Arc::default()));
+            ask(&mut batch, at, "b", ReplicaRequest::Record);
         }
         ask(&mut batch, 0, "b", ReplicaRequest::Version);
-        ask(&mut batch, 1, "b", ReplicaRequest::Record);
         let messages = batch.take_messages();
         let shape = |m: &Message| (m.envelope.to.to_string(), m.issued.0, m.requests.len());
         let shapes: Vec<_> = messages.iter().map(shape).collect();
-        let expected = [("a", 1, 2), ("a", 2, 1), ("b", 1, 1), ("b", 1, 1)];
+        let expected = [("a", 1, 2), ("b", 1, 3), ("a", 2, 1), ("b", 1, 1)];
         assert_eq!(shapes, expected.map(|(to, t, n)| (to.to_owned(), t, n)));
     }
 

@@ -18,7 +18,7 @@ pub type CallOutcome = Result<Vec<Input>, AskError>;
 
 pub struct Answer {
     pub envelope: Envelope,
-    /// When the message was sent, if it is a read of another node.
+    /// When the message was sent, if it is a single read of another node.
     pub read_since: Option<Instant>,
     pub outcome: CallOutcome,
 }
@@ -38,12 +38,12 @@ impl Calls {
     pub fn add(
         &mut self,
         envelope: Envelope,
-        is_remote_read: bool,
+        is_measured: bool,
         future: BoxFuture<'static, CallOutcome>,
     ) {
         self.pending.push(Call {
             envelope,
-            read_since: is_remote_read.then(Instant::now),
+            read_since: is_measured.then(Instant::now),
             future,
         });
     }
@@ -71,7 +71,7 @@ impl Calls {
         !self.pending.is_empty() && self.replicas().all(|id| replicas.contains(id))
     }
 
-    /// Other nodes with a pending read.
+    /// Other nodes with a pending single read.
     pub fn reads(&self) -> impl Iterator<Item = &NodeId> {
         let reads = self.pending.iter().filter(|call| call.read_since.is_some());
         reads.map(|call| &call.envelope.to)

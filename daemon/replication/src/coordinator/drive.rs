@@ -14,6 +14,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
+    clock::Hlc,
     id::{NodeId, PartitionId},
     key::Key,
     topology::Topology,
@@ -61,6 +62,8 @@ struct Drive {
     silent: BTreeSet<NodeId>,
     /// Nothing has happened since the hedge timer fired.
     has_hedged: bool,
+    /// The timestamp of the attempts that begin before the next wait. They share it, and so their messages.
+    issued: Option<Hlc>,
 }
 
 impl Drive {
@@ -83,6 +86,7 @@ impl Drive {
             read_only: BTreeSet::new(),
             silent: BTreeSet::new(),
             has_hedged: false,
+            issued: None,
         })
     }
 
@@ -100,6 +104,7 @@ impl Drive {
 
     /// Sends what the keys have asked for, and waits until the batch has further inputs.
     async fn exchange(&mut self, can_hedge: bool) {
+        self.issued = None;
         self.cancel_dropped();
         if self.batch.has_messages() {
             (self.has_hedged, self.hedge_at) = (false, None);
@@ -167,7 +172,7 @@ impl Drive {
             self.hedge_at = Some(Instant::now());
         } else if self.hedge_at.is_none() {
             let asked: Vec<NodeId> = self.calls.reads().cloned().collect();
-            let patience = if asked.is_empty() || !self.is_single() {
+            let patience = if asked.is_empty() {
                 // latencies are measured on single reads only; syncs and batches take longer
                 HEDGE_MAX
             } else {
@@ -220,7 +225,7 @@ impl Drive {
     fn record_latency(&self, answer: &Answer) {
         let (selector, replica) = (&self.inner.selector, &answer.envelope.to);
         match (answer.read_since, &answer.outcome) {
-            (Some(since), Ok(_)) if self.is_single() => selector.answered(replica, since.elapsed()),
+            (Some(since), Ok(_)) => selector.answered(replica, since.elapsed()),
             (Some(_), Err(AskError::Failed(_))) => selector.late(replica),
             _ => {}
         }
@@ -241,7 +246,8 @@ impl Drive {
 
     /// Starts a new attempt of a key with a new `issued` timestamp, and drops its pending requests.
     fn begin_again(&mut self, at: usize) {
-        self.batch.begin_again(at, self.inner.ctx.issued());
+        let issued = self.issued.get_or_insert_with(|| self.inner.ctx.issued());
+        self.batch.begin_again(at, *issued);
     }
 
     fn note_read_only(&mut self, replica: &NodeId) {

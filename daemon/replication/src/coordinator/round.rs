@@ -65,6 +65,12 @@ pub enum ReplicaRequest {
     },
 }
 
+impl ReplicaRequest {
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::Version | Self::Record)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub enum ReplicaResponse {
     Version(Option<RecordVersion>),

@@ -43,6 +43,7 @@ use crate::{
     promises::Promises,
     replica::LocalReplica,
     settings::RepairSettings,
+    single_writes::SingleWrites,
     testing::{id, key, number},
     traffic::wire_bytes,
     transfer,
@@ -298,6 +299,7 @@ fn open_replica(
         clock: HybridClock::default(),
         promises,
         incoming_hints: IncomingHints::default(),
+        single_writes: SingleWrites::default(),
         own_writes: Arc::default(),
         grace_ms: settings.grace_ms(),
     };

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use ringd_base::time::unix_ms;
+use ringd_rpc::frames::Request;
 use ringmaster_shared::{
     api::data::Consistency,
     clock::Hlc,
@@ -35,7 +36,7 @@ fn puts(keys: &[String], base: u64) -> Vec<WriteRequest> {
 }
 
 async fn write(lab: &TestCluster, at: &str, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
-    let writing = lab.node(at).coordinator.write_batch_then(requests, || {});
+    let writing = lab.node(at).coordinator.write_batch_then(requests, |_| {});
     writing.await.expect("admitted")
 }
 
@@ -76,6 +77,24 @@ async fn the_messages_of_a_batch_do_not_grow_with_its_keys() {
     assert!(written <= 8 + 4 * 9, "{written}");
     expect_values(&lab, "b", &keys, 0).await;
     assert!(lab.carried() - written <= 8);
+}
+
+#[tokio::test]
+async fn beside_single_writes_a_batch_goes_in_turns_and_a_stalled_one_holds_up_no_other() {
+    let (lab, keys) = (three(), names(140));
+    let (stalled, other) = keys.split_at(100);
+    lab.hold(|_, request| matches!(request, Request::WriteBatch { entries, .. } if entries[0].0 == key("k1")));
+    lab.node("a").replica.single_writes.arrived();
+    let beside = async {
+        until("its records are under way", || lab.held() > 0).await;
+        write_all(&lab, "a", puts(other, 0)).await;
+        let own_writes = &lab.node("a").replica.own_writes;
+        let begun = stalled.iter().filter(|k| own_writes.is_locked(&key(k)));
+        assert_eq!(begun.count(), 32);
+        lab.hold(|_, _| false);
+    };
+    tokio::join!(write_all(&lab, "a", puts(stalled, 0)), beside);
+    expect_values(&lab, "b", stalled, 0).await;
 }
 
 #[tokio::test]

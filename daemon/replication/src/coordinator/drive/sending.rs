@@ -40,10 +40,7 @@ impl Drive {
                 mut requests,
             } = message;
             // promises may wait for other writes of the key, which says nothing about the replica
-            let is_read = matches!(
-                requests[0].1,
-                ReplicaRequest::Version | ReplicaRequest::Record
-            );
+            let is_read = requests[0].1.is_read();
             let (inner, to) = (Arc::clone(&self.inner), envelope.to.clone());
             let is_local = to == *inner.ctx.me();
             let call: BoxFuture<'static, CallOutcome> = if self.is_single() {
@@ -74,7 +71,9 @@ impl Drive {
                     inner.inputs(&to, answer.await?)
                 })
             };
-            self.calls.add(envelope, is_read && !is_local, call);
+            // the times of a batch say nothing about single reads
+            let is_measured = is_read && !is_local && self.is_single();
+            self.calls.add(envelope, is_measured, call);
         }
         here
     }

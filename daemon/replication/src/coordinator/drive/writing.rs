@@ -309,6 +309,7 @@ impl Drive {
     /// Drops the pending requests of an election, and waits.
     async fn pause(&mut self, until: Instant) {
         self.calls.clear();
+        self.issued = None;
         sleep_until(until).await;
     }
 

@@ -110,7 +110,10 @@ impl<'a> DataService<'a> {
             .coordinator()
             .read_batch(keys.to_vec(), level, self.timeout());
         let results = reading.await?;
-        slot.ended(began.elapsed());
+        // skipped keys and quick refusals say nothing about the load
+        if results.iter().flatten().any(tells_load) {
+            slot.ended(began.elapsed());
+        }
         let answered = results.iter().flatten();
         self.count_all(Kind::Get, began, answered.map(|r| r.as_ref().err()));
         let judge = |(result, key): (Option<ReadResult>, &Key)| {
@@ -129,7 +132,12 @@ impl<'a> DataService<'a> {
         let slot = self.node.admission.enter_batch(requests.len(), bytes)?;
         let began = Instant::now();
         let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
-        let ended = move || slot.ended(began.elapsed());
+        let ended = move |results: &[WriteResult]| {
+            let waited = results.iter().flatten().map(|done| done.waited).max();
+            if results.iter().any(tells_load) {
+                slot.ended(began.elapsed().saturating_sub(waited.unwrap_or_default()));
+            }
+        };
         let results = self.coordinator().write_batch_then(requests, ended).await?;
         self.count_all(Kind::Put, began, results.iter().map(|r| r.as_ref().err()));
         let judge = |(result, key): (WriteResult, &Key)| result.map_err(|e| self.refusal(key, e));
@@ -183,6 +191,11 @@ impl<'a> DataService<'a> {
             None => answer,
         }
     }
+}
+
+/// Whether the time of an operation with this result shows how busy the node is.
+fn tells_load<T>(result: &Result<T, ReplicationError>) -> bool {
+    matches!(result, Ok(_) | Err(ReplicationError::Deadline { .. }))
 }
 
 /// Whether the client asked for something that the key does not allow, which another node would say as well.
