@@ -51,7 +51,7 @@ pub enum Operation {
     Put(String),
     /// A write on the condition that the key has no value.
     Create(String),
-    Delete(String),
+    DeleteAll(Vec<String>),
     GetAll(Vec<String>),
     /// Reads from all replicas.
     GetAllEverywhere(Vec<String>),
@@ -159,7 +159,6 @@ impl Ring {
         let body = || format!(r#"{{"value":"{value}"}}"#);
         let (request, body) = match operation {
             Operation::Get(key) => (self.to_key(Method::GET, key), String::new()),
-            Operation::Delete(key) => (self.to_key(Method::DELETE, key), String::new()),
             Operation::Put(key) => (self.to_key(Method::PUT, key), body()),
             Operation::Create(key) => {
                 let request = self.to_key(Method::PUT, key);
@@ -170,6 +169,7 @@ impl Ring {
                 return self.get_all("?consistency=all", keys).await;
             }
             Operation::PutAll(keys) => return self.put_all(keys, value).await,
+            Operation::DeleteAll(keys) => return self.delete_all(keys).await,
             Operation::Increment(key) => return self.increment(key).await,
         };
         let response = self.exchange(request, body).await?;
@@ -188,6 +188,12 @@ impl Ring {
             write!(body, r#"{comma}{{"key":"{key}","value":"{value}"}}"#)?;
         }
         self.batch("put", body + "]}").await
+    }
+
+    async fn delete_all(&mut self, keys: &[String]) -> anyhow::Result<Outcome> {
+        let entries = keys.join(r#""},{"key":""#);
+        let body = format!(r#"{{"entries":[{{"key":"{entries}"}}]}}"#);
+        self.batch("delete", body).await
     }
 
     async fn batch(&mut self, route: &str, body: String) -> anyhow::Result<Outcome> {

@@ -7,18 +7,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::try_join_all;
 use test_support::cluster::Cluster;
 use tokio::time::sleep;
 
 use crate::{
-    client::{Client, Operation, Target},
     keys,
     load::memory_mb,
     ringd::{self, NODES},
 };
 
-const CONNECTIONS: usize = 64;
 /// The run ends after this many grace periods, also with tombstones left.
 const GRACE_PERIODS_MAX: u32 = 6;
 const POLL: Duration = Duration::from_millis(500);
@@ -48,7 +45,7 @@ pub async fn run(
     print_state("empty", began, &cluster).await?;
     keys::preload(&target, count, value_bytes).await?;
     print_state("written", began, &cluster).await?;
-    delete(&target, count).await?;
+    keys::delete(&target, count).await?;
     let deleted = Instant::now();
     print_state("deleted", began, &cluster).await?;
 
@@ -66,18 +63,6 @@ pub async fn run(
         0 => println!("the tombstones are gone {periods:.1} grace periods after the last delete\n"),
         _ => println!("{left} tombstones are left after {periods:.1} grace periods\n"),
     }
-    Ok(())
-}
-
-async fn delete(target: &Target, count: u64) -> anyhow::Result<()> {
-    let connection = async |n: usize| {
-        let mut client = Client::connect(target, n, 0).await?;
-        for key in (n as u64..count).step_by(CONNECTIONS).map(keys::stored) {
-            client.send_until_done(&Operation::Delete(key)).await?;
-        }
-        anyhow::Ok(())
-    };
-    try_join_all((0..CONNECTIONS).map(connection)).await?;
     Ok(())
 }
 
@@ -104,7 +89,7 @@ async fn print_state(name: &str, began: Instant, cluster: &Cluster) -> anyhow::R
     Ok(tombstones)
 }
 
-/// Allocated blocks, as `du` counts them. The node may remove files meanwhile.
+/// Allocated blocks, as `du` counts them. The node may remove files during the count.
 fn disk_bytes(path: &Path) -> u64 {
     let own = fs::symlink_metadata(path).map_or(0, |file| file.blocks() * 512);
     let entries = fs::read_dir(path).into_iter().flatten().flatten();

@@ -17,10 +17,23 @@ pub fn stored_range(first: u64, count: u64) -> Vec<String> {
 
 /// Writes the first `count` keys, in batches.
 pub async fn preload(target: &Target, count: u64, value_bytes: usize) -> anyhow::Result<()> {
+    in_batches(target, count, value_bytes, Operation::PutAll).await
+}
+
+pub async fn delete(target: &Target, count: u64) -> anyhow::Result<()> {
+    in_batches(target, count, 0, Operation::DeleteAll).await
+}
+
+async fn in_batches(
+    target: &Target,
+    count: u64,
+    value_bytes: usize,
+    operation: fn(Vec<String>) -> Operation,
+) -> anyhow::Result<()> {
     let write = async |connection: u64| {
         let mut client = Client::connect(target, connection as usize, value_bytes).await?;
         for first in (connection * BATCH..count).step_by((CONNECTIONS * BATCH) as usize) {
-            let batch = Operation::PutAll(stored_range(first, BATCH.min(count - first)));
+            let batch = operation(stored_range(first, BATCH.min(count - first)));
             client.send_until_done(&batch).await?;
         }
         anyhow::Ok(())
