@@ -255,7 +255,7 @@ pub static SETTINGS: &[Setting] = &[
         "limits.threads",
         "N",
         None,
-        "Threads that serve requests [default: one fewer than the processors, at least 1]",
+        "Threads that serve requests [default: one fewer than the processors, at least 2]",
     )
     .remark("Storage and gossip have threads of their own"),
     setting(

@@ -27,8 +27,8 @@ impl Runtimes {
     /// `threads`: the setting `limits.threads`.
     pub fn start(threads: Option<usize>) -> io::Result<Self> {
         let processors = available_parallelism().map_or(1, usize::from);
-        // one processor is left to the storage threads
-        let threads = threads.unwrap_or((processors - 1).max(1));
+        // one processor is left to the storage threads; with a single thread, each read of the disk would stall all requests
+        let threads = threads.unwrap_or((processors - 1).max(2));
         try_threads(OTHER_THREADS + threads)?;
         Ok(Self {
             requests: runtime("ringd", threads)?,

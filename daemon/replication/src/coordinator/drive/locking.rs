@@ -37,7 +37,7 @@ pub struct WaitingWrites {
     rounds: Mutex<OpenRounds<SingleWrite>>,
     /// Time zero of `rounds`.
     began: Instant,
-    /// One for each thread that serves requests.
+    /// For half of the threads that serve requests.
     turns: Semaphore,
 }
 
@@ -46,7 +46,7 @@ impl Default for WaitingWrites {
         Self {
             rounds: Mutex::default(),
             began: Instant::now(),
-            turns: Semaphore::new(Handle::current().metrics().num_workers()),
+            turns: Semaphore::new(Handle::current().metrics().num_workers().div_ceil(2)),
         }
     }
 }

@@ -157,7 +157,7 @@ pub async fn put(
 }
 
 /// Deletes several keys independently.
-#[utoipa::path(post, path = "/api/v1/batch/delete", tag = "data", security(("token" = ["write"])), request_body = BatchDeleteRequest,
+#[utoipa::path(post, path = "/api/v1/batch/delete", operation_id = "delete_batch", tag = "data", security(("token" = ["write"])), request_body = BatchDeleteRequest,
     params(("consistency" = Option<Consistency>, Query, description = "quorum by default")),
     responses((status = 200, body = BatchResponse)))]
 pub async fn delete(
