@@ -13,7 +13,6 @@ use std::{
     collections::BTreeSet,
     ffi::OsString,
     fs::{self, File},
-    hash::{BuildHasher, RandomState},
     io,
     ops::Bound,
     os::fd::{AsRawFd, OwnedFd},
@@ -129,7 +128,6 @@ impl<'a> Compaction<'a> {
     pub fn step(&mut self) -> Result<bool, TableError> {
         let source = self.cleanup.database.current();
         let caught_up = self.catch_up(&source)?;
-        shift_positions(&self.copy)?;
         self.scan(&source)?;
         // sled buffers without limit if the disk is slower than the copy
         self.copy.db.flush()?;
@@ -216,14 +214,16 @@ impl<'a> Compaction<'a> {
         let table = &self.cleanup.database.dir;
         let (from, to) = (table.join(DIRECTORY).join("blobs"), table.join("blobs"));
         let old = blobs(&to)?;
+        let new = || match blobs(&from)? {
+            new if new.is_disjoint(&old) => Ok(new),
+            _ => Err(io::Error::other("both files have a blob of the same name")),
+        };
+        // first, because an aborted copy may remove its blobs by name
+        new()?;
         if let Some(directory) = &mut self.copy.directory {
             dup3(File::open(table)?, directory, DupFlags::CLOEXEC)?;
         }
-        let new = blobs(&from)?;
-        if !new.is_disjoint(&old) {
-            return Err(io::Error::other("both files have a blob of the same name"));
-        }
-        for name in new {
+        for name in new()? {
             File::open(from.join(&name))?.sync_all()?;
             fs::rename(from.join(&name), to.join(&name))?;
         }
@@ -286,15 +286,6 @@ impl Drop for Cleanup<'_> {
             );
         }
     }
-}
-
-/// Blobs are named by their position in sled's log, so two copies of similar items would get the same names.
-fn shift_positions(copy: &Instance) -> Result<(), TableError> {
-    const KEY: &[u8] = b"padding";
-    let bytes = RandomState::new().hash_one(KEY) as usize % 1024;
-    copy.db.insert(KEY, vec![0; bytes])?;
-    copy.db.remove(KEY)?;
-    Ok(())
 }
 
 /// Frees the space of a file at once, although sled's threads may close it later.

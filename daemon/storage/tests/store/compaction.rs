@@ -406,6 +406,13 @@ fn pages_that_sled_keeps_in_blobs_survive_compactions() {
         table.checkpoint(u64::MAX).expect("durable");
     };
     let table = open_table(dir.path());
+    // the waste that a compaction is for, so the blobs of both files have different positions
+    for lsn in 1..400 {
+        let waste = table
+            .records
+            .put(b"waste", &record("a", lsn, lsn, 60_000), lsn);
+        waste.expect("stored");
+    }
     put(&table, 0..2000);
     assert!(blobs() > 0);
     finish(copied(&table));
