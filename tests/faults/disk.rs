@@ -131,12 +131,10 @@ async fn deleting_large_values_makes_full_disks_writable() {
                 break;
             }
         }
-        let mut full = 0;
         for api in &apis {
-            full += usize::from(api.status().await?.storage.read_only);
+            holds(api.status().await?.storage.read_only, "writable")?;
         }
-        // once two refuse the writes, the third gets none that could fill it
-        holds(full >= 2, "writable")
+        Ok(())
     })
     .await;
     let mut del = vec!["del"];
