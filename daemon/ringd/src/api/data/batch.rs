@@ -20,8 +20,8 @@ use ringmaster_shared::{
     api::{
         HEADER_REQUEST_ID,
         data::{
-            BATCH_MAX, BatchDelete, BatchDeleteRequest, BatchGetRequest, BatchPutRequest,
-            BatchResponse, Consistency,
+            BATCH_MAX, BatchDeleteRequest, BatchGetRequest, BatchPutRequest, BatchResponse,
+            Consistency,
         },
     },
     error::ErrorCode,
@@ -88,6 +88,8 @@ struct Entry<'a> {
 type Answer = ApiResult<Box<RawValue>>;
 /// A key, and its outcome if it was read with the others.
 type Read = (Key, Option<ReadOutcome>);
+/// A key, its value unless it is deleted, and the client's context.
+type Change<'a> = (String, Option<&'a RawValue>, Option<String>);
 
 /// One batch in progress.
 struct Batch<'a> {
@@ -146,13 +148,9 @@ pub async fn put(
     let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
-    bounded(wanted.entries.len())?;
-    let request = |e: &Entry| batch.request(&e.key, Some(e.value), e.context.as_deref());
-    let requests = wanted.entries.iter().map(request);
-    let answers = batch.write_all(requests.collect()).await;
-    let results = wanted.entries.into_iter().zip(answers);
-    let results = results.map(|(entry, answer)| batch.result(entry.key, answer));
-    let answer = whole(results.collect());
+    let entries = wanted.entries.into_iter();
+    let changes = entries.map(|e| (e.key, Some(e.value), e.context));
+    let answer = batch.change_all(changes.collect()).await?;
     held.answer(answer).await
 }
 
@@ -172,13 +170,9 @@ pub async fn delete(
     let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
-    bounded(wanted.entries.len())?;
-    let request = |e: &BatchDelete| batch.request(&e.key, None, e.context.as_deref());
-    let requests = wanted.entries.iter().map(request);
-    let answers = batch.write_all(requests.collect()).await;
-    let results = wanted.entries.into_iter().zip(answers);
-    let results = results.map(|(entry, answer)| batch.result(entry.key, answer));
-    held.answer(whole(results.collect())).await
+    let changes = wanted.entries.into_iter().map(|e| (e.key, None, e.context));
+    let answer = batch.change_all(changes.collect()).await?;
+    held.answer(answer).await
 }
 
 /// Divides writes into parts that are written one after the other. A part has each key once, so the writes of a key
@@ -311,17 +305,20 @@ impl<'a> Batch<'a> {
         self.result(text, answer)
     }
 
-    /// Without a value it is a delete.
-    fn request(
-        &self,
-        text: &str,
-        value: Option<&RawValue>,
-        context: Option<&str>,
-    ) -> ApiResult<WriteRequest> {
+    async fn change_all(&self, changes: Vec<Change<'_>>) -> ApiResult<Response> {
+        bounded(changes.len())?;
+        let requests = changes.iter().map(|change| self.request(change));
+        let answers = self.write_all(requests.collect()).await;
+        let results = changes.into_iter().zip(answers);
+        let results = results.map(|((key, ..), answer)| self.result(key, answer));
+        Ok(whole(results.collect()))
+    }
+
+    fn request(&self, (text, value, context): &Change<'_>) -> ApiResult<WriteRequest> {
         let key = key::parse(text)?;
         login::check(self.permit, Need::Write(text))?;
         let value = value.map(|value| value::kept(value, self.node.config.limits.value_bytes));
-        let context = context.map(|token| self.service.seen(&key, token));
+        let context = context.as_ref().map(|token| self.service.seen(&key, token));
         Ok(WriteRequest {
             value: value.transpose()?,
             context: context.transpose()?,
