@@ -17,6 +17,7 @@ pub mod membership;
 pub mod observations;
 pub mod procedure;
 pub mod ring;
+pub mod watch;
 
 /// Response header with the request ID.
 pub const HEADER_REQUEST_ID: &str = "x-request-id";

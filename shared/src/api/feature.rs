@@ -42,6 +42,8 @@ features! {
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
+    WAIT: "get /api/v1/data/{key} ?wait", "wait for a change of a key";
+    WATCH: "get /api/v1/watch", "watch keys";
 }
 
 impl Feature {
