@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use reqwest::{Client, ClientBuilder, Method, header::HeaderMap};
+use reqwest::{Client, ClientBuilder, Method, RequestBuilder, Response, header::HeaderMap};
 use ringmaster_shared::{
     api::{
         HEADER_REQUEST_ID,
@@ -41,6 +41,16 @@ pub struct Reply {
 }
 
 impl Reply {
+    pub async fn read(response: Response) -> reqwest::Result<Self> {
+        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let body = response.bytes().await?.to_vec();
+        Ok(Self {
+            status,
+            headers,
+            body,
+        })
+    }
+
     pub fn json<T: DeserializeOwned>(&self) -> anyhow::Result<T> {
         serde_json::from_slice(&self.body)
             .with_context(|| format!("status {}: {}", self.status, self.text()))
@@ -108,6 +118,10 @@ impl Api {
         Self { http, base }
     }
 
+    pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.http.request(method, format!("{}{path}", self.base))
+    }
+
     pub async fn send(
         &self,
         method: Method,
@@ -124,7 +138,7 @@ impl Api {
         headers: &[(&str, &str)],
         body: Option<&Value>,
     ) -> reqwest::Result<Reply> {
-        let mut request = self.http.request(method, format!("{}{path}", self.base));
+        let mut request = self.request(method, path);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
@@ -132,13 +146,7 @@ impl Api {
             request = request.json(body);
         }
         let response = request.send().await?;
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
-        let body = response.bytes().await?.to_vec();
-        Ok(Reply {
-            status,
-            headers,
-            body,
-        })
+        Reply::read(response).await
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
@@ -157,6 +165,16 @@ impl Api {
 
     pub async fn ring(&self) -> anyhow::Result<RingResponse> {
         self.get("/api/v1/ring").await
+    }
+
+    /// The sum of a metric over its labels.
+    pub async fn metric_sum(&self, name: &str) -> anyhow::Result<f64> {
+        let text = self.send(Method::GET, "/metrics", None).await?.text();
+        let is_sample = |line: &&str| line.split(['{', ' ']).next() == Some(name);
+        let samples = text.lines().filter(is_sample);
+        let values = samples.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
+        let sum = values.reduce(|sum, value| sum + value);
+        sum.with_context(|| format!("no metric {name}"))
     }
 
     /// The events with one of these codes that the node has reported.

@@ -34,6 +34,7 @@ pub mod raw;
 pub mod released;
 pub mod restarts;
 pub mod shell;
+pub mod stream;
 pub mod trace;
 
 pub use test_base::{openssl, port, registry, skip, wait};
