@@ -82,6 +82,28 @@ mod active {
         "gc-despite-write",
         // or while a proposal of its key is open
         "gc-despite-proposal",
+        // a new watcher gets a cache that was current once
+        "watch-barrier",
+        // one replica makes a cache current
+        "watch-quorum",
+        // a watcher with any ID continues without a reset
+        "watch-reset",
+        // and so does one that is behind an evicted delete
+        "watch-eviction",
+        // or, with `initial=false`, behind a gap
+        "watch-gap-reset",
+        // a gap causes no scan
+        "watch-gap",
+        // nor does a new epoch
+        "watch-epoch-scan",
+        // a scan ignores the keys that only the cache has
+        "watch-missing-keys",
+        // reports are compared with the cache while their key is being read
+        "watch-compare",
+        // the read for a report need not include its replica
+        "watch-reporter",
+        // a failed read is not repeated
+        "watch-retry",
         // the first list of data directories is proposed at once
         "list-after",
         // a replica copies records without the conditional writes that may have won

@@ -22,6 +22,7 @@ use std::{
 
 use ringd_base::{duration, failure::Failure};
 use ringd_gossip::{GossipConfig, Lifeguard, encryption::Verify};
+use ringd_replication::watch::WatchLimits;
 use ringmaster_shared::id::NodeId;
 use tracing::Level;
 
@@ -90,6 +91,7 @@ pub struct Limits {
     /// Bytes of request bodies in memory at once.
     pub body_bytes_total: usize,
     pub feeds: usize,
+    pub watches: WatchLimits,
     /// Threads that serve requests; `None`: by the number of processors.
     pub threads: Option<usize>,
     /// For a request's head to arrive.
@@ -305,6 +307,11 @@ fn limits(layers: &Layers) -> Result<Limits, Failure> {
         connections: count("limits.connections")? as usize,
         requests: count("limits.requests")? as usize,
         feeds: count("limits.feeds")? as usize,
+        watches: WatchLimits {
+            watchers: count("limits.watchers")? as usize,
+            bytes: layers.required("limits.watch_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?
+                as usize,
+        },
         threads: layers
             .optional("limits.threads", |t| whole(t, 1, 512))?
             .map(|n| n as usize),

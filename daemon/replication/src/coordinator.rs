@@ -56,8 +56,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    drive::WaitingWrites, error::interrupted, replica_selector::ReplicaSelector,
-    unresolved::UnresolvedWrites, write::SIBLINGS_WARN,
+    drive::WaitingWrites, replica_selector::ReplicaSelector, unresolved::UnresolvedWrites,
+    write::SIBLINGS_WARN,
 };
 use super::{
     anti_entropy::AntiEntropy,
@@ -81,9 +81,15 @@ use super::{
 };
 
 pub use self::error::ReplicationError;
+pub(crate) use self::error::{interrupted, names_with_reasons};
 pub use self::listing::{ListRequest, Listing, end_of_folder};
 pub use self::records::RecordPage;
 pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
+#[cfg(test)]
+pub(crate) use self::{
+    read::{ReadDone, ReadMachine},
+    write::Needs,
+};
 
 /// Concurrent client operations; more are refused.
 const OPERATIONS_MAX: usize = 4096;
@@ -324,11 +330,28 @@ impl Coordinator {
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
         let _slot = self.inner.admit()?;
-        let results = drive::read_batch(self.inner.clone(), keys, consistency, timeout).await?;
+        let results =
+            drive::read_batch(self.inner.clone(), keys, consistency, None, timeout).await?;
         for result in results.iter().flatten() {
             self.inner.note_read(result);
         }
         Ok(results)
+    }
+
+    /// As [`Self::read_batch`] with a quorum that includes `replica`, for watches. They limit their reads themselves,
+    /// and a node that stops need not wait for them.
+    pub(crate) async fn read_including(
+        &self,
+        replica: NodeId,
+        keys: Vec<Key>,
+        timeout: Duration,
+    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+        let inner = self.inner.clone();
+        drive::read_batch(inner, keys, Consistency::Quorum, Some(replica), timeout).await
+    }
+
+    pub(crate) fn context(&self) -> &ReplicationContext {
+        &self.inner.ctx
     }
 
     /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition. See

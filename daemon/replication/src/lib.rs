@@ -3,6 +3,7 @@
 //! - `coordinator` serves clients; `replica` answers for one copy of the data.
 //! - `hints`, `anti_entropy` and `transfer` bring replicas up to date.
 //! - `tombstones` removes tombstones that no replica needs any longer.
+//! - `watch` follows keys and prefixes for clients.
 
 pub mod anti_entropy;
 pub mod clock;
@@ -28,5 +29,6 @@ pub(crate) mod tests;
 pub mod tombstones;
 mod traffic;
 pub mod transfer;
+pub mod watch;
 
 pub use reach::is_reachable;

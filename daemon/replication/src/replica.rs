@@ -6,6 +6,7 @@
 //! - Every response fits into a frame.
 
 mod batches;
+mod changes;
 mod refusals;
 pub(crate) mod rules;
 mod votes;
@@ -173,7 +174,7 @@ impl LocalReplica {
         }
     }
 
-    /// Serves the read-only requests of anti-entropy and listings.
+    /// Serves the read-only requests of anti-entropy, listings and watches.
     async fn compare(&self, epoch: Epoch, request: Request) -> Result<Response, ReplicaRefusal> {
         match request {
             Request::DigestRoots { .. } if self.incoming_hints.postpone_repair() => {
@@ -233,6 +234,21 @@ impl LocalReplica {
                     Ok(Response::Keys { keys })
                 })
                 .await
+            }
+            Request::Changes {
+                caller,
+                cursor,
+                filter,
+                hold_ms,
+            } => self.changes(epoch, caller, cursor, filter, hold_ms).await,
+            Request::ScanVersions {
+                partitions,
+                prefix,
+                after,
+                limit,
+            } => {
+                self.scan_versions(epoch, partitions, prefix, after, limit)
+                    .await
             }
             _ => Err(refusal(RefusalCode::BadRequest, "not a replica operation")),
         }

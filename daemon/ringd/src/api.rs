@@ -95,6 +95,7 @@ fn public() -> OpenApiRouter<ApiState> {
         .merge(operating())
         .merge(membership_and_ring())
         .merge(data_keys())
+        .routes(routes!(data::watch::watch))
         .routes(routes!(feed::connect))
 }
 

@@ -11,6 +11,7 @@ mod formation;
 mod member;
 mod register;
 mod views;
+mod watch;
 
 use std::sync::Arc;
 
@@ -31,6 +32,7 @@ pub use self::{
     member::MemberState,
     register::{RegisterReply, RegisterRequest},
     views::{SeenMember, ViewDiff, ViewDigest},
+    watch::KeyFilter,
 };
 
 /// Largest frame either side accepts, bytes. A record of several siblings of 1 MiB must fit.
@@ -214,6 +216,23 @@ pub enum Request {
         entries: Vec<(Key, Arc<Record>)>,
         issued: Hlc,
     },
+    /// Epoch-checked when it is answered. The matching keys that changed after `cursor`. Without any, the receiver
+    /// waits up to `hold_ms`, or until the next request of this `caller`. Only for nodes whose handshake offers watches.
+    Changes {
+        /// Random, for one process.
+        caller: u64,
+        cursor: Option<(u64, u64)>,
+        filter: Arc<KeyFilter>,
+        hold_ms: u32,
+    },
+    /// Epoch-checked. The first `limit` keys of a prefix with their fingerprints, tombstones included, partition by
+    /// partition. `after` is a key of the first partition. Only for nodes whose handshake offers watches.
+    ScanVersions {
+        partitions: Vec<PartitionId>,
+        prefix: String,
+        after: Option<Key>,
+        limit: u32,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -352,6 +371,11 @@ pub enum Response {
     /// One for each key of a `ReadBatch` or `WriteBatch`, in their order.
     Batch {
         answers: Vec<BatchAnswer>,
+    },
+    Changes {
+        cursor: (u64, u64),
+        /// Keys and fingerprints. `None` is a gap: the receiver does not know all changes after the caller's cursor.
+        changed: Option<Vec<(Key, u64)>>,
     },
 }
 

@@ -72,6 +72,8 @@ pub enum Class {
     Large,
     /// Hints, repair, transfers and listings.
     Bulk,
+    /// The long polls of watches.
+    Watch,
 }
 
 #[derive(Debug, Clone)]
@@ -85,6 +87,10 @@ pub struct LocalPeer {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "one for each header of the handshake"
+)]
 pub struct RemotePeer {
     pub node_id: NodeId,
     pub cluster_id: Option<ClusterId>,
@@ -100,6 +106,8 @@ pub struct RemotePeer {
     pub has_figures: bool,
     /// Whether it answers [`Request::ReadBatch`] and [`Request::WriteBatch`].
     pub takes_batches: bool,
+    /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].
+    pub serves_watches: bool,
 }
 
 /// Tells how far this node's log is on disk.

@@ -27,6 +27,7 @@ use ringmaster_shared::{
 
 use super::{
     StorageError, StoreConfig, StoreStats,
+    change_buffer::ChangeBuffer,
     commit_log::LogOp,
     committer::flusher::Signal,
     damaged::Damaged,
@@ -54,6 +55,7 @@ pub(super) struct Core {
     recent_keys: RecentKeys,
     pub filters: Filters,
     pub flusher: Signal,
+    pub changes: ChangeBuffer,
     pub digests: Digests,
     pub hint_totals: HintTotals,
     pub watermarks: GcWatermarks,
@@ -115,6 +117,7 @@ impl Core {
             recent_keys: RecentKeys::new(memtable_bytes_max),
             filters: Filters::new(partition_count, config.cache_bytes / 4),
             flusher: Signal::default(),
+            changes: ChangeBuffer::new(),
             digests: Digests::new(partition_count),
             hint_totals: HintTotals::default(),
             watermarks: GcWatermarks::new(partition_count),

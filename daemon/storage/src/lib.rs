@@ -10,6 +10,7 @@
 //! owners of a partition, or the time.
 
 mod answers;
+mod change_buffer;
 mod checkpoint;
 mod commit_log;
 mod committer;
@@ -79,6 +80,7 @@ pub use self::answers::{
     HintPage, MergeResult, Merged, PendingHintPage, RecoveryReport, ScanPage, StorageError,
     StoreStats, TombstonePage,
 };
+pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
 pub use self::space::guard::free_bytes;
@@ -485,6 +487,7 @@ impl Store {
         if self.inner.closed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
+        self.inner.core.changes.close();
         self.ask(0, |reply| Request::Close { reply }).await
     }
 }

@@ -57,6 +57,24 @@ impl Store {
         ))
     }
 
+    /// The first `limit` keys of a prefix in these partitions, with their fingerprints, tombstones included. `after` is
+    /// a key of the first partition.
+    pub fn versions(
+        &self,
+        partitions: &[PartitionId],
+        prefix: &str,
+        after: Option<&Key>,
+        limit: usize,
+    ) -> Result<Vec<(Key, u64)>, StorageError> {
+        self.read(scan::versions(
+            self.core()?,
+            partitions,
+            prefix,
+            after,
+            limit,
+        ))
+    }
+
     /// Records a failed read that the caller is about to report; `true` the first time. After any failed
     /// read the next start scans the whole table, even after a clean close.
     pub fn scan_at_next_start(&self) -> bool {

@@ -82,6 +82,35 @@ pub(super) fn list_keys(
     Ok(keys)
 }
 
+/// Keys of a prefix with their fingerprints, tombstones included, partition by partition. `after` is a key of the first
+/// partition.
+pub(super) fn versions(
+    core: &Core,
+    partitions: &[PartitionId],
+    prefix: &str,
+    mut after: Option<&Key>,
+    limit: usize,
+) -> Result<Vec<(Key, u64)>, TableError> {
+    let mut found = Vec::new();
+    for partition in partitions {
+        let item_prefix = item_key(*partition, prefix.as_bytes());
+        let from = match after.take() {
+            Some(key) => Bound::Excluded(item_key(*partition, key.as_str().as_bytes())),
+            None => Bound::Included(item_prefix.clone()),
+        };
+        let rows = core.table.records.range(from, &item_prefix);
+        for row in rows.take(limit - found.len()) {
+            let row = row?;
+            let (_, key) = split_item_key(row.key.as_ref())?;
+            found.push((key, row.meta.fingerprint));
+        }
+        if found.len() == limit {
+            break;
+        }
+    }
+    Ok(found)
+}
+
 /// Records of a partition after a key. A page has at least one record, valid or damaged, unless none is
 /// left. Damaged records are recorded, so that they are repaired.
 pub(super) fn scan_partition(

@@ -252,6 +252,21 @@ pub static SETTINGS: &[Setting] = &[
     ),
     setting(
         LIMITS,
+        "limits.watchers",
+        "N",
+        Some("12288"),
+        "Open watches and blocking reads; more get 429",
+    )
+    .remark("Each is a connection too, so keep it below limits.connections"),
+    setting(
+        LIMITS,
+        "limits.watch_bytes",
+        "BYTES",
+        Some("268435456"),
+        "Memory for watched keys; beyond it the largest watch ends with TOO_LARGE",
+    ),
+    setting(
+        LIMITS,
         "limits.threads",
         "N",
         None,

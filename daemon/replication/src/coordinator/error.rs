@@ -65,7 +65,7 @@ pub enum ReplicationError {
     Storage(String),
 }
 
-fn names_with_reasons(missing: &BTreeMap<NodeId, String>) -> String {
+pub fn names_with_reasons(missing: &BTreeMap<NodeId, String>) -> String {
     list::with_commas(missing.iter().map(|(id, why)| format!("{id} ({why})")))
 }
 
@@ -113,7 +113,7 @@ fn deadline_message(
 }
 
 /// The task of a write panicked.
-pub(super) fn interrupted() -> ReplicationError {
+pub fn interrupted() -> ReplicationError {
     ReplicationError::Deadline {
         needed: 0,
         answered: 0,

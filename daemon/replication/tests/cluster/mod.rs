@@ -10,3 +10,4 @@ pub(super) mod ring_changes;
 mod serving;
 mod shared_rounds;
 mod tombstones;
+mod watches;

@@ -7,6 +7,8 @@ pub mod list;
 pub mod records;
 mod service;
 mod value;
+pub mod wait;
+pub mod watch;
 
 use axum::{
     Json,
@@ -48,10 +50,19 @@ pub struct Level {
     consistency: Consistency,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReadOptions {
+    #[serde(default)]
+    consistency: Consistency,
+    wait: Option<u64>,
+}
+
 /// Reads one key.
 #[utoipa::path(get, path = "/api/v1/data/{key}", tag = "data", security(("token" = ["read"])),
     params(("key" = String, Path, description = "Percent-encoded; a '/' is %2F"),
            ("consistency" = Option<Consistency>, Query, description = "quorum by default"),
+           ("wait" = Option<u64>, Query, description = "Seconds, 1 to 300: answer only when the key does not match If-None-Match; without that header, when it has a value"),
            ("If-Match" = Option<String>, Header, description = "ETags of earlier answers: 412 unless one of them is current"),
            ("If-None-Match" = Option<String>, Header, description = "ETags of earlier answers: 304 if one of them is current")),
     responses(
@@ -67,43 +78,57 @@ pub struct Level {
 pub async fn read(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    Query(level): Query<Level>,
+    Query(options): Query<ReadOptions>,
     request: Request,
 ) -> ApiResult<Response> {
     // extracting `HeaderMap` would copy all headers
-    let (Parts { uri, headers, .. }, _) = request.into_parts();
-    let key = key::from_path(uri.path())?;
+    let (parts, _) = request.into_parts();
+    let key = key::from_path(parts.uri.path())?;
     let service = DataService::open(&node)?;
-    let outcome = service.read(&key, level.consistency).await?;
+    if let Some(seconds) = options.wait {
+        // rare, so boxed: its state would enlarge the future of every read
+        let waiting = wait::read(&service, &api, &key, &parts, seconds, options.consistency);
+        return Box::pin(waiting).await;
+    }
+    let outcome = service.read(&key, options.consistency).await?;
+    let answer = read_answer(&service, &key, &parts.headers, &outcome)?;
+    api.answers.answer(answer).await
+}
+
+fn read_answer(
+    service: &DataService,
+    key: &Key,
+    headers: &HeaderMap,
+    outcome: &ReadOutcome,
+) -> ApiResult<Response> {
     let head = outcome.record.winner().and_then(|s| s.value.as_ref());
     let Some(head) = head else {
-        return Err(absent(&service, &key, &outcome));
+        return Err(absent(service, key, outcome));
     };
-    let token = service.token(&key, &outcome.record.clock);
+    let token = service.token(key, &outcome.record.clock);
     let siblings = outcome.record.siblings.len();
     let raw = match head {
         Value::Raw(bytes)
-            if accept::prefers(&headers, "application/octet-stream", "application/json") =>
+            if accept::prefers(headers, "application/octet-stream", "application/json") =>
         {
             Some(bytes)
         }
         _ => None,
     };
     let form = raw.map_or(Form::Json, |_| Form::Raw);
-    if !conditions::is_expected(&headers, &token)? {
+    if !conditions::is_expected(headers, &token)? {
         return Err(another_version(&token));
     }
-    if conditions::is_known(&headers, &token, form)? {
+    if conditions::is_known(headers, &token, form)? {
         return Ok(conditions::not_modified(&token, siblings, form));
     }
     let answer = if let Some(bytes) = raw {
         let kind = HeaderValue::from_static("application/octet-stream");
         ([(header::CONTENT_TYPE, kind)], bytes.clone()).into_response()
     } else {
-        value::read_answer(&key, token.clone(), &outcome, head)?.response()?
+        value::read_answer(key, token.clone(), outcome, head)?.response()?
     };
-    let answer = conditions::mark_read(answer, &token, siblings, form);
-    api.answers.answer(answer).await
+    Ok(conditions::mark_read(answer, &token, siblings, form))
 }
 
 fn another_version(context: &str) -> ApiError {

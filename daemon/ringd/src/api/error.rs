@@ -126,6 +126,10 @@ impl ApiError {
         self.0.code
     }
 
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
     /// An `ErrorBody`.
     pub fn text(&self, request_id: &str) -> Box<RawValue> {
         #[derive(Serialize)]

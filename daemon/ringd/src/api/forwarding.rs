@@ -36,13 +36,16 @@ use utoipa::openapi::OpenApi;
 
 use self::hop::{Hop, Target};
 use super::{
-    data::batch,
+    data::{batch, wait},
     error::{ApiResult, not_serving},
+    framing::Waited,
 };
 use crate::api::{body::answer_write, state::ApiState};
 
 /// Between two searches for a node that serves.
 const BACKOFF: Backoff = Backoff::from_millis(25, 400);
+/// A blocking read waits this long, and is then forwarded as a plain one. Without a pause its client would spin.
+const WAIT_INSTEAD: Duration = Duration::from_secs(1);
 /// Nodes that are tried between two pauses.
 const TARGETS_MAX: usize = 3;
 
@@ -107,14 +110,28 @@ impl Forwarder {
     }
 
     /// Answers through another node, or returns the request once this node serves.
-    pub async fn forward(&self, request: Request) -> Forwarded {
-        let forwarded = forward_or_wait(&self.state, request).await;
-        forwarded.unwrap_or_else(|refusal| Forwarded::Answered(refusal.into_response()))
+    pub async fn forward(&self, mut request: Request) -> Forwarded {
+        let mut waited = Duration::ZERO;
+        if let Some(plain) = wait::as_plain_read(&request) {
+            let (node, began) = (&self.state.node, Instant::now());
+            sleep(WAIT_INSTEAD).await;
+            if serves(node) {
+                return Forwarded::Here(request);
+            }
+            (*request.uri_mut(), waited) = (plain, began.elapsed());
+        }
+        let mut answer = match forward_or_wait(&self.state, request).await {
+            Ok(Forwarded::Answered(answer)) => answer,
+            Ok(here) => return here,
+            Err(refusal) => refusal.into_response(),
+        };
+        answer.extensions_mut().insert(Waited(waited));
+        Forwarded::Answered(answer)
     }
 }
 
 /// Whether this node accepts client requests.
-fn serves(node: &Node) -> bool {
+pub fn serves(node: &Node) -> bool {
     let open = matches!(
         node.lifecycle.get(),
         Lifecycle::Serving | Lifecycle::Recovering

@@ -47,6 +47,10 @@ pub struct Frame {
     pub forwarder: Option<Forwarder>,
 }
 
+/// An extension of a response: how long its client asked the node to wait. That is no latency.
+#[derive(Clone, Copy)]
+pub struct Waited(pub Duration);
+
 pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
     routes
         .fallback(no_such_path)
@@ -106,6 +110,10 @@ pub async fn around<F: Future<Output = Response>>(
         )
         .into_response()
     });
+    let waited = response
+        .extensions()
+        .get()
+        .map_or(Duration::ZERO, |Waited(time)| *time);
     let error = response.extensions().get::<ApiError>();
     let overloaded = error.is_some_and(ApiError::is_overloaded);
     // a response that this node only passes on has no `ApiError`: its coordinator has counted it
@@ -133,9 +141,12 @@ pub async fn around<F: Future<Output = Response>>(
         response.headers_mut().insert(header::CONNECTION, upgrade);
     }
     let code = response.status().as_u16();
-    frame
-        .metrics
-        .answered(method, route, code, started.elapsed());
+    frame.metrics.answered(
+        method,
+        route,
+        code,
+        started.elapsed().saturating_sub(waited),
+    );
     drop(in_flight);
     if overloaded {
         // rare, so boxed: its state would enlarge the future of every request

@@ -22,7 +22,7 @@ use std::{
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderValue, StatusCode, Version, header},
+    http::{HeaderValue, StatusCode, Uri, Version, header},
     response::Response,
 };
 use hyper::{body::Incoming, service::service_fn};
@@ -32,7 +32,10 @@ use ringd_rpc::{
     accept::PEER_PATH,
     tls::{Accepted, Tls},
 };
-use ringmaster_shared::{api::HEADER_REQUEST_ID, error::ErrorCode};
+use ringmaster_shared::{
+    api::{HEADER_REQUEST_ID, watch::WATCH_PATH},
+    error::ErrorCode,
+};
 use tokio::{
     io::AsyncWrite,
     net::{TcpListener, TcpStream},
@@ -325,6 +328,8 @@ async fn answer(
         if request.headers().contains_key(header::UPGRADE) {
             request.extensions_mut().insert(client.clone());
             request.extensions_mut().insert(place);
+        } else if is_watch(request.uri()) {
+            request.extensions_mut().insert(client.clone());
         }
     }
     let Ok(mut answer) = router.call(request.map(Body::new)).await;
@@ -337,6 +342,12 @@ async fn answer(
         answer.headers_mut().remove(header::CONTENT_LENGTH);
     }
     Ok(answer)
+}
+
+/// A stream or a blocking read, which ends when its client closes the connection.
+fn is_watch(uri: &Uri) -> bool {
+    let query = uri.query();
+    query.is_some_and(|query| uri.path() == WATCH_PATH || query.contains("wait="))
 }
 
 /// These are answered in the slot of a newcomer, so that an operator can see, drain and restart a node whose clients

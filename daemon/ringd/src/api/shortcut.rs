@@ -53,10 +53,9 @@ impl Shortcut {
 
 async fn read_or_write(state: &ApiState, request: Request) -> ApiResult<Response> {
     let (node, api) = (State(state.node.clone()), State(state.shared.clone()));
-    let level = query::parse(request.uri())?;
     if request.method() == Method::GET {
-        data::read(node, api, level, request).await
+        data::read(node, api, query::parse(request.uri())?, request).await
     } else {
-        data::write(node, api, level, request).await
+        data::write(node, api, query::parse(request.uri())?, request).await
     }
 }

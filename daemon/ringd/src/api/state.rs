@@ -1,9 +1,13 @@
 //! What the handlers share beside the node: limits on what clients do at once, and rounds of queries.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use axum::extract::FromRef;
 use ringd_node::{SharedNode, backup_pace::BackupPace, keys::MemberKeyring};
+use ringd_replication::watch::Watches;
 use ringmaster_shared::api::figures::FiguresResponse;
 use tokio::sync::Semaphore;
 
@@ -36,6 +40,8 @@ pub struct Api {
     pub answers: BodyBudget,
     pub backup: BackupPace,
     pub feeds: Arc<Semaphore>,
+    /// Started by the first watcher.
+    pub watches: OnceLock<Watches>,
     pub observations: Rounds<Round>,
     pub figures: Rounds<FiguresResponse>,
     pub keyrings: Rounds<Vec<MemberKeyring>>,
@@ -53,6 +59,7 @@ impl ApiState {
             answers: bodies(),
             backup: BackupPace::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
+            watches: OnceLock::new(),
             observations: Rounds::new(ROUND_MAX_AGE),
             figures: Rounds::new(ROUND_MAX_AGE),
             keyrings: Rounds::new(Duration::ZERO),

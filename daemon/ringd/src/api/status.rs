@@ -13,6 +13,7 @@ use ringd_node::{
         metrics::{scrape::Scrape, text_format},
     },
 };
+use ringd_replication::watch::Watches;
 use ringmaster_shared::{
     api::{
         figures::FiguresResponse, health::StatusResponse, history::HistoryResponse,
@@ -70,7 +71,12 @@ const TEXT: &str = "text/plain";
 #[utoipa::path(get, path = "/metrics", tag = "health", security(("token" = ["observe"])),
     responses((status = 200, description = "All metrics", content(
         (String = "application/openmetrics-text"), (String = "text/plain")))))]
-pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQuery) -> Response {
+pub async fn metrics(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    headers: HeaderMap,
+    _: NoQuery,
+) -> Response {
     let running = node.running();
     let repair = running.as_ref().map(|r| r.coordinator.repair_status());
     let scrape = Scrape {
@@ -80,6 +86,7 @@ pub async fn metrics(State(node): State<SharedNode>, headers: HeaderMap, _: NoQu
         repair: repair.unwrap_or_default(),
         gossip: running.map(|r| r.gossip.status()),
         pressure: node.admission.pressure(),
+        watches: api.watches.get().map(Watches::stats).unwrap_or_default(),
         dropped_log_lines: crate::logging::dropped_lines(),
     };
     let text = scrape.render();

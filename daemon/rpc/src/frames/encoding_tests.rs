@@ -230,6 +230,18 @@ fn requests() -> Vec<Request> {
             entries: vec![(key("k"), record().into())],
             issued: Hlc(1),
         },
+        Request::Changes {
+            caller: 1,
+            cursor: Some((2, 3)),
+            filter: super::KeyFilter::new(["p"], [4]).into(),
+            hold_ms: 5,
+        },
+        Request::ScanVersions {
+            partitions: vec![1],
+            prefix: "p".to_owned(),
+            after: Some(key("k")),
+            limit: 2,
+        },
     ]
 }
 
@@ -410,6 +422,10 @@ fn responses() -> Vec<Response> {
         super::BatchAnswer::Skipped,
     ];
     all.push(Response::Batch { answers });
+    all.push(Response::Changes {
+        cursor: (1, 2),
+        changed: Some(vec![(key("k"), 3)]),
+    });
     all
 }
 

@@ -174,7 +174,10 @@ impl Connection {
         deadline_ms: u32,
         request: &Request,
     ) -> Result<Pending, Fault> {
-        if request.batch_len().is_some() && !self.peer().takes_batches {
+        let peer = self.peer();
+        if (request.batch_len().is_some() && !peer.takes_batches)
+            || (request.is_for_watches() && !peer.serves_watches)
+        {
             return Err(Fault::Unsupported);
         }
         let answer = self.shared.wait_for(id)?;

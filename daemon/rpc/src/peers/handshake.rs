@@ -57,6 +57,8 @@ pub const HEADER_ECHO: &str = "x-ring-echo";
 pub const HEADER_FIGURES: &str = "x-ring-figures";
 /// The responder answers `Request::ReadBatch` and `WriteBatch`; 0.2.0 and earlier would close the connection.
 pub const HEADER_BATCHES: &str = "x-ring-batches";
+/// The responder answers `Request::Changes` and `ScanVersions`; 0.2.0 and earlier would close the connection.
+pub const HEADER_WATCHES: &str = "x-ring-watches";
 /// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
 pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
@@ -345,6 +347,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         echoes: headers.contains_key(HEADER_ECHO),
         has_figures: headers.contains_key(HEADER_FIGURES),
         takes_batches: headers.contains_key(HEADER_BATCHES),
+        serves_watches: headers.contains_key(HEADER_WATCHES),
     })
 }
 
@@ -387,6 +390,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_ECHO), 1.into());
     headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

@@ -213,6 +213,7 @@ impl Applier {
     fn apply(&self, mut work: Work) {
         let applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
         let sealed = Arc::clone(&work.sealed);
+        self.core.changes.begin_batch();
         let numbered = (work.first..).zip(&sealed.ops);
         let (last, rest): (Vec<_>, Vec<_>) = numbered.partition(|(_, op)| sealed.may_wait(op));
         if !self.apply_entries(&rest) {
@@ -227,6 +228,7 @@ impl Applier {
                 return refuse(&self.core, work);
             }
         }
+        self.core.changes.end_batch(&sealed.ops);
         let last = work.first + work.sealed.ops.len() as u64 - 1;
         self.applied.store(last, Ordering::Release);
         drop(applying);

@@ -8,10 +8,13 @@ use jiff::Timestamp;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, text},
-    metrics::counter::ConstCounter,
+    metrics::{counter::ConstCounter, gauge::ConstGauge},
     registry::{Registry, Unit},
 };
-use ringd_replication::coordinator::RepairStatus;
+use ringd_replication::{
+    coordinator::RepairStatus,
+    watch::{ScanReason, WatchStats},
+};
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
@@ -38,6 +41,7 @@ pub struct Scrape {
     /// `None` while gossip does not run.
     pub gossip: Option<GossipStatus>,
     pub pressure: Pressure,
+    pub watches: WatchStats,
     pub dropped_log_lines: u64,
 }
 
@@ -56,6 +60,7 @@ impl Collector for Scrape {
         self.state(rows, gossip)?;
         self.expiry(rows)?;
         self.sums(rows)?;
+        self.watches(rows)?;
         gossip::encode(
             rows,
             gossip,
@@ -114,6 +119,28 @@ impl Scrape {
         rows.metric("http_requests_elsewhere", help, None, &metrics.elsewhere)?;
         rows.metric("http_connections", "Open connections", None, &metrics.connections)?;
         rows.metric("feeds", "Open live feeds", None, &metrics.feeds)
+    }
+
+    #[rustfmt::skip]
+    fn watches(&self, rows: &mut Rows) -> fmt::Result {
+        let watches = &self.watches;
+        let kinds = [("stream", watches.streams), ("blocking_read", watches.blocking_reads)];
+        let kinds = kinds.map(|(kind, count)| ([("kind", kind)], count as u64));
+        rows.metric("watchers", "Open watches", None, &Gauges(kinds.into()))?;
+        rows.gauges(&[
+            ("watch_caches", "Keys and prefixes that this node follows", watches.caches as u64),
+            ("watch_cache_bytes", "Memory for watched keys", watches.bytes as u64),
+        ])?;
+        let age = ConstGauge::new(watches.age.as_secs_f64());
+        rows.metric("watch_age", "How far the slowest watch may be behind", Some(&Unit::Seconds), &age)?;
+        rows.counters(&[
+            ("watch_events", "Puts and deletes sent to watchers", watches.events),
+            ("watch_reads", "Keys read for watches", watches.reads),
+            ("watch_resets", "Resets sent to watchers", watches.resets),
+        ])?;
+        let scans = |reason| watches.scans.get(&reason).copied().unwrap_or(0);
+        let scans = ScanReason::ALL.map(|reason| ([("reason", reason.as_str())], scans(reason)));
+        rows.metric("watch_scans", "Scans of a replica for a watch", None, &Counters(scans.into()))
     }
 
     #[rustfmt::skip]
@@ -221,6 +248,7 @@ mod tests {
             repair: RepairStatus::default(),
             gossip: None,
             pressure: Pressure::default(),
+            watches: WatchStats::default(),
             dropped_log_lines: 0,
         }
     }

@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use ringmaster_shared::{api::data::Consistency, key::Key};
+use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
 use tokio::time::Instant;
 
 use super::{Drive, TAIL};
@@ -15,7 +15,7 @@ use crate::coordinator::{
     interrupted,
     read::{ReadDone, ReadMachine},
     round::{FailureKind, RoundStep},
-    write::AGAIN_MAX,
+    write::{AGAIN_MAX, Needs},
 };
 
 /// The read of one key.
@@ -28,6 +28,8 @@ struct Read {
 struct Reads {
     drive: Drive,
     consistency: Consistency,
+    /// A replica that must be among those that answer.
+    including: Option<NodeId>,
     keys: Vec<Read>,
     /// `None` while a key is running, and if it was skipped.
     results: Vec<Option<ReadResult>>,
@@ -41,7 +43,7 @@ pub async fn read(
     consistency: Consistency,
     timeout: Duration,
 ) -> ReadResult {
-    let mut results = read_batch(inner, [key], consistency, timeout).await?;
+    let mut results = read_batch(inner, [key], consistency, None, timeout).await?;
     // only a key in a batch is ever skipped
     results.pop().flatten().ok_or_else(interrupted)?
 }
@@ -51,10 +53,15 @@ pub async fn read_batch(
     inner: Arc<Inner>,
     keys: impl IntoIterator<Item = Key>,
     consistency: Consistency,
+    including: Option<NodeId>,
     timeout: Duration,
 ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-    let drive = Drive::new(inner, keys, Instant::now() + timeout)?;
-    let mut reads = Reads::start(drive, consistency);
+    let mut drive = Drive::new(inner, keys, Instant::now() + timeout)?;
+    if let Some(replica) = &including {
+        // so it is one of the quorum, and not asked besides
+        drive.reach.order.insert(0, replica.clone());
+    }
+    let mut reads = Reads::start(drive, consistency, including);
     while reads.running > 0 {
         let can_hedge = |read: &Read| !read.has_ended && read.machine.can_hedge();
         let can_hedge = reads.keys.iter().any(can_hedge);
@@ -70,11 +77,12 @@ pub async fn read_batch(
 }
 
 impl Reads {
-    fn start(drive: Drive, consistency: Consistency) -> Self {
+    fn start(drive: Drive, consistency: Consistency, including: Option<NodeId>) -> Self {
         let count = drive.batch.keys().len();
         let mut all = Self {
             drive,
             consistency,
+            including,
             keys: Vec::with_capacity(count),
             results: vec![None; count],
             running: count,
@@ -91,8 +99,13 @@ impl Reads {
         all
     }
 
+    fn needs(&self, at: usize) -> Needs {
+        let needs = self.drive.needs(at);
+        self.including.iter().fold(needs, Needs::including)
+    }
+
     fn machine(&self, at: usize) -> (ReadMachine, RoundStep<ReadDone>) {
-        ReadMachine::start(self.consistency, self.drive.needs(at), &self.drive.reach)
+        ReadMachine::start(self.consistency, self.needs(at), &self.drive.reach)
     }
 
     fn restart(&mut self, at: usize, (machine, step): (ReadMachine, RoundStep<ReadDone>)) {
@@ -158,7 +171,8 @@ impl Reads {
                 self.end(at, Some(Ok(outcome)));
             }
             RoundStep::Failed(unmet) => {
-                if let Some(second) = machine.among_read_only(drive.needs(at), &drive.reach) {
+                let (drive, machine) = (&self.drive, &self.keys[at].machine);
+                if let Some(second) = machine.among_read_only(self.needs(at), &drive.reach) {
                     return self.restart(at, second);
                 }
                 let mut error = drive.error(at, unmet);

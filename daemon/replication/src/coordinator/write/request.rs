@@ -4,7 +4,8 @@ use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     api::data::Consistency,
     clock::Hlc,
-    quorum::QuorumRequirement,
+    id::NodeId,
+    quorum::{QuorumRequirement, ReplicaGroup},
     version::{Dot, Record, Sibling, VersionVector},
 };
 
@@ -15,6 +16,18 @@ use super::{super::WriteRequest, Condition};
 pub struct Needs {
     pub read: QuorumRequirement,
     pub write: QuorumRequirement,
+}
+
+impl Needs {
+    /// A read must hear this replica as well.
+    #[must_use]
+    pub fn including(mut self, replica: &NodeId) -> Self {
+        let alone = ReplicaGroup::majority_of(vec![replica.clone()]);
+        if !broken("watch-reporter") {
+            self.read = self.read.groups.iter().cloned().chain([alone]).collect();
+        }
+        self
+    }
 }
 
 impl WriteRequest {

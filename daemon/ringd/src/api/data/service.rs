@@ -47,6 +47,14 @@ impl<'a> DataService<'a> {
         })
     }
 
+    pub fn node(&self) -> &'a Node {
+        self.node
+    }
+
+    pub fn cluster(&self) -> &ClusterId {
+        &self.cluster
+    }
+
     pub fn coordinator(&self) -> &Coordinator {
         &self.running.coordinator
     }
@@ -167,7 +175,7 @@ impl<'a> DataService<'a> {
 
     /// Encodes a clock as a context token.
     pub fn token(&self, key: &Key, seen: &VersionVector) -> String {
-        context::encode(&self.cluster, key, &seen.clone().without_decision())
+        token(&self.cluster, key, seen)
     }
 
     /// Decodes a context token. Clients may take it from an `ETag`, with the suffix of raw bytes.
@@ -191,6 +199,10 @@ impl<'a> DataService<'a> {
             None => answer,
         }
     }
+}
+
+pub fn token(cluster: &ClusterId, key: &Key, seen: &VersionVector) -> String {
+    context::encode(cluster, key, &seen.clone().without_decision())
 }
 
 /// Whether the time of an operation with this result shows how busy the node is.

@@ -108,7 +108,7 @@ pub fn shown(value: &Value) -> ApiResult<Cow<'_, RawValue>> {
 }
 
 /// Whether a value that looks like `{"base64": …}` stands for raw bytes; `None` for other values.
-fn is_raw(value: &Value) -> Option<bool> {
+pub fn is_raw(value: &Value) -> Option<bool> {
     match value {
         Value::Json(text) => text.starts_with(br#"{"base64":"#).then_some(false),
         Value::Raw(_) => Some(true),

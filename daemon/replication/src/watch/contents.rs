@@ -1,0 +1,198 @@
+//! What a cache knows: the latest quorum read of each key, in the order in which the keys changed.
+//!
+//! Each key stands once in that order, so a watcher needs only a position in it.
+
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, RangeBounds},
+    sync::Arc,
+};
+
+use ringd_base::failpoints::broken;
+use ringmaster_shared::version::Record;
+
+use super::{
+    Content, Digest, KeyState, Place, Subject,
+    memory::{Charge, Meter},
+    source::Seen,
+};
+use crate::replica::weight;
+
+/// Memory of a key in the maps, and of an event, without their texts.
+const ENTRY_BYTES: usize = 200;
+const STATE_BYTES: usize = 280;
+
+/// The result of a quorum read.
+pub struct Found {
+    fingerprint: u64,
+    has_value: bool,
+    /// No replica of the quorum had a record.
+    is_empty: bool,
+    content: Content,
+}
+
+impl Found {
+    pub fn new(record: &Record, content: Content) -> Self {
+        Self {
+            fingerprint: record.fingerprint(),
+            has_value: record.winner().is_some_and(|s| s.value.is_some()),
+            is_empty: record.siblings.is_empty(),
+            content,
+        }
+    }
+}
+
+struct Entry {
+    fingerprint: u64,
+    has_value: bool,
+    /// Its position in the order of changes.
+    number: u64,
+    _charge: Charge,
+}
+
+pub struct Change {
+    pub state: Arc<KeyState>,
+    pub has_value: bool,
+}
+
+pub struct Contents {
+    is_key: bool,
+    has_state: bool,
+    evictable_max: usize,
+    meter: Arc<Meter>,
+    entries: BTreeMap<Place, Entry>,
+    /// By number. A tombstone of a key that no watcher knew with a value is no change.
+    changes: BTreeMap<u64, Change>,
+    /// The entries without a value; without state, all entries.
+    evictable: BTreeMap<u64, Place>,
+    last_number: u64,
+    /// The number of the latest change that was evicted.
+    evicted: u64,
+    digest: Digest,
+}
+
+impl Contents {
+    pub fn new(subject: &Subject, evictable_max: usize, meter: Arc<Meter>) -> Self {
+        Self {
+            is_key: subject.scope.is_key(),
+            has_state: subject.has_state,
+            evictable_max,
+            meter,
+            entries: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            evictable: BTreeMap::new(),
+            last_number: 0,
+            evicted: 0,
+            digest: 0,
+        }
+    }
+
+    pub fn last_number(&self) -> u64 {
+        self.last_number
+    }
+
+    pub fn digest(&self) -> Digest {
+        self.digest
+    }
+
+    pub fn has_evicted_after(&self, number: u64) -> bool {
+        self.evicted > number && !broken("watch-eviction")
+    }
+
+    pub fn changes_after(&self, number: u64) -> impl Iterator<Item = (&u64, &Change)> {
+        self.changes
+            .range((Bound::Excluded(number), Bound::Unbounded))
+    }
+
+    pub fn keys_with_value(&self, range: impl RangeBounds<Place>) -> impl Iterator<Item = &Place> {
+        let entries = self.entries.range(range);
+        entries.filter_map(|(place, entry)| entry.has_value.then_some(place))
+    }
+
+    /// Whether a replica that holds this needs a read.
+    pub fn differs(&self, place: &Place, seen: Seen) -> bool {
+        match (seen, self.entries.get(place)) {
+            (Seen::Version(fingerprint), Some(entry)) => entry.fingerprint != fingerprint,
+            (Seen::Nothing, Some(entry)) => entry.has_value,
+            // the watchers of a key get an event for its absence
+            (Seen::Nothing, None) => self.is_key,
+            (Seen::Version(_) | Seen::Several, _) => true,
+        }
+    }
+
+    /// A read replaces the entry without a comparison of versions: after tombstone GC, a new version does not cover
+    /// the deleted one.
+    pub fn replace(&mut self, place: Place, found: Found) {
+        let old = self.entries.get_mut(&place);
+        // without state, a client may hold a value that was written, deleted and collected between two empty reads
+        let is_same = old
+            .as_ref()
+            .is_some_and(|old| old.fingerprint == found.fingerprint);
+        if is_same && (self.has_state || !found.is_empty) {
+            return;
+        }
+        let was_present = old.as_ref().is_some_and(|old| old.has_value);
+        let is_change = found.has_value || was_present || self.is_key || !self.has_state;
+        if let (Some(old), false) = (old, is_change) {
+            old.fingerprint = found.fingerprint;
+            return;
+        }
+        self.remove(&place);
+        self.last_number += 1;
+        let (number, has_value) = (self.last_number, found.has_value);
+        let entry = Entry {
+            fingerprint: found.fingerprint,
+            has_value,
+            number,
+            _charge: self.meter.charge(ENTRY_BYTES + place.1.as_str().len()),
+        };
+        if is_change {
+            let state = self.shared(found.content);
+            self.changes.insert(number, Change { state, has_value });
+        }
+        if !has_value || !self.has_state {
+            self.evictable.insert(number, place.clone());
+        }
+        self.digest = self.digest.wrapping_add(summand(&place, &entry));
+        self.entries.insert(place, entry);
+        self.evict();
+    }
+
+    fn shared(&self, content: Content) -> Arc<KeyState> {
+        let bytes = match &content {
+            Content::Encoded(event) => event.len(),
+            Content::Read(outcome) => weight(&outcome.record),
+        };
+        Arc::new(KeyState {
+            content,
+            _charge: self.meter.charge(STATE_BYTES + bytes),
+        })
+    }
+
+    fn remove(&mut self, place: &Place) {
+        if let Some(old) = self.entries.remove(place) {
+            self.changes.remove(&old.number);
+            self.evictable.remove(&old.number);
+            self.digest = self.digest.wrapping_sub(summand(place, &old));
+        }
+    }
+
+    fn evict(&mut self) {
+        while self.evictable.len() > self.evictable_max
+            && let Some((number, place)) = self.evictable.pop_first()
+        {
+            if self.changes.contains_key(&number) {
+                self.evicted = number;
+            }
+            self.remove(&place);
+        }
+    }
+}
+
+fn summand((_, key): &Place, entry: &Entry) -> Digest {
+    if entry.has_value {
+        Digest::from(key.hash() | 1) * Digest::from(entry.fingerprint)
+    } else {
+        0
+    }
+}

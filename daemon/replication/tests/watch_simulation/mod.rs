@@ -1,0 +1,116 @@
+//! The real machine of the watches, and the real quorum read, on two nodes with simulated replicas.
+//!
+//! Messages overtake each other and get lost. Replicas stop, restart, overflow and collect tombstones, partitions move,
+//! and watchers move between the nodes. Pages, batches and backlogs hold only a few keys, so each run meets their ends.
+
+mod history;
+mod replicas;
+mod schedules;
+mod watcher;
+mod world;
+
+use std::time::Duration;
+
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use ringd_base::failpoints::while_broken;
+
+use self::{replicas::NAMES, world::World};
+use super::Scope;
+use crate::testing::key;
+
+const KEYS: [&str; 7] = ["p/1", "p/2", "p/3", "p/4", "p/5", "p/11", "q"];
+const STEPS: usize = 1200;
+const SEEDS: u64 = 150;
+
+/// Runs one random schedule. It ends without faults, perhaps with a replica down.
+fn run(seed: u64) -> World {
+    let rng = &mut StdRng::seed_from_u64(seed);
+    let mut world = World::new();
+    let keys = &KEYS[..rng.random_range(1..=KEYS.len())];
+    let has_old_node = rng.random_ratio(1, 4);
+    world.replicas.get("c").is_old = has_old_node;
+    let prefix = |text: &str| Scope::Prefix(text.to_owned());
+    for (scope, has_state) in [
+        (prefix("p/"), true),
+        (prefix("p/"), true),
+        (prefix(""), true),
+        (Scope::Key(key("p/1")), true),
+        (prefix("p/"), false),
+    ] {
+        world.add_watcher(scope, has_state);
+    }
+    // some runs have long calm phases, in which a missed write stays visible
+    let calm = *[1, 3, 10].choose(rng).expect("not empty");
+    for _ in 0..STEPS {
+        if rng.random_ratio(1, 2 * calm) {
+            disturb(&mut world, rng, keys);
+        }
+        world.pass(Duration::from_millis(rng.random_range(0..8)));
+        world.deliver_any(rng);
+        world.read_events(
+            rng.random_range(0..world.watchers.len()),
+            rng.random_range(1..6),
+        );
+    }
+    let down = NAMES.choose(rng).filter(|_| !has_old_node);
+    world.finish(down.copied());
+    world
+}
+
+fn disturb(world: &mut World, rng: &mut StdRng, keys: &[&str]) {
+    let name = *NAMES[..4].choose(rng).expect("not empty");
+    let some_key = *keys.choose(rng).expect("not empty");
+    let watcher = rng.random_range(0..world.watchers.len());
+    match rng.random_range(0..100) {
+        0..40 => {
+            let write = world.begin(some_key, rng.random_ratio(3, 5));
+            for replica in NAMES {
+                if rng.random_ratio(4, 5) {
+                    world.send_store(&write, replica);
+                }
+            }
+        }
+        40..55 => world.connect(watcher, rng.random_range(0..2)),
+        55..58 => world.disconnect(watcher),
+        58..66 => world.lose_any(rng),
+        66..69 => world.replicas.get(name).is_up = false,
+        69..82 => world.replicas.get(name).restart(),
+        82..85 => world.replicas.get(name).overflow(),
+        85..93 => world.collect(some_key, &NAMES[rng.random_range(0..2)..]),
+        93..98 => world.change_ring(rng.random_range(0..3)),
+        _ => world.pass(Duration::from_secs(rng.random_range(1..40))),
+    }
+}
+
+#[test]
+fn watchers_miss_nothing_and_never_go_back() {
+    let seeds = std::env::var("RINGD_WATCH_SEEDS").map_or(SEEDS, |n| n.parse().expect("a number"));
+    let mut totals = [0; 5];
+    for seed in 0..seeds {
+        let mut world = run(seed);
+        assert_eq!(world.violation, None, "seed {seed}");
+        for (total, count) in totals.iter_mut().zip(world.counts()) {
+            *total += count;
+        }
+    }
+    println!("changes, synced, resumes without a reset, stale, scans for a backlog: {totals:?}");
+    assert!(totals.iter().all(|total| *total > 0), "{totals:?}");
+}
+
+#[test]
+fn random_schedules_notice_a_broken_rule() {
+    for rule in [
+        "watch-barrier",
+        "watch-quorum",
+        "watch-reset",
+        "watch-eviction",
+        "watch-gap",
+        "watch-gap-reset",
+        "watch-missing-keys",
+        "watch-epoch-scan",
+        "watch-retry",
+    ] {
+        let is_noticed = |seed| while_broken(rule, || run(seed)).violation.is_some();
+        assert!((0..SEEDS).any(is_noticed), "{rule}");
+    }
+}

@@ -1,0 +1,159 @@
+//! The blocking read: `GET /api/v1/data/{key}?wait=`. It has the answers of a plain read, only later.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use axum::{
+    extract::Request,
+    http::{Method, StatusCode, Uri, header, request::Parts},
+    response::{IntoResponse, Response},
+};
+use ringd_replication::watch::{Content, Event, Form, KeyState, Scope, Subject, Watcher};
+use ringmaster_shared::{
+    api::{data::Consistency, watch::WAIT_MAX_SECONDS},
+    error::ErrorCode,
+    key::Key,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    ReadOptions, key, read_answer,
+    service::DataService,
+    watch::watching::{self, Interruptions},
+};
+use crate::api::{
+    error::{ApiError, ApiResult},
+    framing::Waited,
+    query::{self, Query},
+    state::Api,
+};
+
+pub async fn read(
+    service: &DataService<'_>,
+    api: &Api,
+    key: &Key,
+    request: &Parts,
+    seconds: u64,
+    consistency: Consistency,
+) -> ApiResult<Response> {
+    check(seconds, consistency)?;
+    let subject = Subject {
+        scope: Scope::Key(key.clone()),
+        form: Form::Read,
+        has_state: true,
+    };
+    let mut read = BlockingRead {
+        watcher: watching::open(service, api, subject, None)?,
+        service,
+        key,
+        request,
+    };
+    let interruptions = Interruptions::new(&request.extensions);
+    let began = Instant::now();
+    let answer = tokio::select! {
+        answer = read.answer(Duration::from_secs(seconds), &interruptions) => answer,
+        error = interruptions.error(service.node()) => Err(error),
+    };
+    drop(read);
+    let mut response = match answer {
+        Ok(answer) => api.answers.answer(answer).await.into_response(),
+        Err(error) => error.into_response(),
+    };
+    response.extensions_mut().insert(Waited(began.elapsed()));
+    Ok(response)
+}
+
+fn check(seconds: u64, consistency: Consistency) -> ApiResult<()> {
+    let why = if !(1..=WAIT_MAX_SECONDS).contains(&seconds) {
+        format!("wait must be 1 to {WAIT_MAX_SECONDS} seconds")
+    } else if consistency != Consistency::Quorum {
+        "wait needs consistency=quorum".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::bad_request(format!("query string: {why}")))
+}
+
+/// The URI without `wait`, if the request is a valid blocking read.
+pub fn as_plain_read(request: &Request) -> Option<Uri> {
+    let uri = request.uri();
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let Query(options) = query::parse::<ReadOptions>(uri).ok()?;
+    check(options.wait?, options.consistency).ok()?;
+    (is_read && key::matches_route(uri.path())).then(|| uri.path().parse().ok())?
+}
+
+struct BlockingRead<'a> {
+    watcher: Watcher,
+    service: &'a DataService<'a>,
+    key: &'a Key,
+    request: &'a Parts,
+}
+
+impl BlockingRead<'_> {
+    async fn answer(
+        &mut self,
+        time: Duration,
+        interruptions: &Interruptions,
+    ) -> ApiResult<Response> {
+        let mut time_is_over = pin!(sleep(time));
+        let mut state = self.current().await?;
+        loop {
+            let answer = self.answer_for(&state);
+            if !self.must_wait(&answer) {
+                return answer;
+            }
+            drop((answer, state));
+            state = tokio::select! {
+                state = self.change() => state?,
+                () = &mut time_is_over => break,
+                () = interruptions.client_closed() => break,
+            };
+        }
+        // "unchanged" must be as true as in a plain read
+        self.watcher.rejoin();
+        let state = self.current().await?;
+        self.answer_for(&state)
+    }
+
+    /// The first state after the watcher's barrier.
+    async fn current(&mut self) -> ApiResult<Arc<KeyState>> {
+        loop {
+            match self.watcher.next().await {
+                Event::Changed(state) => return Ok(state),
+                Event::Stale(lag) => return Err(watching::lag_error(&lag)),
+                Event::TooLarge => return Err(watching::too_large()),
+                Event::Reset | Event::Synced { .. } => {}
+            }
+        }
+    }
+
+    /// It waits through a loss of the quorum.
+    async fn change(&mut self) -> ApiResult<Arc<KeyState>> {
+        loop {
+            match self.watcher.next().await {
+                Event::Changed(state) => return Ok(state),
+                Event::TooLarge => return Err(watching::too_large()),
+                Event::Reset | Event::Synced { .. } | Event::Stale(_) => {}
+            }
+        }
+    }
+
+    fn answer_for(&self, state: &KeyState) -> ApiResult<Response> {
+        let Content::Read(outcome) = &state.content else {
+            let why = "a bug in ringd: a blocking read got the event of a stream";
+            return Err(ApiError::new(ErrorCode::Internal, why));
+        };
+        read_answer(self.service, self.key, &self.request.headers, outcome)
+    }
+
+    /// Whether the client asked to wait for another answer than this.
+    fn must_wait(&self, answer: &ApiResult<Response>) -> bool {
+        match answer {
+            Ok(response) => response.status() == StatusCode::NOT_MODIFIED,
+            Err(error) => {
+                let has_condition = self.request.headers.contains_key(header::IF_NONE_MATCH);
+                error.code() == ErrorCode::KeyNotFound && !has_condition
+            }
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! The text of events, as JSON lines and as Server-Sent Events.
+//!
+//! A JSON line is a part of the Server-Sent Event. So the event of a key is encoded once, for all watchers.
+
+use std::{borrow::Cow, sync::Arc};
+
+use bytes::Bytes;
+use ringd_replication::watch::{Content, KeyState};
+use ringmaster_shared::{api::watch::WatchEvent, id::ClusterId, key::Key, version::Record};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::api::data::{
+    service::token,
+    value::{self, SiblingAnswer},
+};
+
+/// Makes a browser forget its ID.
+const WITHOUT_ID: &str = "id:\n";
+const DATA: &str = "data: ";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    JsonLines,
+    ServerSentEvents,
+}
+
+impl Format {
+    pub const JSON_LINES: &str = "application/x-ndjson";
+    pub const SERVER_SENT_EVENTS: &str = "text/event-stream";
+
+    pub fn media_type(self) -> &'static str {
+        match self {
+            Self::JsonLines => Self::JSON_LINES,
+            Self::ServerSentEvents => Self::SERVER_SENT_EVENTS,
+        }
+    }
+
+    pub fn event(self, event: &WatchEvent) -> Bytes {
+        let fields = match event {
+            WatchEvent::Reset => WITHOUT_ID.to_owned(),
+            WatchEvent::Synced { id: Some(id), .. } => format!("id: {id}\n"),
+            // a browser waits three seconds by default
+            WatchEvent::Error { .. } => "retry: 1000\n".to_owned(),
+            _ => String::new(),
+        };
+        self.cut(server_sent(&fields, event), &fields)
+    }
+
+    /// The state counts as memory of its cache until the event is sent.
+    pub fn change(self, state: Arc<KeyState>) -> Bytes {
+        self.cut(Bytes::from_owner(Encoded(state)), WITHOUT_ID)
+    }
+
+    fn cut(self, server_sent: Bytes, fields: &str) -> Bytes {
+        match self {
+            Self::JsonLines => server_sent.slice(fields.len() + DATA.len()..server_sent.len() - 1),
+            Self::ServerSentEvents => server_sent,
+        }
+    }
+}
+
+struct Encoded(Arc<KeyState>);
+
+impl AsRef<[u8]> for Encoded {
+    fn as_ref(&self) -> &[u8] {
+        match &self.0.content {
+            Content::Encoded(event) => event,
+            Content::Read(_) => unreachable!("the cache of a stream has events"),
+        }
+    }
+}
+
+fn server_sent(fields: &str, event: &impl Serialize) -> Bytes {
+    // these types have no map with other keys than strings, so they always serialize
+    let json = serde_json::to_string(event).unwrap_or_default();
+    Bytes::from([fields, DATA, &json, "\n\n"].concat())
+}
+
+/// `WatchEvent::Put` or `Delete`, with the values as text.
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum KeyEvent<'a> {
+    Put {
+        key: &'a Key,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<Cow<'a, RawValue>>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        raw: Option<bool>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        siblings: Option<Vec<SiblingAnswer<'a>>>,
+        context: String,
+    },
+    Delete {
+        key: &'a Key,
+    },
+}
+
+pub fn of_key(cluster: &ClusterId, key: &Key, record: &Record, has_values: bool) -> Bytes {
+    let event = match record.winner().and_then(|s| s.value.as_ref()) {
+        Some(value) => {
+            let value = Some(value).filter(|_| has_values);
+            KeyEvent::Put {
+                key,
+                value: value.and_then(|value| value::shown(value).ok()),
+                raw: value.and_then(value::is_raw),
+                siblings: (has_values && record.siblings.len() > 1)
+                    .then(|| value::siblings(record)),
+                context: token(cluster, key, &record.clock),
+            }
+        }
+        None => KeyEvent::Delete { key },
+    };
+    server_sent(WITHOUT_ID, &event)
+}
