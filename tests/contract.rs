@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod batches;
+mod blocking_reads;
 mod command_line;
 mod conditions;
 mod data;
@@ -19,4 +20,5 @@ mod texts;
 mod threads;
 mod transport;
 mod unread_responses;
+mod watch;
 mod web_pages;

@@ -4,6 +4,7 @@ use std::{fs, path::Path};
 
 use reqwest::Method;
 use ringmaster_shared::event::EventCode;
+use ringmaster_shared::{api::watch::WatchEvent, error::ErrorCode};
 use test_support::{
     access::{AccessFiles, client},
     client::Api,
@@ -103,6 +104,8 @@ async fn tokens_are_added_and_removed_while_the_node_runs() {
     };
     let reads = async |token: &str| read(token).await.status;
     assert_eq!(reads("old").await, 404);
+    let watching = Api::secure(files.client(Some("old")), port);
+    let mut stream = watching.synced_stream("prefix=").await;
     remove_token(&files.path("tokens.toml"), "old");
     files.add_token("new", &["--read", ""]);
     eventually("the new tokens are in use", GENEROUS, async || {
@@ -115,4 +118,15 @@ async fn tokens_are_added_and_removed_while_the_node_runs() {
     .await;
     let refused = read("old").await.error().error;
     assert!(refused.contains("unknown to this node"), "{refused}");
+    let is_revoked = |event: &_| {
+        matches!(
+            event,
+            WatchEvent::Error {
+                code: ErrorCode::NotAuthenticated,
+                ..
+            }
+        )
+    };
+    stream.until(is_revoked).await;
+    assert_eq!(stream.next().await, None);
 }

@@ -144,6 +144,18 @@ async fn keys_outside_the_path_are_checked_one_by_one() {
             assert_eq!(list["status"], status, "{path}: {list}");
         }
     }
+    let api = Api::secure(shop.clone(), port);
+    for (query, status) in [
+        ("prefix=shop:", 200),
+        ("key=config:1", 200),
+        ("prefix=sho", 403),
+        ("prefix=", 403),
+        ("key=other", 403),
+    ] {
+        let path = format!("/api/v1/watch?once=true&{query}");
+        let reply = api.send(Method::GET, &path, None).await.expect("response");
+        assert_eq!(reply.status, status, "{query}: {}", reply.text());
+    }
     let path = "/api/v1/records?partition=0";
     let whole = send(&shop, port, Method::GET, path, None).await;
     assert_eq!(whole["status"], 403, "{whole}");

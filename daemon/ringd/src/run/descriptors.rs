@@ -9,7 +9,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const WANTED: u64 = 65_536;
 /// For the store and for outgoing connections.
 const RESERVE: u64 = 512;
-/// Connections that other nodes open: four each, for far more nodes than a cluster has.
+/// Connections that other nodes open: five each, for far more nodes than a cluster has.
 const NODES: u64 = 4096;
 /// The same when descriptors are scarce.
 const NODES_MIN: u64 = 256;
