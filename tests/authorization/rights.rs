@@ -17,7 +17,12 @@ fn routes(document: &Value) -> Vec<(Method, String, Option<String>)> {
         let right = operation["security"][0]["token"][0]
             .as_str()
             .map(str::to_owned);
-        (method, path.replace("{key}", "ours:1"), right)
+        let path = path.replace("{key}", "ours:1");
+        (
+            method,
+            path.replace("/watch", "/watch?once=true&key=ours:1"),
+            right,
+        )
     };
     operations.map(route).collect()
 }
