@@ -39,11 +39,17 @@ fn run(seed: u64) -> World {
     ] {
         world.add_watcher(scope, has_state);
     }
-    // some runs have long calm phases, in which a missed write stays visible
-    let calm = *[1, 3, 10].choose(rng).expect("not empty");
+    // with few faults the watchers are mostly current, and a missed write stays visible
+    let (busy, steps_per_fault) = (rng.random_range(3..20), rng.random_range(8..100));
+    for watcher in 0..world.watchers.len() {
+        world.connect(watcher, watcher % 2);
+    }
     for _ in 0..STEPS {
-        if rng.random_ratio(1, 2 * calm) {
-            disturb(&mut world, rng, keys);
+        if rng.random_ratio(1, busy) {
+            use_keys(&mut world, rng, keys);
+        }
+        if rng.random_ratio(1, steps_per_fault) {
+            disturb(&mut world, rng);
         }
         world.pass(Duration::from_millis(rng.random_range(0..8)));
         world.deliver_any(rng);
@@ -57,12 +63,11 @@ fn run(seed: u64) -> World {
     world
 }
 
-fn disturb(world: &mut World, rng: &mut StdRng, keys: &[&str]) {
-    let name = *NAMES[..4].choose(rng).expect("not empty");
+fn use_keys(world: &mut World, rng: &mut StdRng, keys: &[&str]) {
     let some_key = *keys.choose(rng).expect("not empty");
     let watcher = rng.random_range(0..world.watchers.len());
-    match rng.random_range(0..100) {
-        0..40 => {
+    match rng.random_range(0..20) {
+        0..12 => {
             let write = world.begin(some_key, rng.random_ratio(3, 5));
             for replica in NAMES {
                 if rng.random_ratio(4, 5) {
@@ -70,14 +75,20 @@ fn disturb(world: &mut World, rng: &mut StdRng, keys: &[&str]) {
                 }
             }
         }
-        40..55 => world.connect(watcher, rng.random_range(0..2)),
-        55..58 => world.disconnect(watcher),
-        58..66 => world.lose_any(rng),
-        66..69 => world.replicas.get(name).is_up = false,
-        69..82 => world.replicas.get(name).restart(),
-        82..85 => world.replicas.get(name).overflow(),
-        85..93 => world.collect(some_key, &NAMES[rng.random_range(0..2)..]),
-        93..98 => world.change_ring(rng.random_range(0..3)),
+        12..16 => world.collect(some_key, &NAMES[rng.random_range(0..2)..]),
+        16..19 => world.connect(watcher, rng.random_range(0..2)),
+        _ => world.disconnect(watcher),
+    }
+}
+
+fn disturb(world: &mut World, rng: &mut StdRng) {
+    let name = *NAMES[..4].choose(rng).expect("not empty");
+    match rng.random_range(0..40) {
+        0..10 => world.lose_any(rng),
+        10..13 => world.replicas.get(name).is_up = false,
+        13..27 => world.replicas.get(name).restart(),
+        27..33 => world.replicas.get(name).overflow(),
+        33..39 => world.change_ring(rng.random_range(0..3)),
         _ => world.pass(Duration::from_secs(rng.random_range(1..40))),
     }
 }

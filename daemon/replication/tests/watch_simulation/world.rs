@@ -1,17 +1,18 @@
 //! Two nodes with watches, their replicas and watchers, and the messages between them.
 
+mod messages;
+mod writes;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use rand::{Rng, rngs::StdRng};
 use ringd_rpc::frames::KeyFilter;
 use ringd_storage::Changes;
 use ringmaster_shared::{
     api::data::Consistency,
-    clock::Hlc,
     id::{Epoch, NodeId, PartitionId},
     key::Key,
     topology::Access,
-    version::{Record, Sibling},
+    version::Record,
 };
 
 use super::{
@@ -22,9 +23,9 @@ use super::{
 use crate::{
     coordinator::{
         Needs, ReadDone, ReadMachine,
-        round::{FailureKind, Reach, ReplicaRequest, ReplicaResponse, RoundStep},
+        round::{Reach, ReplicaRequest, ReplicaResponse, RoundStep},
     },
-    testing::{dot_of, fails, id, key, number},
+    testing::id,
     watch::{
         Content, Event, Form, ScanReason, Scope, Subject, Time, WatchLimits,
         contents::Found,
@@ -141,87 +142,6 @@ impl World {
         });
     }
 
-    // ---- writers
-
-    /// A write that no replica has yet. Its vector covers only what is stored or on its way.
-    pub fn begin(&mut self, name: &str, has_value: bool) -> Write {
-        let (key, now) = (key(name), self.tick());
-        let n = self.history.begin(&key, has_value, now);
-        let stored = self
-            .replicas
-            .all
-            .values()
-            .filter_map(|r| r.records.get(&key));
-        let sent = self.stores_of(&key).map(|write| &write.record);
-        let base = stored
-            .chain(sent)
-            .fold(Record::default(), |all, r| all.merge(r));
-        let sibling = Sibling {
-            dot: dot_of("writer", n, 1),
-            hlc: Hlc(n),
-            value: has_value.then(|| number(n)),
-        };
-        let record = Record::after_write(&base, &base.clock, sibling);
-        Write { key, record }
-    }
-
-    fn stores_of(&self, key: &Key) -> impl Iterator<Item = &Write> {
-        self.messages
-            .iter()
-            .filter_map(move |message| match &message.body {
-                Body::Store(write) if write.key == *key => Some(write),
-                _ => None,
-            })
-    }
-
-    pub fn send_store(&mut self, write: &Write, replica: &str) {
-        if self.replicas.of(&write.key).contains(&id(replica)) {
-            self.send(0, &id(replica), Body::Store(write.clone()));
-        }
-    }
-
-    pub fn store(&mut self, write: &Write, replica: &str) {
-        if self.replicas.of(&write.key).contains(&id(replica)) && self.replicas.get(replica).is_up {
-            self.replicas.get(replica).store(&write.key, &write.record);
-            self.note_stable(&write.key);
-        }
-    }
-
-    fn note_stable(&mut self, key: &Key) {
-        let now = self.tick();
-        let is_stable = |number| self.replicas.is_stable(key, number);
-        self.history.note_stable(key, is_stable, now);
-    }
-
-    pub fn change_ring(&mut self, place: usize) {
-        self.replicas.change_ring(place);
-        for key in self.history.keys().cloned().collect::<Vec<_>>() {
-            self.note_stable(&key);
-        }
-    }
-
-    /// Drops the tombstone of the key on these replicas, if all replicas have it and no write is on its way.
-    pub fn collect(&mut self, name: &str, on: &[&str]) {
-        let (key, now) = (key(name), self.tick());
-        let held = |id: &NodeId| self.replicas.all[id].records.get(&key);
-        let records: Vec<_> = self.replicas.of(&key).iter().map(held).collect();
-        let is_tombstone =
-            |r: Option<&Record>| r.is_some_and(Record::is_deleted) && r == records[0];
-        if records.iter().copied().all(is_tombstone)
-            && self.stores_of(&key).next().is_none()
-            && self.replicas.topology.transition.is_none()
-        {
-            for replica in on {
-                self.replicas.get(replica).records.remove(&key);
-            }
-            for replica in self.replicas.all.values_mut() {
-                replica.gc_watermark = now;
-            }
-        }
-    }
-
-    // ---- watchers
-
     pub fn add_watcher(&mut self, scope: Scope, has_state: bool) {
         self.watchers.push(Client::new(Subject {
             scope,
@@ -312,8 +232,6 @@ impl World {
         Ok(())
     }
 
-    // ---- nodes
-
     fn act(&mut self, node: usize) {
         for action in self.node(node).actions() {
             match action {
@@ -395,157 +313,6 @@ impl World {
             (Found::new(&done.record, content), done.responded)
         });
         self.node(node).read_ended(&ticket, result);
-    }
-
-    // ---- messages
-
-    /// A held poll waits for news, or for the end of its hold.
-    fn is_ready(&mut self, at: usize) -> bool {
-        let Body::Poll(ticket, filter) = &self.messages[at].body else {
-            return true;
-        };
-        let Ok(replica) = self.replicas.serving_watches(&ticket.replica, ticket.epoch) else {
-            return true;
-        };
-        let changed = replica.changes(ticket.poll.cursor, filter).changed;
-        changed.is_none_or(|keys| !keys.is_empty())
-            || self.now >= ticket.poll.sent + ticket.poll.hold
-    }
-
-    /// Delivers a random message. One in ten is delayed for long.
-    pub fn deliver_any(&mut self, rng: &mut StdRng) {
-        for message in &mut self.messages {
-            let most_ms = if rng.random_ratio(1, 10) { 600 } else { 5 };
-            let delay = Duration::from_millis(rng.random_range(0..most_ms));
-            message.not_before.get_or_insert(self.now + delay);
-        }
-        for _ in 0..3 {
-            let is_due = |at: &usize| self.messages[*at].not_before <= Some(self.now);
-            let mut ready: Vec<usize> = (0..self.messages.len()).filter(is_due).collect();
-            ready.retain(|at| self.is_ready(*at));
-            if !ready.is_empty() {
-                self.deliver(ready[rng.random_range(0..ready.len())]);
-            }
-        }
-    }
-
-    pub fn lose_any(&mut self, rng: &mut StdRng) {
-        if !self.messages.is_empty() {
-            self.lose(rng.random_range(0..self.messages.len()));
-        }
-    }
-
-    /// Delivers the picked messages in order, and those that they cause, until none is left.
-    pub fn deliver_all(&mut self, picks: impl Fn(&Message) -> bool) {
-        while let Some(at) =
-            (0..self.messages.len()).find(|at| picks(&self.messages[*at]) && self.is_ready(*at))
-        {
-            self.deliver(at);
-        }
-    }
-
-    pub fn lose_all(&mut self, picks: impl Fn(&Message) -> bool) {
-        let picked: Vec<usize> = (0..self.messages.len())
-            .filter(|at| picks(&self.messages[*at]))
-            .collect();
-        assert!(!picked.is_empty(), "the schedule has no such message");
-        for at in picked.into_iter().rev() {
-            self.lose(at);
-        }
-    }
-
-    /// The sender times out.
-    fn lose(&mut self, at: usize) {
-        let Message {
-            node,
-            replica,
-            body,
-            ..
-        } = self.messages.remove(at);
-        let why = "lost".to_owned();
-        let failure = match body {
-            Body::Store(_) => return,
-            Body::Poll(ticket, _) | Body::Polled(ticket, _) => Body::Polled(ticket, Err(why)),
-            Body::Scan(ticket, ..) | Body::Scanned(ticket, _) => Body::Scanned(ticket, Err(why)),
-            Body::Ask(read, _) | Body::Answer(read, _) => Body::Answer(read, None),
-        };
-        self.send(node, &replica, failure);
-    }
-
-    fn deliver(&mut self, at: usize) {
-        let Message {
-            node,
-            replica,
-            body,
-            ..
-        } = self.messages.remove(at);
-        let answer = match body {
-            Body::Store(write) => return self.store(&write, replica.as_str()),
-            Body::Poll(ticket, filter) => {
-                let serving = self.replicas.serving_watches(&replica, ticket.epoch);
-                let result = serving.map(|replica| replica.changes(ticket.poll.cursor, &filter));
-                Body::Polled(ticket, result)
-            }
-            Body::Scan(ticket, partitions, prefix, after, limit) => {
-                let serves = self
-                    .replicas
-                    .serving_watches(&replica, ticket.epoch)
-                    .map(drop);
-                let mut page = self
-                    .replicas
-                    .scan(&replica, &partitions, &prefix, after.as_ref());
-                page.truncate(limit);
-                Body::Scanned(ticket, serves.map(|()| page))
-            }
-            Body::Ask(read, request) => {
-                Body::Answer(read, self.serve_read(&replica, read, request))
-            }
-            answer => return self.receive(node, &replica, answer),
-        };
-        self.send(node, &replica, answer);
-    }
-
-    fn serve_read(
-        &mut self,
-        id: &NodeId,
-        read: u64,
-        request: ReplicaRequest,
-    ) -> Option<ReplicaResponse> {
-        let read = self.reads.get(&read)?;
-        let key = read.ticket.key().clone();
-        self.replicas.of(&key).contains(id).then_some(())?;
-        let replica = self.replicas.serving(id, read.epoch).ok()?;
-        let ReplicaRequest::Store(record) = request else {
-            return Some(ReplicaResponse::Record(replica.records.get(&key).cloned()));
-        };
-        (read.began > replica.gc_watermark).then(|| replica.store(&key, &record))?;
-        self.note_stable(&key);
-        Some(ReplicaResponse::Stored)
-    }
-
-    fn receive(&mut self, node: usize, replica: &NodeId, answer: Body) {
-        let has_failed = matches!(answer, Body::Polled(_, Err(_)));
-        match answer {
-            Body::Polled(ticket, result) => self.node(node).poll_ended(&ticket, result),
-            Body::Scanned(ticket, result) => self.node(node).scan_ended(&ticket, result),
-            Body::Answer(id, response) => {
-                if let Some(read) = self.reads.get_mut(&id) {
-                    let step = match response {
-                        Some(response) => read.machine.on_response(replica, response),
-                        None => read
-                            .machine
-                            .on_failure(replica, fails(FailureKind::Unknown)),
-                    };
-                    self.step_read(node, id, step);
-                }
-            }
-            _ => panic!("a request"),
-        }
-        if has_failed {
-            let topology = self.replicas.topology.clone();
-            self.node(node).set_topology(topology);
-        }
-        self.act(node);
     }
 
     /// Delivers the picked messages, and lets all watchers read, for so long.
