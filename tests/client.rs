@@ -1,5 +1,7 @@
 //! The client crate against real nodes, and the examples of its first page.
 
+mod watch;
+
 use std::{collections::BTreeSet, fs, path::PathBuf, process::Stdio};
 
 use futures_util::TryStreamExt;

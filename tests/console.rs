@@ -27,4 +27,5 @@ mod values;
 mod vanish;
 mod verbs;
 mod wait;
+mod watch;
 mod way_out;

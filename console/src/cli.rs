@@ -7,5 +7,6 @@ pub mod error;
 pub mod long_work;
 mod many;
 mod one_cluster;
+mod relay;
 mod table;
 pub mod verbs;

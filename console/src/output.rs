@@ -16,6 +16,10 @@ use std::{
 use clap::ValueEnum;
 use ringmaster_ops::format::{escape, printable};
 use ringmaster_shared::json_text::pretty;
+use rustix::{
+    event::{PollFd, PollFlags, poll},
+    io::Errno,
+};
 use serde::Serialize;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -58,6 +62,14 @@ static CLOSED: AtomicBool = AtomicBool::new(false);
 /// Whether the reader of standard output is gone, as after `| head`.
 pub fn is_closed() -> bool {
     CLOSED.load(Ordering::Relaxed)
+}
+
+/// Blocks until the reader of standard output is gone, which a write would notice only with the next line.
+pub fn wait_until_closed() {
+    let out = std::io::stdout();
+    // errors and hangups are reported without being asked for
+    let mut polled = [PollFd::new(&out, PollFlags::empty())];
+    while poll(&mut polled, None) == Err(Errno::INTR) {}
 }
 
 /// The first error on standard output, which left the answer incomplete. A closed pipe is no error.

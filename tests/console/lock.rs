@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::Context;
 use rustix::process::Signal;
+use serde_json::json;
 use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster, signal, spawn, wait},
@@ -84,6 +85,19 @@ async fn a_lost_lock_is_reported_and_a_signal_ends_the_command() {
     assert_eq!(wait(holder).await.code, Some(143));
     let left = ringmaster(&all, &["get", "k"]).await;
     assert_eq!(left.code, Some(1), "{left:?}");
+}
+
+#[tokio::test]
+async fn a_waiter_waits_in_a_blocking_read_and_moves_on_when_that_node_dies() {
+    let mut cluster = Cluster::start(3).await;
+    let all = endpoints(&cluster);
+    cluster.write(0, "k", &json!("held"), GENEROUS).await;
+    let waiter = spawn(&all[..1], &["lock", "k", "--", "true"]);
+    cluster.api(0).counts_watchers(1).await;
+    cluster.nodes[0].kill9();
+    assert_eq!(ringmaster(&all, &["del", "k"]).await.code, Some(0));
+    let ended = wait(waiter).await;
+    assert_eq!(ended.code, Some(0), "{ended:?}");
 }
 
 /// A shell that is ended by a signal leaves the program that it runs behind.

@@ -4,8 +4,9 @@
 //!   good response counts.
 //! - A write must reach only one node. It goes to an endpoint that has just responded, and to another one only if the
 //!   first certainly did nothing.
+//! - A watch or a blocking read is slow to respond by design, so it is not hedged. It chooses its node as a write does.
 //!
-//! Both begin at the endpoint that responded last. `retry.rs` says when a whole round is repeated.
+//! All begin at the endpoint that responded last. `retry.rs` says when a whole round is repeated.
 
 use std::{ops::ControlFlow, time::Duration};
 
@@ -45,7 +46,9 @@ impl Client {
         F: Future<Output = Result<T>>,
     {
         self.retry
-            .run(Effect::Writes, || self.write_once(&request))
+            .run(Effect::Writes, || {
+                self.in_turn(self.endpoints.in_order(), &request, is_for_next_node)
+            })
             .await
     }
 
@@ -87,12 +90,31 @@ impl Client {
         response.unwrap_or(Err(last))
     }
 
-    async fn write_once<'a, T, F>(&'a self, request: impl Fn(Node<'a>) -> F) -> Result<T>
+    /// One round for a read that the node holds. Each node has its own limit of watchers, and its own version.
+    pub(crate) async fn hold<'a, T, F>(
+        &'a self,
+        order: Vec<&'a str>,
+        request: impl Fn(Node<'a>) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let is_for_next =
+            |error: &Error| error.is_temporary() || error.is_denied() || error.is_unsupported();
+        let response = self.in_turn(order, request, is_for_next).await;
+        response.map_err(Error::without_effect)
+    }
+
+    async fn in_turn<'a, T, F>(
+        &'a self,
+        mut left: Vec<&'a str>,
+        request: impl Fn(Node<'a>) -> F,
+        is_for_next: fn(&Error) -> bool,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let mut last = Error::no_endpoint();
-        let mut left = self.endpoints.in_order();
         while !left.is_empty() {
             let address = match self.responding(&left).await {
                 Ok(address) => address,
@@ -102,7 +124,12 @@ impl Client {
                 }
             };
             match self.note(address, request(self.node(address)).await) {
-                Err(error) if is_for_next_node(&error) => last.keep_more_informative(error),
+                Err(error) if !is_for_next(&error) => return Err(error),
+                // the refusal of a newer node may pass
+                Err(error)
+                    if error.is_unsupported() && last.is_temporary() && !last.reached_no_node() => {
+                }
+                Err(error) => last.keep_more_informative(error),
                 response => return response,
             }
             left.retain(|other| *other != address);

@@ -1,14 +1,17 @@
 //! One request to one node. Each has a deadline, and each response a size limit.
 
-use std::{error::Error as StdError, path::PathBuf, time::Duration};
+use std::{error::Error as StdError, future::ready, path::PathBuf, time::Duration};
 
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::{
     Method,
-    body::{Body, Bytes},
+    body::Bytes,
     header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
 };
-use reqwest::redirect::{Action, Attempt, Policy};
+use reqwest::{
+    Body,
+    redirect::{Action, Attempt, Policy},
+};
 use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode, key::KEY_MAX_BYTES};
 use tokio::time::timeout;
 
@@ -21,7 +24,7 @@ use crate::{
 };
 
 /// Far more than a batch or a key with all its siblings.
-const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What a URL can hold; far more than any key needs.
 const PATH_BYTES_MAX: usize = 60_000;
 const REDIRECTS_MAX: usize = 10;
@@ -143,36 +146,63 @@ impl Transport {
         headers
     }
 
-    /// A request whose token was refused had no effect, and is sent again if the token's file has a new one.
     pub async fn send(
         &self,
         address: &str,
         request: &Request,
         deadline: Duration,
     ) -> Result<Response> {
+        let read = |response| collect(address, response);
+        self.send_and(address, request, deadline, read).await
+    }
+
+    /// For a response without an end. The deadline is that of its head, and the caller limits the body.
+    pub async fn open(&self, address: &str, request: &Request, deadline: Duration) -> Result<Body> {
+        let read = |response: hyper::Response<Body>| ready(Ok(response.into_body()));
+        self.send_and(address, request, deadline, read).await
+    }
+
+    /// A request whose token was refused had no effect, and is sent again if the token's file has a new one.
+    async fn send_and<T, F: Future<Output = Result<T>>>(
+        &self,
+        address: &str,
+        request: &Request,
+        deadline: Duration,
+        read: impl Fn(hyper::Response<Body>) -> F,
+    ) -> Result<T> {
+        let read = &read;
+        let exchange = |headers| async move {
+            let response = self.exchange(address, request, headers).await?;
+            if response.status().is_success() {
+                return read(response).await;
+            }
+            let refusal = collect(address, response).await?;
+            Err(Error::of_response(address, refusal.status, &refusal.body))
+        };
         let send = |headers| async move {
-            let response = timeout(deadline, self.exchange(address, request, headers)).await;
+            let response = timeout(deadline, exchange(headers)).await;
             response.unwrap_or_else(|_| Err(Error::timeout(address, Outcome::Unknown)))
         };
         let headers = self.headers();
         let used = headers.get(AUTHORIZATION).cloned();
-        let mut response = send(headers).await?;
-        if response.status == ErrorCode::NotAuthenticated.http_status()
+        let mut response = send(headers).await;
+        let status = response.as_ref().err().and_then(Error::status);
+        if status == Some(ErrorCode::NotAuthenticated.http_status())
             && let Some((token, used)) = self.token.as_ref().zip(used)
             && token.replace(&used)
         {
-            response = send(self.headers()).await?;
+            response = send(self.headers()).await;
         }
-        if (200..300).contains(&response.status) {
-            return Ok(response);
-        }
-        let error = Error::of_response(address, response.status, &response.body);
+        response.map_err(|error| self.with_advice(error))
+    }
+
+    fn with_advice(&self, error: Error) -> Error {
         let Names {
             program,
             ca_file,
             token_file,
         } = self.names;
-        Err(match error.code() {
+        match error.code() {
             Some(ErrorCode::NotAllowed) if self.tls.is_none() => {
                 error.with_advice(&format!("give that CA to {program} with {ca_file}"))
             }
@@ -180,7 +210,7 @@ impl Transport {
                 error.with_advice(&format!("{program} reads it from {token_file}"))
             }
             _ => error,
-        })
+        }
     }
 
     async fn exchange(
@@ -188,7 +218,7 @@ impl Transport {
         address: &str,
         request: &Request,
         headers: HeaderMap,
-    ) -> Result<Response> {
+    ) -> Result<hyper::Response<Body>> {
         if request.path.len() > PATH_BYTES_MAX {
             return Err(Error::invalid(format!(
                 "a key has at most {KEY_MAX_BYTES} bytes"
@@ -218,7 +248,7 @@ impl Transport {
                 .map_err(|e| not_sent(e.as_ref()))?;
             let response = literal_path::send(address, stream, built).await;
             let response = response.map_err(|e| unreachable(address, &e, Outcome::Unknown))?;
-            return collect(address, response).await;
+            return Ok(response.map(Body::wrap));
         }
         let built = reqwest::Request::try_from(built).map_err(|e| not_sent(&e))?;
         let response = self.http.execute(built).await.map_err(|e| {
@@ -230,7 +260,7 @@ impl Transport {
                 None => not_sent(&e),
             }
         })?;
-        collect(address, hyper::Response::<reqwest::Body>::from(response)).await
+        Ok(response.into())
     }
 }
 
@@ -252,10 +282,7 @@ fn unreachable(address: &str, error: &(dyn StdError + 'static), outcome: Outcome
 }
 
 /// Reads a whole response.
-async fn collect<B>(address: &str, response: hyper::Response<B>) -> Result<Response>
-where
-    B: Body<Data = Bytes, Error: Into<ConnectError>>,
-{
+async fn collect(address: &str, response: hyper::Response<Body>) -> Result<Response> {
     let (head, body) = response.into_parts();
     let status = head.status.as_u16();
     match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {

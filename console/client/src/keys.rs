@@ -43,12 +43,8 @@ impl Client {
 
     /// Reads a value as bytes; of a JSON value, its text.
     pub async fn get_bytes(&self, key: &str) -> Result<Option<Entry<Vec<u8>>>> {
-        let bytes =
-            |value, raw: Option<bool>| Ok(Content::of(value, raw.unwrap_or(true)).into_bytes());
         let versions = found(self.read(|node| node.get(key)).await)?;
-        versions
-            .map(|versions| versions.into_entry(bytes))
-            .transpose()
+        versions.map(Versions::into_bytes).transpose()
     }
 
     /// Writes a value as JSON. It supersedes all versions of the key, unless the [`Write`] names some.

@@ -18,6 +18,8 @@ mod retry;
 mod tls;
 mod token;
 mod value;
+mod wait;
+mod watch;
 
 pub use builder::ClientBuilder;
 pub use client::Client;
@@ -26,6 +28,7 @@ pub use keys::Write;
 pub use list::{Children, Keys, Listed};
 pub use ringmaster_shared::{api::data::Consistency, error::ErrorCode};
 pub use value::{Context, Entry, Siblings};
+pub use watch::{Event, LiveMap, Put, Snapshot, Watch, WatchRequest};
 
 /// What the console needs beyond keys and values: each route of each node, and the parts of failover.
 ///
@@ -42,10 +45,11 @@ pub mod admin {
         http::{Access, Names},
         node::{
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
-            PATIENT_TIMEOUT,
+            PATIENT_TIMEOUT, Scope, Waited,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
         value::{Content, Versions, blank_context},
+        watch::ExactChanges,
     };
 }

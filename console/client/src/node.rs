@@ -5,6 +5,7 @@
 
 mod cluster;
 mod data;
+mod watch;
 
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use serde_json::Value;
 pub use self::{
     cluster::{EventMark, ObservationScope, Order},
     data::{Condition, ListQuery, Mutation, PAGE_MAX},
+    watch::{Scope, Waited, WatchQuery},
 };
 use crate::{
     Consistency, Error, ErrorKind, Outcome, Result,

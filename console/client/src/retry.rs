@@ -141,6 +141,11 @@ impl Backoff {
         is_exhausted
     }
 
+    /// The time for attempts that is left.
+    pub fn left(&self) -> Duration {
+        self.retry.patience.saturating_sub(self.began.elapsed())
+    }
+
     /// That time does not count against the patience.
     pub(crate) fn exclude(&mut self, time: Duration) {
         self.began += time;
@@ -160,6 +165,6 @@ impl Backoff {
         let (next, longest) = self.retry.pauses;
         self.retry.pauses.0 = (next * 2).min(longest);
         let pause = next.mul_f64(rand::rng().random_range(0.5..1.0));
-        sleep(pause.min(self.retry.patience.saturating_sub(self.began.elapsed()))).await;
+        sleep(pause.min(self.left())).await;
     }
 }

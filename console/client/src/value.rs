@@ -120,7 +120,7 @@ pub struct Versions {
     pub value: JsonText,
     /// Nodes of 0.1.0 do not say it.
     #[serde(default)]
-    raw: Option<bool>,
+    pub raw: Option<bool>,
     /// All versions, if there are several.
     #[serde(default)]
     pub siblings: Option<Vec<Version>>,
@@ -159,6 +159,10 @@ impl Versions {
             siblings: siblings.collect::<Result<_>>()?,
             context: Context(self.context),
         })
+    }
+
+    pub(crate) fn into_bytes(self) -> Result<Entry<Vec<u8>>> {
+        self.into_entry(|value, raw| Ok(Content::of(value, raw.unwrap_or(true)).into_bytes()))
     }
 
     pub(crate) fn into_typed<T: DeserializeOwned>(self, key: &str) -> Result<Entry<T>> {

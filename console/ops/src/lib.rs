@@ -37,3 +37,4 @@ pub mod staged;
 pub mod timeline;
 pub mod value;
 pub mod wait;
+pub mod watch;

@@ -6,6 +6,7 @@
 
 mod key;
 mod state;
+mod waiter;
 
 use std::{pin::pin, time::Duration};
 
@@ -16,9 +17,9 @@ use ringmaster_client::{
 };
 use ringmaster_shared::error::ErrorCode;
 
-use self::key::is_conflict;
 pub(crate) use self::state::{State, is_lock_value};
 pub use self::{key::LockKey, state::Lock};
+use self::{key::is_conflict, waiter::Waiter};
 use crate::format::shell_word;
 
 /// Between two attempts; doubles each time, and each pause is random.
@@ -61,13 +62,18 @@ pub async fn acquire(
 ) -> Result<(), Missed> {
     let retry = Retry::new(wait.unwrap_or(Duration::MAX));
     let mut backoff = retry.pausing(PAUSE, PAUSE_MAX).begin();
+    let mut waiter = Waiter::default();
     let mut reported = None;
     let mut failures = 0;
     loop {
+        let mut held = None;
         let failure = match attempt(key).await {
             Ok(Attempt::Won) => return Ok(()),
             Ok(Attempt::Lost(state)) => {
-                if state.has_other_claim(key.ids()) && reported.as_ref() != Some(&state) {
+                held = state
+                    .has_other_claim(key.ids())
+                    .then(|| state.context.clone());
+                if held.is_some() && reported.as_ref() != Some(&state) {
                     report_holder(key, &state, notice);
                     reported = Some(state);
                 }
@@ -89,7 +95,10 @@ pub async fn acquire(
             let why = why.unwrap_or_else(|| format!("{} is still locked", shell_word(key.name())));
             return Err(Missed::TimedOut(why));
         }
-        backoff.pause().await;
+        match held {
+            Some(version) => waiter.wait(key, &version, &mut backoff).await,
+            None => backoff.pause().await,
+        }
     }
 }
 

@@ -30,7 +30,7 @@ pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
 pub use common::Common;
 use common::Purpose;
-pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs};
+pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, WatchArgs};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
@@ -171,7 +171,7 @@ const HOW_TO_RESTART: &str = "say how to restart:\n  \
     --clean    all nodes at once; reads and writes are refused for some seconds";
 
 /// The verbs that change nothing. Only these are offered after a typo.
-const HARMLESS: [&str; 19] = [
+const HARMLESS: [&str; 20] = [
     "status",
     "members",
     "ring",
@@ -181,6 +181,7 @@ const HARMLESS: [&str; 19] = [
     "wait",
     "get",
     "list",
+    "watch",
     "events",
     "bundle",
     "open",
@@ -266,6 +267,7 @@ pub enum BatchVerb {
     /// Delete a key, or several
     #[command(visible_aliases = ["rm", "delete"])]
     Del(DelArgs),
+    Watch(WatchArgs),
     Lock(LockArgs),
     Backup(BackupArgs),
     /// Read a backup and compare it with its checksums; exit 1 if it is damaged or too old
@@ -451,6 +453,8 @@ mod tests {
             "ringmaster refill node-1 --accept-loss --yes",
             "ringmaster ls user: --limit 10",
             "ringmaster rm k",
+            "ringmaster watch k -o json",
+            "ringmaster watch --prefix config/ -- nginx -s reload",
             "ringmaster set k v",
             "ringmaster keys list",
             "ringmaster events -f",
@@ -479,6 +483,9 @@ mod tests {
             "ringmaster demo --busy --from backup",
             "ringmaster wait --members 0",
             "ringmaster put k",
+            "ringmaster watch -- true",
+            "ringmaster watch k --prefix p",
+            "ringmaster watch k true",
             "ringmaster put k v --batch f",
             "ringmaster put --raw --batch f",
             "ringmaster get k --raw -o json",

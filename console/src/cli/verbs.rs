@@ -37,6 +37,7 @@ mod tests;
 pub mod token;
 mod verify;
 mod wait;
+mod watch;
 
 use std::{pin::pin, process::ExitCode};
 
@@ -96,6 +97,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
             .refuses_split()
             .interruptible(),
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
+        V::Watch(args) => reads(watch::run(client, args)).refuses_split(),
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
         V::Verify(args) => reads(verify::run(args)).interruptible(),
@@ -155,7 +157,7 @@ impl Call<'_> {
         self
     }
 
-    /// A result from the wrong cluster would do harm: a lock with two holders.
+    /// A result from the wrong cluster would do harm: a lock with two holders, or a watch that goes back.
     fn refuses_split(mut self) -> Self {
         self.on_split = OnSplit::Refuse;
         self

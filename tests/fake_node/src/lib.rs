@@ -1,6 +1,8 @@
 //! A fake node on a real socket. It answers REST requests with a script, or with a list of prepared
 //! replies, after which it closes its port. It may use TLS.
 
+use std::sync::Arc;
+
 use ringmaster_shared::error::{ErrorBody, ErrorCode};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -8,6 +10,7 @@ use test_base::port::free_port;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpListener,
+    sync::{Mutex, mpsc},
     task::JoinSet,
 };
 use tokio_rustls::TlsAcceptor;
@@ -24,6 +27,38 @@ pub enum Reply {
     Answer(u16, String),
     /// The node reads the request and dies.
     Dies,
+    /// Status 200 and a body that a [`Feed`] writes.
+    Stream(Arc<Mutex<mpsc::UnboundedReceiver<String>>>),
+}
+
+/// The body of a [`Reply::Stream`]. The node closes the connection when it is dropped.
+pub struct Feed(mpsc::UnboundedSender<String>);
+
+impl Feed {
+    pub fn text(&self, text: &str) {
+        // the client may have closed the connection
+        let _ = self.0.send(text.to_owned());
+    }
+
+    /// Sends each as a line.
+    pub fn events(&self, events: &[Value]) {
+        for event in events {
+            self.text(&format!("{event}\n"));
+        }
+    }
+
+    /// Returns when the client has closed the connection.
+    pub async fn closed(&self) {
+        self.0.closed().await;
+    }
+}
+
+/// A response that begins with these events, and stays open for more.
+pub fn stream(events: &[Value]) -> (Reply, Feed) {
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let feed = Feed(sender);
+    feed.events(events);
+    (Reply::Stream(Arc::new(Mutex::new(receiver))), feed)
 }
 
 impl Reply {
@@ -66,7 +101,7 @@ pub fn document(paths: &[&str]) -> Reply {
 /// Boxed, so that the server is compiled once and not for each test.
 type Script = Box<dyn FnMut(&str, &Value) -> Reply + Send>;
 
-/// Handles one request at a time; stops when dropped.
+/// Handles one request at a time, beside its open streams; stops when dropped.
 pub struct FakeNode {
     pub address: String,
     server: JoinSet<Vec<String>>,
@@ -163,11 +198,28 @@ async fn one(listener: &Listener, reply: impl FnOnce(&str) -> Reply) -> String {
             answer(&mut stream, 200, "ok\n").await;
             continue;
         }
-        if let Reply::Answer(status, body) = reply(&asked) {
-            answer(&mut stream, status, &body).await;
+        match reply(&asked) {
+            Reply::Answer(status, body) => answer(&mut stream, status, &body).await,
+            Reply::Stream(parts) => drop(tokio::spawn(async move {
+                feed(stream, &mut *parts.lock().await).await;
+            })),
+            Reply::Dies => {}
         }
         return asked;
     }
+}
+
+async fn feed(mut stream: Box<dyn Stream>, parts: &mut mpsc::UnboundedReceiver<String>) {
+    let mut next = Some("HTTP/1.1 200 Test\r\nConnection: close\r\n\r\n".to_owned());
+    while let Some(part) = next
+        && stream.write_all(part.as_bytes()).await.is_ok()
+    {
+        next = tokio::select! {
+            part = parts.recv() => part,
+            _closed = stream.read_u8() => None,
+        };
+    }
+    parts.close();
 }
 
 async fn answer(stream: &mut Box<dyn Stream>, status: u16, body: &str) {

@@ -271,7 +271,7 @@ impl Node<'_> {
     }
 }
 
-fn key_path(key: &str) -> String {
+pub(super) fn key_path(key: &str) -> String {
     let encoded = match key {
         // unencoded they would be path navigation
         "." | ".." => key.replace('.', "%2E"),

@@ -6,6 +6,7 @@ mod failover;
 mod features;
 mod keys;
 mod proxies;
+mod watch;
 
 use std::time::Duration;
 

@@ -72,6 +72,10 @@ impl LockKey {
         &self.name
     }
 
+    pub(super) fn client(&self) -> &Client {
+        &self.client
+    }
+
     pub(super) fn ids(&self) -> &[String] {
         &self.ids
     }

@@ -1,4 +1,4 @@
-//! `get`, `put`, `del` and `lock`.
+//! `get`, `put`, `del`, `watch` and `lock`.
 
 use std::ffi::OsString;
 
@@ -113,6 +113,33 @@ pub struct DelArgs {
     pub consistency: ConsistencyArg,
     #[command(flatten)]
     pub output: OutputArgs,
+}
+
+/// Print the state of a key or prefix and then each change, or run a command after each change.
+///
+/// A line is `put`, the key and its value as JSON, or `delete` and the key, separated by tabs. A key never returns
+/// to an older value, and no delete is missed, but values in between may be skipped. When its node fails, the
+/// watch continues at another endpoint, and tries for as long as it runs.
+///
+/// The command runs once the state is loaded, and again after changes. Its standard input has the changes as JSON
+/// lines. Changes during a run cause one more run. If the command fails, the watch continues, and the next run gets
+/// these changes too.
+#[derive(Debug, Clone, Args)]
+pub struct WatchArgs {
+    /// The key
+    #[arg(required_unless_present = "prefix")]
+    pub key: Option<String>,
+    /// Watch all keys that begin with this
+    #[arg(long, value_name = "PREFIX", conflicts_with = "key")]
+    pub prefix: Option<String>,
+    /// Leave out the values, which saves memory on the node
+    #[arg(long)]
+    pub keys_only: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+    /// What to run instead of printing the changes
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
 }
 
 /// Run a command while holding a lock that only one process in the cluster can hold.

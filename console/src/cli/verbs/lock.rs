@@ -1,7 +1,6 @@
 //! `ringmaster lock NAME -- COMMAND`: runs a command while this process holds the lock.
 
 mod command;
-mod relay;
 pub mod supervisor;
 
 use std::time::{Duration, Instant};
@@ -14,11 +13,11 @@ use ringmaster_ops::{
 use ringmaster_shared::signals::is_new_request;
 use rustix::process::Signal;
 
-use self::relay::Catcher;
 use crate::{
     cli::{
         args::LockArgs,
         error::{CliError, Result},
+        relay::Catcher,
     },
     exit::{self, Exit},
     output::{notice, report},
@@ -35,7 +34,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
         biased;
         caught = catcher.next() => {
             signalled = Some(Instant::now());
-            Some(Exit::of_process(None, Some(caught.number)))
+            Some(caught.exit())
         }
         // reported at once, because the withdrawal may take long
         acquired = lock::acquire(&mut key, wait, notice) => acquired.err().map(|why| error_of(why).report()),

@@ -7,11 +7,15 @@ use std::{io, os::unix::process::ExitStatusExt};
 use rustix::process::{Pid, Signal, getpgid, getpgrp, getpid, set_child_subreaper};
 use tokio::{process::Command, task::block_in_place};
 
-use super::{
-    relay::{Catcher, Caught, children, descendants, send},
-    supervisor,
+use super::supervisor;
+use crate::{
+    cli::{
+        args::LockArgs,
+        relay::{Catcher, Caught, children, descendants, send},
+    },
+    exit::Exit,
+    signals::Signals,
 };
-use crate::{cli::args::LockArgs, exit::Exit, signals::Signals};
 
 /// Runs the command, and what it leaves behind, to the end, whatever signals arrive. Returns the exit code of
 /// the command, as shells count it.

@@ -5,8 +5,7 @@
 
 use std::{
     collections::HashSet,
-    env, fs,
-    io::{self, ErrorKind},
+    env, fs, io,
     os::unix::process::CommandExt,
     path::Path,
     process::{Command, ExitCode},
@@ -22,11 +21,11 @@ use rustix::{
 };
 use signal_hook::iterator::Signals;
 
-use super::relay::{self, children, descendants, send};
 use crate::{
     cli::{
         args::{LOCK_VARIABLE, LockArgs},
         error::end,
+        relay::{self, children, descendants, not_started, send},
     },
     exit::{self, Exit},
     output::report,
@@ -36,9 +35,6 @@ use crate::{
 const NAME: &str = "lock-supervisor";
 /// Also works after an upgrade has replaced the file.
 const THIS_PROGRAM: &str = "/proc/self/exe";
-/// What shells answer for a command that is missing, or cannot be executed.
-const MISSING: i32 = 127;
-const NOT_EXECUTABLE: i32 = 126;
 /// Requests to end. Other signals may mean something else to the command.
 const TERMINATING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
@@ -103,13 +99,6 @@ fn supervise(holder: Pid, mut command: Command) -> io::Result<Exit> {
             family.pass_on(number);
         }
     }
-}
-
-fn not_started(command: &Command, error: &io::Error) -> Exit {
-    let name = shell_word(&command.get_program().to_string_lossy());
-    report!("cannot run {name}: {error}");
-    let is_missing = error.kind() == ErrorKind::NotFound;
-    Exit::of_command(if is_missing { MISSING } else { NOT_EXECUTABLE })
 }
 
 /// The command, and the processes that it leaves behind: a shell that a signal ends does not end what it runs.

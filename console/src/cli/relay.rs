@@ -1,16 +1,18 @@
-//! Catches the signals that would end `lock` or its supervisor, and sends signals to the processes below them.
+//! For verbs that run a command: catches the signals that would end them, and sends signals to the processes below them.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, ErrorKind},
     process::{Command, Stdio},
     thread,
 };
 
+use ringmaster_ops::format::shell_word;
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
 use tokio::sync::mpsc;
 
-use crate::signals;
+use crate::{exit::Exit, output::report, signals};
 
 /// Beyond [`signals::STOPS`]. SIGSEGV, SIGBUS, SIGILL and SIGFPE are missing: a process cannot continue after its own fault.
 const RARE: [Signal; 10] = [
@@ -29,6 +31,9 @@ const RARE: [Signal; 10] = [
 const REAL_TIME: std::ops::RangeInclusive<i32> = 34..=64;
 /// `si_code` of a signal that no process has sent.
 const SI_KERNEL: i32 = 0x80;
+/// What shells answer for a command that is missing, or cannot be executed.
+const MISSING: i32 = 127;
+const NOT_EXECUTABLE: i32 = 126;
 
 /// The numbers of the signals to catch.
 pub fn ending() -> Vec<i32> {
@@ -41,6 +46,13 @@ pub struct Caught {
     pub number: i32,
     /// Ctrl+C or Ctrl+\, which the terminal has sent to the whole process group.
     pub is_typed: bool,
+}
+
+impl Caught {
+    /// That of a process which this signal has ended.
+    pub fn exit(self) -> Exit {
+        Exit::of_process(None, Some(self.number))
+    }
 }
 
 /// Catches [`ending`] from its creation on.
@@ -71,6 +83,14 @@ impl Catcher {
             None => std::future::pending().await,
         }
     }
+}
+
+/// Reports why the command could not be started.
+pub fn not_started(command: &Command, error: &io::Error) -> Exit {
+    let name = shell_word(&command.get_program().to_string_lossy());
+    report!("cannot run {name}: {error}");
+    let is_missing = error.kind() == ErrorKind::NotFound;
+    Exit::of_command(if is_missing { MISSING } else { NOT_EXECUTABLE })
 }
 
 /// Has no effect on a process that has just ended, or that belongs to another user.

@@ -1,0 +1,101 @@
+//! `ringmaster watch`: prints the changes of a key or prefix, or runs a command after them.
+
+mod command;
+
+use futures_util::{Stream, StreamExt, TryStreamExt};
+use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_ops::{format::printable, key_lines, watch::news};
+use ringmaster_shared::api::watch::WatchEvent;
+use tokio::task::spawn_blocking;
+
+use crate::{
+    cli::{
+        args::WatchArgs,
+        error::{CliError, Result},
+        relay::Catcher,
+    },
+    exit::{self, Exit},
+    output::{self, Output, report},
+};
+
+/// Events that are printed together, if they have arrived.
+const CHUNK: usize = 64;
+
+trait Events: Stream<Item = Result<WatchEvent, ClientError>> + Unpin {}
+
+impl<S: Stream<Item = Result<WatchEvent, ClientError>> + Unpin> Events for S {}
+
+pub async fn run(client: &Client, args: &WatchArgs) -> Result<Exit> {
+    let mut catcher = Catcher::start()?;
+    let request = match &args.key {
+        Some(key) => client.watch_key(key),
+        None => client.watch_prefix(args.prefix.as_deref().unwrap_or_default()),
+    };
+    let watch = tokio::select! {
+        watch = request.values(!args.keys_only) => watch?,
+        caught = catcher.next() => return Ok(caught.exit()),
+    };
+    let events = news(watch).inspect_ok(report_outages());
+    if let [program, arguments @ ..] = args.command.as_slice() {
+        return command::run(events, program, arguments, &mut catcher).await;
+    }
+    tokio::select! {
+        caught = catcher.next() => Ok(caught.exit()),
+        printed = print(events, args.output.output) => printed,
+        _ = spawn_blocking(output::wait_until_closed) => Ok(exit::OK),
+    }
+}
+
+fn report_outages() -> impl FnMut(&WatchEvent) {
+    let mut is_stale = false;
+    move |event| match event {
+        WatchEvent::Stale { error } => {
+            is_stale = true;
+            report!("the watch is stale ({error}); retrying");
+        }
+        WatchEvent::Synced { .. } if std::mem::take(&mut is_stale) => {
+            report!("the watch is current");
+        }
+        _ => {}
+    }
+}
+
+async fn print(events: impl Events, output: Output) -> Result<Exit> {
+    let mut chunks = events.try_ready_chunks(CHUNK);
+    while !output::is_closed() && output::cut_off().is_none() {
+        let (events, error) = match chunks.next().await {
+            Some(Ok(events)) => (events, None),
+            Some(Err(cut)) => (cut.0, Some(cut.1)),
+            None => break,
+        };
+        let mut text = String::new();
+        for event in &events {
+            match output {
+                Output::Json => text += &json_line(event)?,
+                Output::Table => text.extend(table_line(event)),
+            }
+        }
+        // a reader that takes nothing must not keep signals from ending this process
+        let printed = spawn_blocking(move || output::print_text(&text));
+        printed.await.map_err(CliError::failed)?;
+        if let Some(error) = error {
+            return Err(error.into());
+        }
+    }
+    Ok(exit::OK)
+}
+
+fn json_line(event: &WatchEvent) -> Result<String> {
+    Ok(serde_json::to_string(event).map_err(CliError::failed)? + "\n")
+}
+
+fn table_line(event: &WatchEvent) -> Option<String> {
+    let (verb, key, value) = match event {
+        WatchEvent::Put { key, value, .. } => ("put", key, value.as_ref()),
+        WatchEvent::Delete { key } => ("delete", key, None),
+        _ => return None,
+    };
+    let value = value.map(|value| format!("\t{}", printable(value.as_str())));
+    let (key, value) = (key_lines::line(key), value.unwrap_or_default());
+    Some(format!("{verb}\t{key}{value}\n"))
+}
