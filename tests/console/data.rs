@@ -11,6 +11,11 @@ use test_support::{
     wait::{GENEROUS, eventually, same},
 };
 
+fn has_row(screen: &str, row: &str) -> bool {
+    let words: Vec<&str> = screen.split_whitespace().collect();
+    words.join(" ").contains(row)
+}
+
 #[tokio::test]
 async fn a_key_is_written_read_and_deleted_from_the_screen() {
     let cluster = Cluster::start(3).await;
@@ -27,8 +32,12 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     cluster.reads(1, "screen:key", &json!({"n": 7})).await;
 
     let elsewhere = json!("written elsewhere");
+    console.press(":put screen:key mine");
+    console.wait_for("the command", GENEROUS, |s| {
+        s.contains(":put screen:key mine")
+    });
     cluster.write(2, "screen:key", &elsewhere, GENEROUS).await;
-    console.press(":put screen:key mine\r");
+    console.press("\r");
     let seen = console.wait_for("both values", GENEROUS, |s| {
         s.contains("not written: the key changed") && s.contains("written elsewhere")
     });
@@ -88,10 +97,6 @@ async fn folders_are_browsed_with_counts_and_sizes() {
     let all = endpoints(&cluster);
     let mut console = Terminal::spawn(&binaries().ringmaster, &flags(&all), 36, 120);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
-    let has_row = |screen: &str, row: &str| {
-        let words: Vec<&str> = screen.split_whitespace().collect();
-        words.join(" ").contains(row)
-    };
     console.press("5");
     console.wait_for("the first folder", GENEROUS, |s| {
         has_row(s, "config/ 2 ") && s.contains(r#""of": "cart:1""#)
@@ -102,6 +107,27 @@ async fn folders_are_browsed_with_counts_and_sizes() {
     console.wait_for("its keys", GENEROUS, |s| {
         has_row(s, "web 28 B") && s.contains("─ config/prod/api ─")
     });
+    quits(&mut console);
+}
+
+#[tokio::test]
+async fn the_screen_follows_other_clients_for_as_long_as_it_is_open() {
+    let cluster = Cluster::start(1).await;
+    cluster.write(0, "a", &json!("first"), GENEROUS).await;
+    let mut console = open(&endpoints(&cluster));
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
+    console.press("5");
+    console.wait_for("a live list", GENEROUS, |s| {
+        s.contains(" live ") && s.contains("first")
+    });
+    cluster.write(0, "a", &json!("second"), GENEROUS).await;
+    cluster.write(0, "b", &json!(1234), GENEROUS).await;
+    console.wait_for("both changes", GENEROUS, |s| {
+        s.contains("second") && has_row(s, "b 4 B")
+    });
+    cluster.api(0).counts_watchers(2).await;
+    console.press("1");
+    cluster.api(0).counts_watchers(0).await;
     quits(&mut console);
 }
 

@@ -1,5 +1,7 @@
 //! What `ringmaster watch` reports of a watch, and when it runs its command with which changes.
 
+pub mod batches;
+
 use std::collections::BTreeMap;
 
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};

@@ -3,7 +3,7 @@
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
-    admin::{Condition, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT},
+    admin::{Condition, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
     cluster::Report,
@@ -12,6 +12,7 @@ use ringmaster_ops::{
     order::{NodeOrder, NodeResult},
     progress::{ProcedureCommand, Progress},
     snapshot::Target,
+    watch::batches::Batch,
 };
 use ringmaster_shared::{
     api::{
@@ -45,6 +46,8 @@ pub enum Msg {
     Keys(u64, Result<ListResponse, KeysFailure>),
     /// The answer to [`Effect::Follow`].
     Followed(Box<DataAnswer>),
+    /// The changes that a [`WatchRequest`] has found, with its id.
+    Watched(u64, Batch),
     /// The answer to a [`ChangeRequest`].
     ChangeAnswered(Box<ChangeAnswer>),
     Progress(Box<Progress>),
@@ -108,6 +111,14 @@ pub struct DataRequest {
     pub op: DataOp,
 }
 
+/// A watch. It is no [`Effect`]: the runtime runs it for as long as the state has it, so none is left behind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WatchRequest {
+    pub id: u64,
+    pub endpoint: String,
+    pub scope: Scope,
+}
+
 /// Keys are grouped into folders at each of these.
 pub const DELIMITERS: [&str; 2] = [":", "/"];
 /// Rows in a page of [`Listed::Names`]. The nodes read their values, for the sizes.
@@ -131,6 +142,8 @@ pub enum Listed {
     Flat,
     /// All keys, to search their names.
     Search,
+    /// The size of the key that the prefix names.
+    Size,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,11 +170,11 @@ impl KeysRequest {
             prefix: &self.prefix,
             delimiters: if is_names || counts { &delimiters } else { &[] },
             counts,
-            sizes: is_names,
-            limit: if is_names {
-                NAMES_PAGE as u64
-            } else {
-                PAGE_MAX
+            sizes: is_names || self.kind == Listed::Size,
+            limit: match self.kind {
+                Listed::Names => NAMES_PAGE as u64,
+                Listed::Size => 1,
+                _ => PAGE_MAX,
             },
             cursor: self.cursor.as_deref(),
         };

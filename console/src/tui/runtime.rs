@@ -119,6 +119,8 @@ struct Loop {
     /// Among them the page of keys, and the read that follows the cursor.
     listing: data::Latest,
     following: data::Latest,
+    /// And the watches of the listed folder and the selected key.
+    watches: [data::Watching; 2],
     /// The procedure that was started last.
     procedure: Option<Run>,
     /// Set if something has changed since the last draw.
@@ -164,6 +166,7 @@ impl Loop {
             tasks: JoinSet::new(),
             listing: data::Latest::default(),
             following: data::Latest::default(),
+            watches: Default::default(),
             procedure: None,
             draw_at: Some(epoch),
             drawn: epoch,
@@ -274,6 +277,10 @@ impl Loop {
             if let Some(exit) = self.effect(effect, screen)? {
                 return Ok(Some(exit));
             }
+        }
+        let wanted = self.app.screens.data.live.requests();
+        for (watching, request) in self.watches.iter_mut().zip(wanted) {
+            watching.set(request, &mut self.tasks, &self.client, &self.sender);
         }
         Ok(None)
     }

@@ -15,7 +15,7 @@ use crate::tui::{
     message::{Effect, Msg},
     screen::{
         KEYMAP,
-        data::{edit, operation},
+        data::{edit, live, operation},
         procedures::ring_change,
     },
 };
@@ -69,6 +69,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
+        Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),
         Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),
         Msg::Progress(progress) => progressed(ctx, *progress),
         Msg::Ordered(answers) => orders::answered(ctx, &answers),

@@ -6,16 +6,19 @@ use std::{
 };
 
 use ringmaster_client::Client;
+use ringmaster_ops::watch::batches;
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 
-use crate::tui::message::{DataAnswer, DataRequest, KeysRequest, Msg};
+use crate::tui::message::{DataAnswer, DataRequest, KeysRequest, Msg, WatchRequest};
 
 /// Longer than the interval at which a held key repeats.
 const DEBOUNCE: Duration = Duration::from_millis(60);
+/// Longer, because a node keeps reading for a watch for 30 seconds after its end.
+const WATCH_DEBOUNCE: Duration = Duration::from_millis(300);
 /// So long an answer waits for the comparison of the replicas, which waits for a replica that hangs.
 const COMPARE_WAIT: Duration = Duration::from_millis(150);
 /// Comparisons of replicas that differ after an operation.
@@ -32,9 +35,50 @@ impl Latest {
         tasks: &mut JoinSet<()>,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
-        if let Some(earlier) = self.0.replace(tasks.spawn(task)) {
+        self.abort();
+        self.0 = Some(tasks.spawn(task));
+    }
+
+    fn abort(&mut self) {
+        if let Some(earlier) = self.0.take() {
             earlier.abort();
         }
+    }
+}
+
+/// The task of a [`WatchRequest`].
+#[derive(Default)]
+pub struct Watching {
+    id: Option<u64>,
+    task: Latest,
+}
+
+impl Watching {
+    /// Starts, replaces or ends the task, unless it belongs to `request`.
+    pub fn set(
+        &mut self,
+        request: Option<&WatchRequest>,
+        tasks: &mut JoinSet<()>,
+        client: &Client,
+        sender: &mpsc::Sender<Msg>,
+    ) {
+        let id = request.map(|request| request.id);
+        if std::mem::replace(&mut self.id, id) == id {
+            return;
+        }
+        let Some(WatchRequest {
+            id,
+            endpoint,
+            scope,
+        }) = request.cloned()
+        else {
+            return self.task.abort();
+        };
+        let (client, sender) = (client.with_endpoints(&[endpoint]), sender.clone());
+        self.task.spawn(tasks, async move {
+            sleep(WATCH_DEBOUNCE).await;
+            batches::run(&client, &scope, &sender, |batch| Msg::Watched(id, batch)).await;
+        });
     }
 }
 

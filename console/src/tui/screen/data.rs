@@ -7,6 +7,7 @@ mod draw;
 pub mod edit;
 mod json;
 mod listing;
+pub mod live;
 pub mod operation;
 mod search;
 #[cfg(test)]
@@ -29,6 +30,7 @@ use crate::tui::{
 };
 use browser::Browser;
 use cursor::Focus;
+use live::Live;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], bindings: &[
@@ -54,6 +56,7 @@ const VALUE: &str = "value";
 #[derive(Debug, Clone, Default)]
 pub struct Data {
     pub browser: Browser,
+    pub live: Live,
     /// The selected key, which need not be in the list. Empty without one.
     pub key: String,
     /// The selected row of the list, if that is a folder.
@@ -211,11 +214,13 @@ impl Screen for Data {
     }
 
     fn poll(&mut self, ctx: &mut Context, _: bool) {
-        if ctx.screen != ScreenId::Data {
-            return;
+        let is_open = ctx.screen == ScreenId::Data;
+        if is_open {
+            self.place_cursor(draw::has_tree(ctx));
         }
-        self.place_cursor(draw::has_tree(ctx));
-        if ctx.link.state != LinkState::Disconnected
+        live::poll(self, ctx);
+        if is_open
+            && ctx.link.state != LinkState::Disconnected
             && let Ok(endpoint) = ctx.link.target()
         {
             operation::follow(self, ctx, &endpoint);
@@ -227,6 +232,7 @@ impl Screen for Data {
 
     fn reload(&mut self) {
         self.browser.reload();
+        self.live = Live::default();
         // the outcome of a write stays, because nothing else reports it
         self.answer
             .take_if(|answered| !answered.answer.op.is_write());

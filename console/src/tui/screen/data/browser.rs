@@ -1,6 +1,7 @@
 //! The folders and keys on the screen, and the pages that they still need.
 //!
 //! One page is on its way at a time. A more urgent one replaces it, and its late answer is dropped.
+//! A page may be older than the changes that a watch has reported since its request, so these are applied again after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,6 +36,8 @@ pub struct Browser {
     /// The listed folder at the last poll.
     visited: String,
     awaited: Option<(u64, KeysRequest)>,
+    /// The keys that have changed since that request, and whether they have a value.
+    overtaking: BTreeMap<String, bool>,
     /// The endpoint, if its version lists no folders.
     older_node: Option<String>,
 }
@@ -50,6 +53,16 @@ pub struct Rows<'a> {
 pub enum Row<'a> {
     Folder(&'a Folder),
     Key(&'a KeyRow),
+}
+
+impl<'a> Row<'a> {
+    /// The whole key, or the whole prefix of the folder.
+    pub fn name(self) -> &'a str {
+        match self {
+            Self::Folder(folder) => &folder.prefix,
+            Self::Key(row) => &row.key,
+        }
+    }
 }
 
 impl<'a> Rows<'a> {
@@ -227,6 +240,35 @@ impl Browser {
         }
     }
 
+    /// Reads the listed folder again.
+    pub fn reload_folder(&mut self) {
+        self.awaited
+            .take_if(|(_, request)| request.prefix == self.folder);
+        if let Some(listing) = self.listings.get_mut(&self.folder) {
+            listing.reload();
+        }
+    }
+
+    /// Follows the report of a watch.
+    pub fn changed(&mut self, key: &str, exists: bool, now_ms: u64) {
+        if self.awaited.is_some() {
+            self.overtaking.insert(key.to_owned(), exists);
+        }
+        let was_listed = self.listing(folder_with(key)).is_some_and(|l| l.has(key));
+        for prefix in path(key) {
+            match (
+                self.listings.get_mut(prefix),
+                folder_of(key, prefix, &DELIMITERS),
+            ) {
+                (Some(listing), None) => listing.key_changed(key, exists, now_ms),
+                (Some(listing), Some(below)) if !(was_listed && exists) => {
+                    listing.subfolder_changed(below, exists);
+                }
+                _ => {}
+            }
+        }
+    }
+
     /// Follows what the console has read or written; `size` is `None` without a value.
     pub fn learn(&mut self, key: &str, size: Option<u64>, is_written: bool) {
         if let Some(search) = &mut self.search {
@@ -274,7 +316,13 @@ impl Browser {
                 old.reload();
             }
         }
-        let Some(request) = self.next_page(ctx.now_ms, row, subfolder) else {
+        if !matches!(&self.awaited, Some((_, request)) if request.kind == Listed::Counts) {
+            for listing in self.listings.values_mut() {
+                listing.recount_if_due(ctx.now_ms);
+            }
+        }
+        let page = self.next_page(ctx.now_ms, row, subfolder);
+        let Some(request) = page.or_else(|| self.next_size(row, ctx.size.1.into())) else {
             self.awaited = None;
             return;
         };
@@ -294,6 +342,7 @@ impl Browser {
         }
         let id = ctx.next_request();
         self.awaited = Some((id, request.clone()));
+        self.overtaking.clear();
         ctx.effects.push(Effect::Keys {
             endpoint,
             id,
@@ -341,6 +390,16 @@ impl Browser {
         })
     }
 
+    /// A watch reports no sizes, so those of the changed keys on the screen are read, one at a time.
+    fn next_size(&self, row: usize, height: usize) -> Option<KeysRequest> {
+        let listing = self.listing(&self.folder).filter(|_| self.has_sizes())?;
+        Some(KeysRequest {
+            kind: Listed::Size,
+            prefix: listing.oldest_size(row, height)?.to_owned(),
+            cursor: None,
+        })
+    }
+
     pub fn answered(&mut self, ctx: &Context, id: u64, page: Result<ListResponse, KeysFailure>) {
         let Some((_, request)) = self.awaited.take_if(|(awaited, _)| *awaited == id) else {
             return;
@@ -362,6 +421,11 @@ impl Browser {
             (Listed::Search, Some(search), Ok(page)) => search.add(page),
             (Listed::Search, Some(search), Err(failure)) => search.failed(failure),
             (Listed::Search, None, _) => {}
+            (Listed::Size, _, page) => {
+                if let Some(listing) = self.listings.get_mut(folder_with(&request.prefix)) {
+                    listing.set_size(&request.prefix, page.as_ref().ok());
+                }
+            }
             (kind, _, page) => {
                 let listing = self.listings.entry(request.prefix.clone()).or_default();
                 listing.read_ms = ctx.now_ms;
@@ -370,6 +434,9 @@ impl Browser {
                     Err(failure) => listing.failure = Some(failure),
                 }
             }
+        }
+        for (key, exists) in std::mem::take(&mut self.overtaking) {
+            self.changed(&key, exists, ctx.now_ms);
         }
     }
 }

@@ -3,6 +3,8 @@
 //! Two passes read it. The names come first and page by page, as far as the operator moves. The counts follow, because
 //! they take longer. A page replaces the rows that it covers, so reading again does not empty the screen.
 
+use std::collections::BTreeMap;
+
 use ringmaster_shared::{
     api::data::{Folder, ListResponse},
     folder::folder_of,
@@ -20,6 +22,9 @@ const PAGES_MAX: usize = 100;
 const DISCOVERY_MAX: usize = 10;
 /// Time before a failed page is requested again.
 const RETRY_MS: u64 = 5_000;
+/// Time before changed subfolders are counted again. Counting reads every key, so each so many add a millisecond.
+const RECOUNT_MS: u64 = 2_000;
+const RECOUNT_KEYS_PER_MS: u64 = 2;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRow {
@@ -101,6 +106,12 @@ pub struct Listing {
     pub read_ms: u64,
     names: Pass,
     counts: Pass,
+    /// A subfolder has changed since it was counted.
+    has_old_counts: bool,
+    /// The keys that have changed since their size was read, with the console clock at their first change.
+    old_sizes: BTreeMap<String, u64>,
+    /// A new key was left out, because the list is full.
+    has_overflowed: bool,
 }
 
 /// What decides whether a folder needs another page.
@@ -115,15 +126,30 @@ pub struct Interest {
 impl Listing {
     /// Reads it again from the start.
     pub fn reload(&mut self) {
-        (self.names, self.counts, self.failure) = Default::default();
+        (
+            self.names,
+            self.failure,
+            self.old_sizes,
+            self.has_overflowed,
+        ) = Default::default();
+        self.recount();
     }
 
     pub fn recount(&mut self) {
-        self.counts = Pass::default();
+        (self.counts, self.has_old_counts) = Default::default();
+    }
+
+    pub fn recount_if_due(&mut self, now_ms: u64) {
+        let counted = || self.folders.iter().filter_map(|f| f.count).sum::<u64>();
+        if self.has_old_counts
+            && now_ms >= self.read_ms + RECOUNT_MS + counted() / RECOUNT_KEYS_PER_MS
+        {
+            self.recount();
+        }
     }
 
     pub fn is_complete(&self) -> bool {
-        self.names.is_complete()
+        self.names.is_complete() && !self.has_overflowed
     }
 
     /// Whether it has more rows than the console loads.
@@ -134,6 +160,15 @@ impl Listing {
     pub fn folder(&self, prefix: &str) -> Result<usize, usize> {
         self.folders
             .binary_search_by(|f| f.prefix.as_str().cmp(prefix))
+    }
+
+    fn key(&self, key: &str) -> Result<usize, usize> {
+        self.keys.binary_search_by(|row| row.key.as_str().cmp(key))
+    }
+
+    /// Whether a key or a subfolder has a row.
+    pub fn has(&self, name: &str) -> bool {
+        self.key(name).or_else(|_| self.folder(name)).is_ok()
     }
 
     /// Whether the next page of `kind` is needed.
@@ -208,10 +243,8 @@ impl Listing {
 
     /// Follows what the console has read or written of a key directly in this folder; `size` is `None` without a value.
     pub fn learn(&mut self, key: &str, size: Option<u64>) {
-        match (
-            self.keys.binary_search_by(|row| row.key.as_str().cmp(key)),
-            size,
-        ) {
+        self.old_sizes.remove(key);
+        match (self.key(key), size) {
             (Ok(at), None) => drop(self.keys.remove(at)),
             (Ok(at), Some(_)) => self.keys[at].size = size,
             (Err(at), Some(_)) => {
@@ -219,6 +252,58 @@ impl Listing {
                 self.keys.insert(at, KeyRow { key, size });
             }
             (Err(_), None) => {}
+        }
+    }
+
+    /// Whether the pages so far would have had this name.
+    fn covers(&self, name: &str) -> bool {
+        self.names.is_complete() || name <= self.names.reached.as_str()
+    }
+
+    /// Follows a watch's report of a key directly in this folder. A later page brings the keys behind the loaded ones.
+    pub fn key_changed(&mut self, key: &str, exists: bool, now_ms: u64) {
+        if !exists {
+            return self.learn(key, None);
+        }
+        if let Err(at) = self.key(key) {
+            if !self.covers(key) {
+                return;
+            }
+            if self.keys.len() >= KEYS_MAX {
+                self.has_overflowed = true;
+                return;
+            }
+            let key = key.to_owned();
+            self.keys.insert(at, KeyRow { key, size: None });
+        }
+        self.old_sizes.entry(key.to_owned()).or_insert(now_ms);
+    }
+
+    /// Follows a watch's report of a key that may have been added to a subfolder, or removed from it.
+    pub fn subfolder_changed(&mut self, prefix: &str, exists: bool) {
+        self.has_old_counts = true;
+        if exists && self.covers(prefix) {
+            self.learn_folder(prefix);
+        }
+    }
+
+    /// The key within `reach` rows of `row` whose size has been outdated longest.
+    pub fn oldest_size(&self, row: usize, reach: usize) -> Option<&str> {
+        let near = self
+            .keys
+            .iter()
+            .take((row + reach).saturating_sub(self.folders.len()));
+        let near = near.skip(row.saturating_sub(reach + self.folders.len()));
+        let old = near.filter_map(|row| Some((self.old_sizes.get(&row.key)?, row.key.as_str())));
+        old.min().map(|(_, key)| key)
+    }
+
+    /// Takes the answer to [`Listed::Size`]. After a failure the size is unknown.
+    pub fn set_size(&mut self, key: &str, page: Option<&ListResponse>) {
+        self.old_sizes.remove(key);
+        let page = page.filter(|page| page.keys.first().is_some_and(|first| first == key));
+        if let Ok(at) = self.key(key) {
+            self.keys[at].size = page.and_then(|page| *page.sizes.first()?);
         }
     }
 

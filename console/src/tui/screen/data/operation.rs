@@ -59,6 +59,17 @@ impl Data {
         self.failed.iter().find(|failed| failed.op.key() == key)
     }
 
+    /// Whether the operator prepares a write. It may replace only the displayed version, so that version has to stay.
+    fn is_being_written(&self, ctx: &Context) -> bool {
+        ctx.prompt.is_some()
+            || ctx.confirm.is_some()
+            || self.failed().is_some()
+            || self
+                .draft
+                .as_ref()
+                .is_some_and(|draft| draft.key == self.key)
+    }
+
     /// Takes an answer into the list, and displays it if its key is still selected.
     fn take(&mut self, answer: DataAnswer, at: Timestamp) {
         if answer.condition().is_some() {
@@ -210,15 +221,25 @@ pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String
     Ok(())
 }
 
-/// Reads the selected key unless it is displayed. The runtime waits a moment, so a cursor that moves on costs nothing.
+/// Reads the selected key unless its latest version is displayed. The runtime waits a moment, so a cursor that moves on
+/// costs nothing.
 pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
     let is_selected = |flight: &InFlight| flight.request.op.key() == data.key;
+    let displayed = data.displayed().map(|shown| shown.answer.condition());
     if data.key.is_empty()
-        || data.displayed().is_some()
+        || (displayed.is_some() && data.is_being_written(ctx))
         || data.in_flight.as_ref().is_some_and(is_selected)
     {
-        data.following = None;
-    } else if !data.following.as_ref().is_some_and(is_selected) {
+        if data.following.take().is_some() {
+            data.live.set_unread(true);
+        }
+        return;
+    }
+    if data.following.as_ref().is_some_and(is_selected) {
+        return;
+    }
+    data.following = None;
+    if displayed.is_none_or(|version| data.live.has_other_version(version.as_ref())) {
         let (id, key) = (ctx.next_request(), data.key.clone());
         let (request, endpoint) = (
             DataRequest {
@@ -234,6 +255,7 @@ pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
         });
         ctx.effects.push(Effect::Follow { endpoint, request });
     }
+    data.live.set_unread(false);
 }
 
 /// An answer for a key that the cursor has left is dropped.
@@ -243,7 +265,10 @@ pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
         .take_if(|f| f.request.id == answer.id)
         .is_some()
     {
+        // a value that changes under the operator's eyes keeps its place
+        let top = data.scroll.top;
         data.take(answer, ctx.utc);
+        data.scroll.top = top;
     }
 }
 

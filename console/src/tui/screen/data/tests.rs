@@ -1,5 +1,7 @@
 //! Browsing, against a node that answers from a map.
 
+mod live;
+
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};
 use ratatui::{buffer::Buffer, layout::Rect};
 
@@ -94,10 +96,7 @@ impl Console {
 
     fn rows(&self) -> Vec<&str> {
         let rows = self.app.screens.data.browser.rows();
-        let names = (0..).map_while(|row| rows.get(row)).map(|row| match row {
-            Row::Folder(folder) => folder.prefix.as_str(),
-            Row::Key(row) => row.key.as_str(),
-        });
+        let names = (0..).map_while(|row| rows.get(row)).map(Row::name);
         names.collect()
     }
 }

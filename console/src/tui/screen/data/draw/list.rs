@@ -6,7 +6,7 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{format, watch::batches::Liveness};
 
 use super::{count_text, short, track, window};
 use crate::tui::{
@@ -15,6 +15,7 @@ use crate::tui::{
     screen::data::{
         Data, LIST,
         browser::{Browser, Row, count_of},
+        live::{BUSY_POLL_MS, Mark},
         search::{self, Search},
     },
     target::Target,
@@ -22,6 +23,9 @@ use crate::tui::{
     view::View,
     widget::{self, Rows, above, beside, cells},
 };
+
+/// The column of `+` and `~`, with the gap before it.
+const MARK_WIDTH: u16 = 2;
 
 fn keys(view: &View, browser: &Browser, has_tree: bool) -> Vec<KeyHint<'static>> {
     let (is_search, writes) = (browser.search.is_some(), !view.ctx.read_only);
@@ -57,12 +61,24 @@ pub fn draw(
         (None, folder) => (folder.to_owned(), browser.total(folder)),
     };
     let keys = keys(view, browser, has_tree);
-    let figure = match total {
+    let count = match total {
         Some((1, false)) => "1 key".to_owned(),
         Some((0, true)) | None => String::new(),
         Some(total) => format!("{} keys", count_text(total)),
     };
-    let title = short(&title, usize::from(area.width).saturating_sub(6));
+    let room = usize::from(area.width).saturating_sub(6);
+    let (title, figure) = match liveness(view, data.live.liveness()) {
+        None => (short(&title, room), Line::from(count)),
+        Some(mut figure) => {
+            // the count gives way first, then the title
+            let room = room.saturating_sub(figure.width() + 3);
+            let title = short(&title, room);
+            if !count.is_empty() && format::width(&title) + count.len() + 2 <= room {
+                figure.spans.insert(0, Span::raw(count + "  "));
+            }
+            (title, figure)
+        }
+    };
     let panel = Panel::new(title).figure(figure).keys(&keys);
     let inside = panel
         .focused(is_focused)
@@ -83,11 +99,13 @@ pub fn draw(
         "NAME"
     };
     let [first, last] = [first, last].map(|title| Line::styled(title, theme.quiet()));
+    let [head, _] = beside(head, head.width.saturating_sub(MARK_WIDTH));
     widget::draw_ends(buf, head, first, &last);
 
     let cursor = data.row();
     let is_near_end = cursor.unwrap_or_else(|row| row) + usize::from(text.height) >= rows.len();
-    let (tone, note) = note(browser, is_near_end).unwrap_or((Tone::Quiet, String::new()));
+    let note = note(browser, is_near_end).or_else(|| liveness_note(data.live.liveness()?));
+    let (tone, note) = note.unwrap_or((Tone::Quiet, String::new()));
     let mut note = format::wrap(&format::printable(&note), text.width.into(), 0, 5);
     note.retain(|line| !line.is_empty());
     let [text, _] = above(text, text.height.saturating_sub(cells(note.len())));
@@ -99,6 +117,13 @@ pub fn draw(
     );
     for (index, place) in shown.clone().zip(text.rows()) {
         let Some(row) = rows.get(index) else { break };
+        let [place, for_mark] = beside(place, place.width.saturating_sub(MARK_WIDTH));
+        let mark = match data.live.mark(row.name(), view.ctx.now_ms) {
+            Some(Mark::New) => Line::styled(" +", theme.style(Tone::Good)),
+            Some(Mark::Changed) => Line::styled(" ~", theme.focus()),
+            None => Line::default(),
+        };
+        widget::draw_line(buf, for_mark, &mark);
         let is_selected = cursor == Ok(index);
         let style = if is_selected {
             theme.bold()
@@ -146,12 +171,34 @@ pub fn draw(
     }
 }
 
+fn liveness(view: &View, liveness: Option<&Liveness>) -> Option<Line<'static>> {
+    let theme = &view.theme;
+    let (tone, word) = match liveness? {
+        Liveness::Live => (Tone::Good, Span::raw("live")),
+        Liveness::Stale(_) => (Tone::Warn, Span::styled("stale", theme.style(Tone::Warn))),
+        Liveness::Busy => (Tone::Busy, Span::raw("busy")),
+        Liveness::Denied | Liveness::Unsupported => return None,
+    };
+    let glyph = Span::styled(format!("{} ", theme.glyph(tone)), theme.style(tone));
+    Some(Line::from(vec![glyph, word]))
+}
+
+fn liveness_note(liveness: &Liveness) -> Option<(Tone, String)> {
+    match liveness {
+        Liveness::Stale(why) => Some((Tone::Warn, format!("▲ Changes may be missing: {why}"))),
+        Liveness::Busy => {
+            let seconds = BUSY_POLL_MS / 1000;
+            let text = format!("Too many changes to follow; the list is read every {seconds} s.");
+            Some((Tone::Quiet, text))
+        }
+        _ => None,
+    }
+}
+
 /// The name of a row within its folder.
 pub fn name(view: &View, row: Row, folder: &str, room: usize, style: Style) -> Line<'static> {
-    let (mark, whole) = match row {
-        Row::Folder(folder) => ("▸ ", &folder.prefix),
-        Row::Key(row) => ("", &row.key),
-    };
+    let mark = if let Row::Folder(_) = row { "▸ " } else { "" };
+    let whole = row.name();
     let name = whole.strip_prefix(folder).filter(|rest| !rest.is_empty());
     let name = short(
         name.unwrap_or(whole),

@@ -268,7 +268,10 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
 
     let [rows, below] = above(inside.text, inside.text.height.saturating_sub(1));
     let width = usize::from(rows.width);
-    if let Some(why) = flaw.or_else(|| prompt.error.clone()) {
+    let expects = data.edit.as_ref().and_then(|edit| edit.expects.as_ref());
+    let conflict = data.live.has_other_version(expects);
+    let conflict = conflict.then(|| "the key has changed; Enter shows both values".to_owned());
+    if let Some(why) = flaw.or_else(|| prompt.error.clone()).or(conflict) {
         let line = Line::styled(format::printable(&why), theme.style(Tone::Warn));
         widget::draw_line(buf, below, &widget::fit(line, width));
     }
