@@ -48,10 +48,16 @@ async fn a_read_waits_for_a_value_a_new_version_or_a_delete() {
     let put = async |n: u32| cluster.write(1, "k", &json!(n), GENEROUS).await;
     let timed_out = wait(&api, 1, None).await.error();
     assert_eq!(timed_out.code, ErrorCode::KeyNotFound);
-    assert!(timed_out.details["context"].is_string());
+    let absent = timed_out.details["context"].to_string();
     assert_eq!(wait(&api, 300, Some("*")).await.status, 404);
 
-    let created = waiting(&api, None, put(1)).await;
+    let created = async { tokio::join!(wait(&api, 300, None), wait(&api, 300, Some(&absent))) };
+    let create = async {
+        api.counts_watchers(2).await;
+        put(1).await;
+    };
+    let ((created, by_context), ()) = tokio::join!(created, create);
+    assert_eq!(value(&by_context), 1);
     assert_eq!(value(&created), 1);
     assert_eq!(value(&wait(&api, 300, None).await), 1);
     let first = etag(&created);

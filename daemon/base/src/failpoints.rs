@@ -92,6 +92,8 @@ mod active {
         "watch-eviction",
         // or, with `initial=false`, behind a gap
         "watch-gap-reset",
+        // a slow watcher follows the order of changes for ever
+        "watch-sweep",
         // a gap causes no scan
         "watch-gap",
         // nor does a new epoch

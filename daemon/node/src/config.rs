@@ -311,6 +311,7 @@ fn limits(layers: &Layers) -> Result<Limits, Failure> {
             watchers: count("limits.watchers")? as usize,
             bytes: layers.required("limits.watch_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?
                 as usize,
+            read_timeout: time("limits.request_timeout")?,
         },
         threads: layers
             .optional("limits.threads", |t| whole(t, 1, 512))?

@@ -101,7 +101,7 @@ pub enum Content {
 #[derive(Debug)]
 pub struct KeyState {
     pub content: Content,
-    _charge: Charge,
+    charge: Charge,
 }
 
 /// Identifies the keys with a value and their versions. Equal on all nodes.
@@ -113,7 +113,8 @@ pub enum Event {
     Reset,
     Changed(Arc<KeyState>),
     Synced {
-        digest: Digest,
+        /// `None` if the keys have changed again while a slow watcher caught up.
+        digest: Option<Digest>,
         age: Duration,
     },
     Stale(Lag),
@@ -166,6 +167,7 @@ impl fmt::Display for Lag {
 pub struct WatchLimits {
     pub watchers: usize,
     pub bytes: usize,
+    pub read_timeout: Duration,
 }
 
 /// The limit that a new watcher would exceed.

@@ -64,7 +64,7 @@ impl Cache {
         let sources = sources(&replica_sets);
         let bytes = CACHE_BYTES + 3 * subject.scope.text().len() + SOURCE_BYTES * sources.len();
         Self {
-            contents: Contents::new(&subject, sizes.evictable, meter.clone()),
+            contents: Contents::new(&subject, sizes, meter.clone()),
             _charge: meter.charge(bytes),
             subject,
             meter,
@@ -176,6 +176,21 @@ impl Cache {
         }
     }
 
+    /// For a single key: no replica counts beyond its latest poll before it has answered a new read.
+    pub fn read_again(&mut self, ring: &Ring, links: &Links) {
+        let Scope::Key(key) = self.subject.scope.clone() else {
+            return;
+        };
+        for replica in self.replica_sets.clone().replicas() {
+            let report = Report {
+                replica: replica.clone(),
+                seen: Seen::Unknown,
+                since: links.get(replica).map_or(Time::ZERO, Link::heard),
+            };
+            self.report((ring.topology.partition_of(&key), key.clone()), report);
+        }
+    }
+
     /// The keys that a page of a scan may have.
     pub fn page_keys(&self) -> usize {
         // a key is the first of all that begin with it
@@ -251,7 +266,7 @@ impl Cache {
             .find(|r| r.replica == report.replica)
         {
             if earlier.seen != report.seen {
-                earlier.seen = Seen::Several;
+                earlier.seen = Seen::Unknown;
             }
             if report.since < earlier.since {
                 source.remove_report(earlier.since);

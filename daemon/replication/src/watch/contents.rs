@@ -13,6 +13,7 @@ use ringmaster_shared::version::Record;
 
 use super::{
     Content, Digest, KeyState, Place, Subject,
+    machine::Sizes,
     memory::{Charge, Meter},
     source::Seen,
 };
@@ -58,13 +59,15 @@ pub struct Change {
 pub struct Contents {
     is_key: bool,
     has_state: bool,
-    evictable_max: usize,
+    sizes: Sizes,
     meter: Arc<Meter>,
     entries: BTreeMap<Place, Entry>,
     /// By number. A tombstone of a key that no watcher knew with a value is no change.
     changes: BTreeMap<u64, Change>,
     /// The entries without a value; without state, all entries.
     evictable: BTreeMap<u64, Place>,
+    /// The memory of all changes.
+    change_bytes: usize,
     last_number: u64,
     /// The number of the latest change that was evicted.
     evicted: u64,
@@ -72,15 +75,16 @@ pub struct Contents {
 }
 
 impl Contents {
-    pub fn new(subject: &Subject, evictable_max: usize, meter: Arc<Meter>) -> Self {
+    pub fn new(subject: &Subject, sizes: Sizes, meter: Arc<Meter>) -> Self {
         Self {
             is_key: subject.scope.is_key(),
             has_state: subject.has_state,
-            evictable_max,
+            sizes,
             meter,
             entries: BTreeMap::new(),
             changes: BTreeMap::new(),
             evictable: BTreeMap::new(),
+            change_bytes: 0,
             last_number: 0,
             evicted: 0,
             digest: 0,
@@ -104,6 +108,25 @@ impl Contents {
             .range((Bound::Excluded(number), Bound::Unbounded))
     }
 
+    /// As [`Self::changes_after`], but in the order of their places, which stays when a key changes.
+    pub fn changes_by_place(
+        &self,
+        number: u64,
+        after: Option<&Place>,
+    ) -> impl Iterator<Item = (&Place, u64, &Change)> {
+        let range = (
+            after.map_or(Bound::Unbounded, Bound::Excluded),
+            Bound::Unbounded,
+        );
+        let later = self
+            .entries
+            .range(range)
+            .filter(move |(_, entry)| entry.number > number);
+        later.filter_map(|(place, entry)| {
+            Some((place, entry.number, self.changes.get(&entry.number)?))
+        })
+    }
+
     pub fn keys_with_value(&self, range: impl RangeBounds<Place>) -> impl Iterator<Item = &Place> {
         let entries = self.entries.range(range);
         entries.filter_map(|(place, entry)| entry.has_value.then_some(place))
@@ -116,7 +139,7 @@ impl Contents {
             (Seen::Nothing, Some(entry)) => entry.has_value,
             // the watchers of a key get an event for its absence
             (Seen::Nothing, None) => self.is_key,
-            (Seen::Version(_) | Seen::Several, _) => true,
+            (Seen::Version(_) | Seen::Unknown, _) => true,
         }
     }
 
@@ -129,7 +152,7 @@ impl Contents {
             .as_ref()
             .is_some_and(|old| old.fingerprint == found.fingerprint);
         if is_same && (self.has_state || !found.is_empty) {
-            return;
+            return self.refresh(&place, found.content);
         }
         let was_present = old.as_ref().is_some_and(|old| old.has_value);
         let is_change = found.has_value || was_present || self.is_key || !self.has_state;
@@ -148,6 +171,7 @@ impl Contents {
         };
         if is_change {
             let state = self.shared(found.content);
+            self.change_bytes += state.charge.bytes();
             self.changes.insert(number, Change { state, has_value });
         }
         if !has_value || !self.has_state {
@@ -158,6 +182,17 @@ impl Contents {
         self.evict();
     }
 
+    /// The answer to a blocking read names the replicas of the latest read.
+    fn refresh(&mut self, place: &Place, content: Content) {
+        if let (Content::Read(_), Some(entry)) = (&content, self.entries.get(place)) {
+            let state = self.shared(content);
+            // an equal record has the same size
+            self.changes
+                .entry(entry.number)
+                .and_modify(|change| change.state = state);
+        }
+    }
+
     fn shared(&self, content: Content) -> Arc<KeyState> {
         let bytes = match &content {
             Content::Encoded(event) => event.len(),
@@ -165,20 +200,31 @@ impl Contents {
         };
         Arc::new(KeyState {
             content,
-            _charge: self.meter.charge(STATE_BYTES + bytes),
+            charge: self.meter.charge(STATE_BYTES + bytes),
         })
     }
 
     fn remove(&mut self, place: &Place) {
         if let Some(old) = self.entries.remove(place) {
-            self.changes.remove(&old.number);
+            let change = self.changes.remove(&old.number);
+            self.change_bytes -= change.map_or(0, |change| change.state.charge.bytes());
             self.evictable.remove(&old.number);
             self.digest = self.digest.wrapping_sub(summand(place, &old));
         }
     }
 
+    fn is_over_limit(&self) -> bool {
+        let is_too_large = !self.has_state && self.change_bytes > self.sizes.evictable_bytes;
+        let most = if is_too_large {
+            1
+        } else {
+            self.sizes.evictable
+        };
+        self.evictable.len() > most
+    }
+
     fn evict(&mut self) {
-        while self.evictable.len() > self.evictable_max
+        while self.is_over_limit()
             && let Some((number, place)) = self.evictable.pop_first()
         {
             if self.changes.contains_key(&number) {

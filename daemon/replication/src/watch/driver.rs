@@ -39,8 +39,6 @@ use crate::{
 /// Beyond the hold.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);
-/// A reporter that has stalled holds up its key for so long.
-const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// After waking so many watchers, the driver lets other tasks run. Otherwise requests would queue behind all of them.
 const WAKES_AT_ONCE: usize = 16;
 
@@ -90,7 +88,7 @@ impl Watches {
             caller: rand::random(),
             began: Instant::now(),
             state: Mutex::new(State {
-                machine: Machine::new(topology, limits, Sizes::default()),
+                machine: Machine::new(topology, limits, Sizes::within(limits)),
                 watchers: HashMap::new(),
             }),
             has_input: Notify::new(),
@@ -301,11 +299,13 @@ impl Shared {
 
     /// `None` for a key that has to be read alone.
     async fn read_together(&self, tickets: &[ReadTicket]) -> Vec<Option<ReadResult>> {
-        let Some(replica) = tickets.first().map(|ticket| ticket.replica.clone()) else {
+        let Some(first) = tickets.first() else {
             return Vec::new();
         };
         let keys = tickets.iter().map(|ticket| ticket.key().clone()).collect();
-        let reading = self.coordinator.read_including(replica, keys, READ_TIMEOUT);
+        let reading = self
+            .coordinator
+            .read_including(first.replica.clone(), keys, first.timeout);
         let all_failed = |error| vec![Some(Err(error)); tickets.len()];
         reading.await.unwrap_or_else(all_failed)
     }

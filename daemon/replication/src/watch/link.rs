@@ -1,6 +1,9 @@
 //! The long poll of one replica, which all caches of this node share. One poll counts at a time.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use ringd_base::backoff::Backoff;
 use ringd_storage::ChangeCursor;
@@ -20,6 +23,10 @@ pub struct Link {
     pub caches: usize,
     /// Caches that were added after the latest answer. The pending poll may pass over their changes.
     added: BTreeSet<CacheId>,
+    /// Caches with a watcher that waits until `heard` has reached this time.
+    awaiting: BTreeMap<CacheId, Time>,
+    /// The latest read for a report of this replica has failed.
+    pub has_failed_read: bool,
     pub to_scan: Turns,
     pub scans: usize,
     cursor: Option<ChangeCursor>,
@@ -65,17 +72,33 @@ impl Link {
     pub fn add_cache(&mut self, cache: CacheId, now: Time) {
         self.caches += 1;
         self.added.insert(cache);
+        self.await_answer(cache, now);
         self.want_answer(now);
     }
 
     pub fn remove_cache(&mut self, cache: CacheId) {
         self.caches -= 1;
         self.added.remove(&cache);
+        self.awaiting.remove(&cache);
         self.to_scan.remove(cache);
     }
 
     pub fn want_answer(&mut self, now: Time) {
         self.wanted = now;
+    }
+
+    pub fn await_answer(&mut self, cache: CacheId, time: Time) {
+        if time > self.heard {
+            let latest = self.awaiting.entry(cache).or_default();
+            *latest = time.max(*latest);
+        }
+    }
+
+    /// The caches that wait for the result of a poll. Those for which the latest answer suffices are named once.
+    pub fn take_awaiting(&mut self) -> Vec<CacheId> {
+        let all = self.awaiting.keys().copied().collect();
+        self.awaiting.retain(|_, time| *time > self.heard);
+        all
     }
 
     /// A read or scan has failed. So that it does not hold up its keys again, the replica must answer a poll first.

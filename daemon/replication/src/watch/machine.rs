@@ -21,6 +21,7 @@ use super::{
     WatchStats, WatcherId,
     cache::{Cache, Links},
     index::{Index, Multiset},
+    link::Link,
     memory::Meter,
     position::{Position, Step},
     replica_sets::Ring,
@@ -40,18 +41,21 @@ pub struct Sizes {
     pub backlog: usize,
     /// Deletes that a cache keeps; without state, changes.
     pub evictable: usize,
+    /// Their memory, bytes.
+    pub evictable_bytes: usize,
     /// In one read.
     pub batch: usize,
     /// In all running reads.
     pub reading: usize,
 }
 
-impl Default for Sizes {
-    fn default() -> Self {
+impl Sizes {
+    pub fn within(limits: WatchLimits) -> Self {
         Self {
             page: 1024,
             backlog: 10_000,
             evictable: 10_000,
+            evictable_bytes: limits.bytes / 16,
             batch: 128,
             reading: 512,
         }
@@ -82,8 +86,7 @@ pub struct Machine {
     idle: BTreeSet<(Time, CacheId)>,
     /// Caches that may have new work, or news for their watchers.
     touched: BTreeSet<CacheId>,
-    /// Caches with a watcher that waits for them to become current.
-    awaited: BTreeSet<CacheId>,
+
     to_read: Turns,
     /// Keys in running reads.
     reading: usize,
@@ -109,7 +112,7 @@ impl Machine {
             prefixes: Multiset::default(),
             idle: BTreeSet::new(),
             touched: BTreeSet::new(),
-            awaited: BTreeSet::new(),
+
             to_read: Turns::default(),
             reading: 0,
             results: 0,
@@ -133,7 +136,7 @@ impl Machine {
         for (id, (cache, _)) in &mut self.caches {
             cache.advance(&old_links);
             cache.enter(&self.ring);
-            link_cache(&mut self.links, *id, cache, self.now);
+            for_each_link(&mut self.links, cache, |link| link.add_cache(*id, self.now));
         }
     }
 
@@ -203,8 +206,10 @@ impl Machine {
             Step::Wait(until, wake_up) => {
                 if let Some(wake_up) = wake_up {
                     audience.park(position.watcher, wake_up);
-                    if wake_up.on_current.is_some() {
-                        self.awaited.insert(position.cache);
+                    if let Some(time) = wake_up.on_current {
+                        for_each_link(&mut self.links, cache, |link| {
+                            link.await_answer(position.cache, time);
+                        });
                     }
                 }
                 Next::Wait(until)
@@ -258,12 +263,16 @@ impl Machine {
         self.last_id
     }
 
-    fn want_answers(&mut self, cache: CacheId) {
-        let cache = self.caches.get(&cache);
-        for replica in cache.iter().flat_map(|(cache, _)| cache.sources.keys()) {
-            if let Some(link) = self.links.get_mut(replica) {
-                link.want_answer(self.now);
-            }
+    /// Begins the barrier of a watcher.
+    fn want_answers(&mut self, id: CacheId) {
+        let Some((cache, _)) = self.caches.get_mut(&id) else {
+            return;
+        };
+        for_each_link(&mut self.links, cache, |link| link.want_answer(self.now));
+        // its answer has the context of an absent key, which tombstone GC changes without a report
+        if cache.subject.form == Form::Read {
+            cache.read_again(&self.ring, &self.links);
+            self.touched.insert(id);
         }
     }
 
@@ -271,7 +280,7 @@ impl Machine {
         let id = self.new_id();
         self.index.insert(subject.clone(), id);
         let cache = Cache::new(subject, &self.ring, self.sizes, self.meter.part());
-        link_cache(&mut self.links, id, &cache, self.now);
+        for_each_link(&mut self.links, &cache, |link| link.add_cache(id, self.now));
         self.caches.insert(id, (cache, Audience::default()));
         id
     }
@@ -281,15 +290,11 @@ impl Machine {
             return;
         };
         self.index.remove(&cache.subject);
-        for replica in cache.sources.keys() {
-            if let Some(link) = self.links.get_mut(replica) {
-                link.remove_cache(id);
-            }
-        }
+        for_each_link(&mut self.links, &cache, |link| link.remove_cache(id));
         if let Some(idle_until) = audience.idle_until() {
             self.idle.remove(&(idle_until, id));
         }
-        self.awaited.remove(&id);
+
         audience.wake_all(&mut self.woken);
         self.discarded.push(cache);
     }
@@ -318,8 +323,8 @@ impl Machine {
     }
 }
 
-fn link_cache(links: &mut Links, id: CacheId, cache: &Cache, now: Time) {
+fn for_each_link(links: &mut Links, cache: &Cache, mut change: impl FnMut(&mut Link)) {
     for replica in cache.sources.keys() {
-        links.entry(replica.clone()).or_default().add_cache(id, now);
+        change(links.entry(replica.clone()).or_default());
     }
 }

@@ -46,6 +46,12 @@ impl Meter {
     }
 }
 
+impl Charge {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
 impl Drop for Charge {
     fn drop(&mut self) {
         for counter in self.meter.counters() {

@@ -6,8 +6,9 @@ use ringd_base::failpoints::broken;
 use ringmaster_shared::api::watch::HEARTBEAT;
 
 use super::{
-    CacheId, Digest, Event, Lag, Subject, Time, WatcherId,
+    CacheId, Digest, Event, Lag, Place, Subject, Time, WatcherId,
     cache::{Cache, Links},
+    contents::Change,
 };
 
 /// A cache that is further behind is stale.
@@ -30,6 +31,9 @@ pub struct Position {
     /// The last number at the latest reset, which stands for the deletes up to there.
     reset_at: u64,
     gaps: u64,
+    /// Since when it has been getting changes without reaching their end.
+    behind_since: Option<Time>,
+    sweep: Option<Sweep>,
     /// It has got events since the last `Synced` or `Stale`.
     has_news: bool,
     is_stale: bool,
@@ -42,6 +46,16 @@ pub struct Position {
 struct Joining {
     since: Time,
     known: Option<Digest>,
+}
+
+/// A watcher that is slower than the writers would never reach the keys that change most, or the end. So it goes
+/// through the keys that it lacks in the order of their places, and then has all that the cache had at the start.
+struct Sweep {
+    after: Option<Place>,
+    /// Of the cache at the start.
+    last_number: u64,
+    current: Time,
+    was_stale: bool,
 }
 
 pub enum Step {
@@ -74,6 +88,8 @@ impl Position {
             number: 0,
             reset_at: 0,
             gaps: 0,
+            behind_since: None,
+            sweep: None,
             has_news: false,
             is_stale: false,
             heartbeat_at: now + HEARTBEAT,
@@ -85,10 +101,13 @@ impl Position {
         match self.joining {
             Some(joining) => self.join(joining, cache, links, now),
             None if now < self.paused_until => Step::Wait(self.paused_until, None),
-            None => match self.next_change(cache) {
-                Some(event) => Step::Event(event),
-                None => self.at_end(cache, links, watchers, now),
-            },
+            None => {
+                let event = self
+                    .next_reset(cache)
+                    .or_else(|| self.next_of_sweep(cache, links, now));
+                let event = event.or_else(|| self.next_change(cache, now));
+                event.map_or_else(|| self.at_end(cache, links, watchers, now), Step::Event)
+            }
         }
     }
 
@@ -108,7 +127,7 @@ impl Position {
             if now < self.heartbeat_at && (self.is_stale || no_quorum.is_none()) {
                 return Step::Wait(self.heartbeat_at, wake_up);
             }
-            return self.stale(no_quorum, cache, now);
+            return Step::Event(self.stale(no_quorum, cache, now));
         }
         let is_awaited = |replica| links.get(replica).is_some_and(|link| !link.is_paused());
         let mut sources = cache.sources.iter();
@@ -134,42 +153,87 @@ impl Position {
         } else {
             self.reset_at
         };
-        (self.gaps, self.has_news) = (cache.gaps, true);
+        (self.gaps, self.has_news, self.sweep) = (cache.gaps, true, None);
         Event::Reset
     }
 
-    fn next_change(&mut self, cache: &Cache) -> Option<Event> {
-        let contents = &cache.contents;
+    fn next_reset(&mut self, cache: &Cache) -> Option<Event> {
         let has_gap = self.gaps != cache.gaps && !broken("watch-gap-reset");
-        if has_gap || contents.has_evicted_after(self.number.max(self.reset_at)) {
-            return Some(self.reset(cache));
+        let has_missed = cache
+            .contents
+            .has_evicted_after(self.number.max(self.reset_at));
+        (has_gap || has_missed).then(|| self.reset(cache))
+    }
+
+    /// A reset stands for the deletes before it.
+    fn event_for(&self, number: u64, change: &Change) -> Option<Event> {
+        let is_sent = change.has_value || number > self.reset_at || self.subject.scope.is_key();
+        is_sent.then(|| Event::Changed(change.state.clone()))
+    }
+
+    fn next_change(&mut self, cache: &Cache, now: Time) -> Option<Event> {
+        let event = cache
+            .contents
+            .changes_after(self.number)
+            .find_map(|(number, change)| {
+                self.number = *number;
+                self.event_for(*number, change)
+            })?;
+        self.has_news = true;
+        self.behind_since.get_or_insert(now);
+        Some(event)
+    }
+
+    fn next_of_sweep(&mut self, cache: &Cache, links: &Links, now: Time) -> Option<Event> {
+        let contents = &cache.contents;
+        self.behind_since
+            .filter(|since| now > *since + HEARTBEAT && !broken("watch-sweep"))?;
+        let mut sweep = self.sweep.take().unwrap_or_else(|| Sweep {
+            after: None,
+            last_number: contents.last_number(),
+            current: cache.current(),
+            was_stale: now > cache.current() + AGE_MAX,
+        });
+        let next = contents
+            .changes_by_place(self.number, sweep.after.as_ref())
+            .find_map(|(place, number, change)| {
+                Some((place.clone(), self.event_for(number, change)?))
+            });
+        if let Some((place, event)) = next {
+            sweep.after = Some(place);
+            self.sweep = Some(sweep);
+            return Some(event);
         }
-        for (number, change) in contents.changes_after(self.number) {
-            self.number = *number;
-            if change.has_value || *number > self.reset_at || self.subject.scope.is_key() {
-                self.has_news = true;
-                return Some(Event::Changed(change.state.clone()));
-            }
+        (self.number, self.behind_since) = (sweep.last_number, None);
+        if self.number == contents.last_number() {
+            return None;
         }
-        None
+        Some(if sweep.was_stale {
+            self.stale(cache.missing_quorum(links, Time::ZERO), cache, now)
+        } else {
+            self.synced(None, sweep.current, now)
+        })
     }
 
     /// The watcher has all changes of the cache.
     fn at_end(&mut self, cache: &Cache, links: &Links, watchers: usize, now: Time) -> Step {
-        let age = now.saturating_sub(cache.current());
+        self.behind_since = None;
         let is_due = now >= self.heartbeat_at;
-        if age > AGE_MAX {
+        if now > cache.current() + AGE_MAX {
             if is_due || !self.is_stale {
-                return self.stale(cache.missing_quorum(links, Time::ZERO), cache, now);
+                return Step::Event(self.stale(
+                    cache.missing_quorum(links, Time::ZERO),
+                    cache,
+                    now,
+                ));
             }
         } else if is_due || self.has_news || self.is_stale {
             let pause = PAUSE_PER_WATCHER * u32::try_from(watchers).unwrap_or(u32::MAX);
             if self.has_news && pause >= PAUSE_MIN {
                 self.paused_until = now + pause;
             }
-            (self.has_news, self.is_stale, self.heartbeat_at) = (false, false, now + HEARTBEAT);
-            let digest = cache.contents.digest();
-            return Step::Event(Event::Synced { digest, age });
+            let digest = Some(cache.contents.digest());
+            return Step::Event(self.synced(digest, cache.current(), now));
         }
         let wake_up = WakeUp {
             on_change: true,
@@ -178,12 +242,18 @@ impl Position {
         Step::Wait(self.heartbeat_at, Some(wake_up))
     }
 
-    fn stale(&mut self, no_quorum: Option<Lag>, cache: &Cache, now: Time) -> Step {
+    fn synced(&mut self, digest: Option<Digest>, current: Time, now: Time) -> Event {
+        (self.has_news, self.is_stale, self.heartbeat_at) = (false, false, now + HEARTBEAT);
+        let age = now.saturating_sub(current);
+        Event::Synced { digest, age }
+    }
+
+    fn stale(&mut self, no_quorum: Option<Lag>, cache: &Cache, now: Time) -> Event {
         (self.is_stale, self.heartbeat_at) = (true, now + HEARTBEAT);
         let lag = no_quorum.unwrap_or_else(|| Lag::Reading {
             is_loading: self.joining.is_some(),
             last_error: cache.last_error.clone(),
         });
-        Step::Event(Event::Stale(lag))
+        Event::Stale(lag)
     }
 }

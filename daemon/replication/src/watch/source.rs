@@ -10,8 +10,8 @@ pub enum Seen {
     Nothing,
     /// A record with this fingerprint.
     Version(u64),
-    /// Reports differed. A scan and a poll may overtake each other, so only a read can tell.
-    Several,
+    /// Only a read can tell, for example because two reports differed: a scan and a poll may overtake each other.
+    Unknown,
 }
 
 /// A difference between a replica and the cache, which a read has to resolve.

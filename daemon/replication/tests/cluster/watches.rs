@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringd_rpc::frames::{KeyFilter, RefusalCode, Request, Response};
-use ringmaster_shared::version::Value;
+use ringmaster_shared::{
+    key::Key,
+    version::{Record, Value},
+};
 
 use crate::{
     testing::{
@@ -27,8 +30,9 @@ fn watches(lab: &TestCluster, bytes: usize) -> Watches {
     let limits = WatchLimits {
         watchers: 2000,
         bytes,
+        read_timeout: PATIENCE,
     };
-    let name = |key: &ringmaster_shared::key::Key, _: &_, _| Bytes::from(key.to_string());
+    let name = |key: &Key, _: &_, _| Bytes::from(key.to_string());
     Watches::start(node.coordinator.clone(), topology, limits, Box::new(name))
 }
 
@@ -171,6 +175,56 @@ async fn only_prefixes_with_watchers_count_towards_their_limit() {
     assert!(watch(0).is_ok(), "it shares a cache");
     all.pop();
     assert!(watch(PREFIXES_MAX).is_ok());
+}
+
+#[tokio::test]
+async fn without_state_a_cache_evicts_changes_before_the_memory_is_full() {
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let subject = Subject {
+        has_state: false,
+        ..prefix("")
+    };
+    let mut watcher = watches(&lab, 50_000)
+        .watch(subject, None)
+        .expect("admitted");
+    changes(&mut watcher).await;
+    for n in 0..60 {
+        let name = format!("{n:01000}");
+        lab.put("a", &name, n).await.expect("written");
+        while !changes(&mut watcher).await.contains(&name) {}
+    }
+}
+
+#[tokio::test]
+async fn a_blocking_read_does_not_get_a_tombstone_that_was_collected() {
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let watches = watches(&lab, 1 << 30);
+    let read = async || {
+        let subject = Subject {
+            scope: Scope::Key(key("k")),
+            form: Form::Read,
+            has_state: true,
+        };
+        let mut reader = watches.watch(subject, None).expect("admitted");
+        loop {
+            if let Event::Changed(state) = next(&mut reader).await
+                && let Content::Read(outcome) = &state.content
+            {
+                return outcome.record.clone();
+            }
+        }
+    };
+    let deleted = lab.write("a", "k", None, None).await.expect("deleted");
+    lab.converge(&["k"]).await;
+    assert_eq!(read().await, deleted.record);
+    for replica in THREE {
+        let tombstone = vec![(key("k"), deleted.record.fingerprint())];
+        let store = &lab.node(replica).replica.store;
+        let collecting =
+            store.forget_tombstones(deleted.partition, tombstone, deleted.record.max_hlc());
+        collecting.await.expect("collected");
+    }
+    assert_eq!(*read().await, Record::default());
 }
 
 fn poll(cursor: Option<(u64, u64)>) -> Request {

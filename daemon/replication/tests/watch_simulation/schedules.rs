@@ -256,3 +256,35 @@ fn a_key_that_never_rests_does_not_starve_a_new_watcher() {
     assert_eq!(world.violation, None);
     assert!(!world.watchers[1].synced_up_to.is_zero());
 }
+
+/// Three keys change for each event that the watcher takes.
+#[test]
+fn a_watcher_that_is_slower_than_the_writers_gets_every_key_and_synced() {
+    let is_synced_again = || {
+        let mut world = watching(true);
+        let before = world.watchers[0].synced_up_to;
+        for round in 0..40 {
+            for name in [
+                "hot".to_owned(),
+                format!("k{}", round % 4),
+                format!("l{}", round % 4),
+            ] {
+                world.write_key(&name, true, ALL);
+            }
+            world.pass(MOMENT);
+            world.deliver_all(|_| true);
+            world.write_key("hot", true, ALL);
+            world.pass(MOMENT);
+            world.deliver_all(|_| true);
+            world.read_events(0, 1);
+        }
+        assert_eq!(world.violation, None);
+        let watcher = &world.watchers[0];
+        (
+            watcher.synced_up_to > before,
+            watcher.has_value(&key("hot")),
+        )
+    };
+    assert_eq!(is_synced_again(), (true, true));
+    assert_eq!(while_broken("watch-sweep", is_synced_again), (false, false));
+}

@@ -92,8 +92,13 @@ impl Client {
         Ok(())
     }
 
-    pub fn synced(&mut self, digest: Digest, up_to: Time, history: &History) -> Result<(), String> {
-        (self.digest, self.synced_up_to) = (Some(digest), up_to);
+    pub fn synced(
+        &mut self,
+        digest: Option<Digest>,
+        up_to: Time,
+        history: &History,
+    ) -> Result<(), String> {
+        (self.digest, self.synced_up_to) = (digest, up_to);
         for key in std::mem::take(&mut self.unconfirmed) {
             self.absent(&key, self.seen(&key), history)?;
         }

@@ -37,6 +37,7 @@ const SIZES: Sizes = Sizes {
     page: 2,
     backlog: 3,
     evictable: 1,
+    evictable_bytes: 1 << 20,
     batch: 2,
     reading: 4,
 };
@@ -92,6 +93,7 @@ impl World {
         let limits = WatchLimits {
             watchers: 100,
             bytes: 1 << 20,
+            read_timeout: Duration::from_secs(5),
         };
         Self {
             nodes: [0, 1].map(|_| Machine::new(replicas.topology.clone(), limits, SIZES)),

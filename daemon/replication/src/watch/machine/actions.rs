@@ -1,6 +1,6 @@
 //! The requests that the machine needs next, and what it does with their results.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use ringd_base::failpoints::broken;
 use ringd_rpc::frames::KeyFilter;
@@ -21,6 +21,8 @@ use crate::watch::{
 
 /// Running scans of one replica.
 const SCANS_MAX: usize = 8;
+/// A reporter that has stalled holds up its key for so long. One that still answers polls then gets more time.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Each ticket must come back with its result, exactly once.
 pub enum Action {
@@ -59,6 +61,7 @@ pub struct ScanTicket {
 pub struct ReadTicket {
     pub replica: NodeId,
     pub form: Form,
+    pub timeout: Duration,
     id: u64,
     cache: CacheId,
     place: Place,
@@ -112,9 +115,6 @@ impl Machine {
         if audience.awaits_current() {
             audience.wake_up_to(cache.advance(&self.links), &mut self.woken);
         }
-        if !audience.awaits_current() {
-            self.awaited.remove(&id);
-        }
     }
 
     fn begin_reads(&mut self, actions: &mut Vec<Action>) {
@@ -136,10 +136,19 @@ impl Machine {
             self.to_read.push(id);
             self.reading += 1;
             self.stats.reads += 1;
+            let is_slow = self
+                .links
+                .get(&replica)
+                .is_some_and(|link| link.has_failed_read);
             let batch = batches.entry(replica.clone()).or_default();
             batch.push(ReadTicket {
                 replica,
                 form: cache.subject.form,
+                timeout: if is_slow {
+                    self.limits.read_timeout
+                } else {
+                    FIRST_READ_TIMEOUT
+                },
                 id: read,
                 cache: id,
                 place,
@@ -216,11 +225,13 @@ impl Machine {
             Ok(changes) => changes,
             Err(why) => {
                 link.failed(sent, why, now);
-                return self.wake_without_quorum();
+                let awaiting = link.take_awaiting();
+                return self.wake_without_quorum(awaiting);
             }
         };
         let (since, was_paused) = (link.heard(), link.is_paused());
         let added = link.answered(sent, cursor, changed.as_ref().map_or(0, Vec::len));
+        let awaiting = link.take_awaiting();
         if was_paused && !link.is_paused() {
             self.for_each_cache(Cache::resume_reads);
         }
@@ -232,7 +243,7 @@ impl Machine {
         for id in added {
             self.with_cache(id, |cache| cache.got_cursor(replica));
         }
-        self.touched.extend(&self.awaited);
+        self.touched.extend(awaiting);
     }
 
     fn route(&mut self, replica: &NodeId, since: Time, changed: Vec<(Key, u64)>) {
@@ -252,15 +263,17 @@ impl Machine {
     }
 
     /// A new watcher learns at once that it cannot get a quorum.
-    fn wake_without_quorum(&mut self) {
-        for id in &self.awaited {
-            if let Some((cache, audience)) = self.caches.get_mut(id)
-                && cache.missing_quorum(&self.links, Time::ZERO).is_some()
+    fn wake_without_quorum(&mut self, awaiting: Vec<CacheId>) {
+        for id in awaiting {
+            if let Some((cache, audience)) = self.caches.get_mut(&id)
+                && audience.awaits_current()
             {
-                audience.wake_up_to(Time::MAX, &mut self.woken);
+                if cache.missing_quorum(&self.links, Time::ZERO).is_some() {
+                    audience.wake_up_to(Time::MAX, &mut self.woken);
+                }
+                self.touched.insert(id);
             }
         }
-        self.touched.extend(&self.awaited);
     }
 
     pub fn scan_ended(&mut self, ticket: &ScanTicket, result: Result<Vec<(Key, u64)>, String>) {
@@ -294,10 +307,11 @@ impl Machine {
     ) {
         self.results += 1;
         self.reading -= 1;
-        if result.is_err()
-            && let Some(link) = self.links.get_mut(&ticket.replica)
-        {
-            link.pause(self.now);
+        if let Some(link) = self.links.get_mut(&ticket.replica) {
+            link.has_failed_read = result.is_err();
+            if result.is_err() {
+                link.pause(self.now);
+            }
         }
         self.with_cache(ticket.cache, |cache| {
             let result = result.map_err(|why| cache.last_error = Some(why)).ok();

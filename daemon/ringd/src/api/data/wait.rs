@@ -7,7 +7,10 @@ use axum::{
     http::{Method, StatusCode, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use ringd_replication::watch::{Content, Event, Form, KeyState, Scope, Subject, Watcher};
+use ringd_replication::{
+    coordinator::ReadOutcome,
+    watch::{Content, Event, Form, KeyState, Scope, Subject, Watcher},
+};
 use ringmaster_shared::{
     api::{data::Consistency, watch::WAIT_MAX_SECONDS},
     error::ErrorCode,
@@ -16,7 +19,7 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use super::{
-    ReadOptions, key, read_answer,
+    ReadOptions, conditions, key, read_answer,
     service::DataService,
     watch::watching::{self, Interruptions},
 };
@@ -99,7 +102,7 @@ impl BlockingRead<'_> {
         let mut state = self.current().await?;
         loop {
             let answer = self.answer_for(&state);
-            if !self.must_wait(&answer) {
+            if !self.must_wait(&state, &answer)? {
                 return answer;
             }
             drop((answer, state));
@@ -139,21 +142,35 @@ impl BlockingRead<'_> {
     }
 
     fn answer_for(&self, state: &KeyState) -> ApiResult<Response> {
-        let Content::Read(outcome) = &state.content else {
-            let why = "a bug in ringd: a blocking read got the event of a stream";
-            return Err(ApiError::new(ErrorCode::Internal, why));
-        };
-        read_answer(self.service, self.key, &self.request.headers, outcome)
+        read_answer(
+            self.service,
+            self.key,
+            &self.request.headers,
+            outcome(state)?,
+        )
     }
 
     /// Whether the client asked to wait for another answer than this.
-    fn must_wait(&self, answer: &ApiResult<Response>) -> bool {
-        match answer {
-            Ok(response) => response.status() == StatusCode::NOT_MODIFIED,
-            Err(error) => {
-                let has_condition = self.request.headers.contains_key(header::IF_NONE_MATCH);
-                error.code() == ErrorCode::KeyNotFound && !has_condition
+    fn must_wait(&self, state: &KeyState, answer: &ApiResult<Response>) -> ApiResult<bool> {
+        let headers = &self.request.headers;
+        match (answer, headers.get(header::IF_NONE_MATCH)) {
+            (Ok(response), _) => Ok(response.status() == StatusCode::NOT_MODIFIED),
+            (Err(error), _) if error.code() != ErrorCode::KeyNotFound => Ok(false),
+            (Err(_), None) => Ok(true),
+            (Err(_), Some(tags)) if tags == "*" => Ok(false),
+            // the context of a 404 names a version too, so a client can always send its last context
+            (Err(_), Some(_)) => {
+                let context = self.service.token(self.key, &outcome(state)?.record.clock);
+                conditions::is_known(headers, &context, conditions::Form::Json)
             }
         }
     }
+}
+
+fn outcome(state: &KeyState) -> ApiResult<&ReadOutcome> {
+    let Content::Read(outcome) = &state.content else {
+        let why = "a bug in ringd: a blocking read got the event of a stream";
+        return Err(ApiError::new(ErrorCode::Internal, why));
+    };
+    Ok(outcome)
 }

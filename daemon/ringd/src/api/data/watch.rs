@@ -196,7 +196,7 @@ impl Events {
             Ok(Event::Changed(state)) => return (self.format.change(state), Some(self)),
             Ok(Event::Reset) => WatchEvent::Reset,
             Ok(Event::Synced { digest, age }) => WatchEvent::Synced {
-                id: self.ids.map(|ids| ids.text(digest)),
+                id: self.ids.zip(digest).map(|(ids, digest)| ids.text(digest)),
                 // rounded up, because it is a promise
                 age_ms: u64::try_from(age.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
             },

@@ -6,7 +6,9 @@ use std::{borrow::Cow, sync::Arc};
 
 use bytes::Bytes;
 use ringd_replication::watch::{Content, KeyState};
-use ringmaster_shared::{api::watch::WatchEvent, id::ClusterId, key::Key, version::Record};
+use ringmaster_shared::{
+    api::watch::WatchEvent, error::ErrorCode, id::ClusterId, key::Key, version::Record,
+};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -40,7 +42,12 @@ impl Format {
         let fields = match event {
             WatchEvent::Reset => WITHOUT_ID.to_owned(),
             WatchEvent::Synced { id: Some(id), .. } => format!("id: {id}\n"),
-            // a browser waits three seconds by default
+            // each attempt of a browser would load the keys again
+            WatchEvent::Error {
+                code: ErrorCode::TooLarge,
+                ..
+            } => "retry: 60000\n".to_owned(),
+            // it waits three seconds by default
             WatchEvent::Error { .. } => "retry: 1000\n".to_owned(),
             _ => String::new(),
         };
