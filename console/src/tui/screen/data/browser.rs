@@ -249,6 +249,15 @@ impl Browser {
         }
     }
 
+    /// Counts the folders that contain the listed one again, when they are due.
+    pub fn recount_above(&mut self) {
+        for prefix in path(&self.folder).filter(|prefix| *prefix != self.folder) {
+            if let Some(listing) = self.listings.get_mut(prefix) {
+                listing.has_old_counts = true;
+            }
+        }
+    }
+
     /// Follows the report of a watch.
     pub fn changed(&mut self, key: &str, exists: bool, now_ms: u64) {
         if self.awaited.is_some() {

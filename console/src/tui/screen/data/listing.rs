@@ -107,7 +107,7 @@ pub struct Listing {
     names: Pass,
     counts: Pass,
     /// A subfolder has changed since it was counted.
-    has_old_counts: bool,
+    pub has_old_counts: bool,
     /// The keys that have changed since their size was read, with the console clock at their first change.
     old_sizes: BTreeMap<String, u64>,
     /// A new key was left out, because the list is full.

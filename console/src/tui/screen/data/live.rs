@@ -123,6 +123,7 @@ pub fn poll(data: &mut Data, ctx: &mut Context) {
         } else if now_ms >= watch.polled_ms + BUSY_POLL_MS {
             watch.polled_ms = now_ms;
             browser.reload_folder();
+            browser.recount_above();
         }
     }
 

@@ -193,13 +193,14 @@ fn the_watches_follow_the_cursor_and_end_with_the_screen() {
 
 #[test]
 fn the_list_says_when_it_is_not_live() {
-    let mut console = Console::open(Store::of(["a"]), WIDE);
+    let mut console = Console::open(Store::of(["f:a"]), WIDE);
     console.report(Batch::of(Liveness::Stale("no quorum".into())));
     console.sees(&["▲ stale", "Changes may be missing"]);
 
     console.report(Batch::of(Liveness::Busy));
-    console.store.values.insert("b".into(), "1".into());
+    console.store.values.insert("f:b".into(), "1".into());
     console.wait(10_000);
+    assert_eq!(console.tree(), ["f: 2"]);
     console.sees(&["◐ busy", "Too many changes", "b 1 B"]);
     console.wait(300_000);
     assert!(!console.shows("busy"));
