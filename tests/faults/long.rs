@@ -13,7 +13,7 @@ use reqwest::Method;
 use test_support::{
     checks::{Check, ended::FinalState, record::Seen},
     cluster::Cluster,
-    crowd::Clients,
+    crowd::{Clients, watchers::Watchers},
     history::Recorder,
     nemesis::{ALL, Fault, KILLS, Nemesis},
     observer::wait_for_convergence,
@@ -29,7 +29,7 @@ const ROUND_CYCLES: usize = 25;
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Checks that must examine something in every run.
-const CHECKS: [Check; 9] = [
+const CHECKS: [Check; 14] = [
     Check::NothingLost,
     Check::NoFalseDominance,
     Check::DotsAreUnique,
@@ -39,6 +39,11 @@ const CHECKS: [Check; 9] = [
     Check::Sessions,
     Check::StaleContexts,
     Check::Conditions,
+    Check::WatchOrder,
+    Check::WatchedValues,
+    Check::WatchedOnQuorum,
+    Check::WatchSynced,
+    Check::WatchConverges,
 ];
 
 fn setting(name: &str) -> Option<u64> {
@@ -100,7 +105,9 @@ impl Campaign {
         let prefix = format!("{}-{}", self.name, self.rounds);
         let seed = self.seed.wrapping_add(self.rounds as u64);
         let clients = Clients::start(&recorder, self.cluster.named_apis(), &prefix, seed);
+        let mut watchers = Watchers::start(&clients, seed);
         while !enough(&self.nemesis) {
+            watchers.watch_some(&clients.keys());
             self.nemesis
                 .inject_next(&mut self.cluster, &clients, &recorder)
                 .await;
@@ -115,12 +122,17 @@ impl Campaign {
         }
         let keys = recorder.keys();
         let end = wait_for_convergence(&nodes, &keys, CONVERGENCE_TIMEOUT).await;
+        let moves = watchers.stop(&end).await;
         eprintln!("{} round {}: {}", self.name, self.rounds, self.nemesis.done);
-        eprint!("{mix}");
-        assert!(
-            mix.batch_reads > 0 && mix.batch_writes > 0 && mix.hot_writes > 0,
-            "a part of the load is missing"
-        );
+        eprint!("{mix}{moves}");
+        let parts = [
+            mix.batch_reads,
+            mix.batch_writes,
+            mix.batch_deletes,
+            mix.hot_writes,
+            moves.moved,
+        ];
+        assert!(!parts.contains(&0), "a part of the load is missing");
         let checked = recorder.must_hold(&end, &CHECKS);
         assert!(checked > 0, "no key was checked for linearizability");
         let killed = recorder.run_checks(&end).examined(Check::Durability);
@@ -152,9 +164,9 @@ impl Campaign {
 async fn a_campaign_of_all_faults() {
     let seconds = setting("RINGD_CAMPAIGN_SECONDS").unwrap_or(CAMPAIGN_SECONDS);
     let length = Duration::from_secs(seconds);
-    let over = Instant::now() + length;
     let kinds = enabled_faults().len();
     let mut campaign = Campaign::new("campaign", &enabled_faults()).await;
+    let over = Instant::now() + length;
     while Instant::now() < over {
         let round_over = Instant::now() + ROUND.min(length);
         let begin = campaign.nemesis.done.faults.len();
@@ -166,6 +178,7 @@ async fn a_campaign_of_all_faults() {
             })
             .await;
     }
+    assert!(campaign.rounds > 0, "the campaign had no round");
     assert!(
         campaign.all_killed > 0 || !enabled_faults().contains(&Fault::KillAll),
         "no write before a kill of all nodes was examined"

@@ -22,6 +22,7 @@ pub mod sessions;
 pub mod siblings;
 pub mod stale;
 mod verdict;
+pub mod watches;
 
 #[cfg(test)]
 pub mod made_up;
@@ -36,7 +37,7 @@ pub struct Report(pub Vec<Verdict>);
 
 pub fn run_checks(history: &History, end: &FinalState) -> Report {
     let covers = Cover::of(history);
-    Report(vec![
+    let mut verdicts = vec![
         loss::check(&covers, end),
         dominance::check(&covers, end),
         dots::check(&covers, end),
@@ -47,7 +48,9 @@ pub fn run_checks(history: &History, end: &FinalState) -> Report {
         durability::check(&covers, history),
         stale::check(&covers),
         conditions::check(&covers, history),
-    ])
+    ];
+    verdicts.extend(watches::check(&covers, history, end));
+    Report(verdicts)
 }
 
 impl Report {

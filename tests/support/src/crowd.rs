@@ -2,6 +2,8 @@
 //! context and with current or old contexts; batches; and bursts of writes to one hot key. Each phase
 //! uses new keys, which limits the size of their histories. Old keys are sometimes read again.
 
+pub mod watchers;
+
 use std::{
     collections::HashMap,
     fmt,
@@ -50,6 +52,7 @@ pub struct Clients {
 pub struct Mix {
     pub batch_reads: usize,
     pub batch_writes: usize,
+    pub batch_deletes: usize,
     pub hot_writes: usize,
     pub conditional_writes: usize,
 }
@@ -59,6 +62,7 @@ impl fmt::Display for Mix {
         for (name, count) in [
             ("reads in batches", self.batch_reads),
             ("writes in batches", self.batch_writes),
+            ("deletes in batches", self.batch_deletes),
             ("writes of hot keys", self.hot_writes),
             ("If-Match that held", self.conditional_writes),
         ] {
@@ -134,6 +138,10 @@ impl Shared {
         format!("{}-{phase}-{key}", self.prefix)
     }
 
+    fn is_over(&self) -> bool {
+        self.over.load(Ordering::Relaxed)
+    }
+
     fn mix(&self) -> MutexGuard<'_, Mix> {
         self.mix.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -153,7 +161,7 @@ struct Client {
 
 impl Client {
     async fn run(mut self) {
-        while !self.shared.over.load(Ordering::Relaxed) {
+        while !self.shared.is_over() {
             let shared = self.shared.clone();
             let observer = Observer {
                 recorder: &shared.recorder,
@@ -162,8 +170,9 @@ impl Client {
             let phase = shared.phase.load(Ordering::Relaxed);
             let succeeded = match self.random.random_range(0..100) {
                 0..3 => self.read_batch(observer, phase).await,
-                3..7 => self.write_batch(observer, phase).await,
-                7..10 => self.burst(observer, phase).await,
+                3..7 => self.write_batch(observer, phase, Change::Put).await,
+                7..8 => self.write_batch(observer, phase, Change::Delete).await,
+                8..11 => self.burst(observer, phase).await,
                 _ => usize::from(self.single_operation(observer, phase).await),
             };
             let pause_ms = match succeeded {
@@ -180,22 +189,29 @@ impl Client {
     }
 
     /// In a random order, so that concurrent batches lock the same keys in different orders.
-    fn batch_keys(&mut self, phase: usize) -> Vec<String> {
+    fn batch_keys(&mut self, phase: usize, numbers: Range<usize>) -> Vec<String> {
         let count = self.random.random_range(BATCH_KEYS);
-        let any_key = |_| self.shared.key(phase, self.random.random_range(0..KEYS));
+        let any_key = |_| {
+            self.shared
+                .key(phase, self.random.random_range(numbers.clone()))
+        };
         (0..count).map(any_key).collect()
     }
 
     async fn read_batch(&mut self, observer: Observer<'_>, phase: usize) -> usize {
-        let ((node, api), keys) = (self.any_node(), self.batch_keys(phase));
+        let ((node, api), keys) = (self.any_node(), self.batch_keys(phase, 0..KEYS));
         let read = observer.read_batch(&node, &api, &keys).await;
         self.shared.mix().batch_reads += read;
         read
     }
 
-    async fn write_batch(&mut self, observer: Observer<'_>, phase: usize) -> usize {
+    async fn write_batch(&mut self, observer: Observer<'_>, phase: usize, change: Change) -> usize {
         let ((node, api), mut entries) = (self.any_node(), Vec::new());
-        for key in self.batch_keys(phase) {
+        let numbers = match change {
+            Change::Put => 0..KEYS,
+            Change::Delete => REGISTERS..REGISTERS + VERSIONED,
+        };
+        for key in self.batch_keys(phase, numbers) {
             let context = self
                 .known
                 .get(&key)
@@ -203,8 +219,11 @@ impl Client {
             let context = context.cloned();
             entries.push((key, context));
         }
-        let written = observer.write_batch(&node, &api, &entries).await;
-        self.shared.mix().batch_writes += written;
+        let written = observer.write_batch(&node, &api, change, &entries).await;
+        match change {
+            Change::Put => self.shared.mix().batch_writes += written,
+            Change::Delete => self.shared.mix().batch_deletes += written,
+        }
         written
     }
 

@@ -17,6 +17,7 @@ use crate::{
         ended::FinalState,
         record::{History, Op, OpKind, Outcome},
         run_checks, siblings,
+        watches::Watch,
     },
     client::Api,
 };
@@ -68,6 +69,10 @@ impl Recorder {
 
     pub fn add(&self, op: Op) {
         self.history().ops.push(op);
+    }
+
+    pub fn add_watch(&self, watch: Watch) {
+        self.history().watches.push(watch);
     }
 
     /// Records that all nodes are dead now.

@@ -18,6 +18,7 @@ use ringmaster_shared::{
     context,
     error::{ErrorBody, ErrorCode},
     id::ClusterId,
+    json_text::JsonText,
     key::Key,
     version::VersionVector,
 };
@@ -246,30 +247,8 @@ fn seen(cluster: &ClusterId, key: &str, reply: &Reply) -> Option<(Seen, Option<S
     match reply.status {
         200 => {
             let read: ReadResponse = reply.json().expect("a valid response");
-            let clock = decoded(cluster, key, &read.context);
-            let (mut values, tombstones) = match &read.siblings {
-                Some(siblings) => counted(siblings),
-                None => (Vec::new(), 0),
-            };
-            let winner = read
-                .value
-                .to_value()
-                .as_u64()
-                .expect("only numbers were written");
-            if read.siblings.is_none() {
-                values.push(winner);
-            }
-            assert_eq!(
-                values.first(),
-                Some(&winner),
-                "the winning value comes first"
-            );
-            let seen = Seen {
-                values,
-                tombstones,
-                found: true,
-                clock,
-            };
+            let siblings = read.siblings.as_deref();
+            let seen = found(cluster, key, &read.value, siblings, &read.context);
             Some((seen, Some(read.context)))
         }
         404 => {
@@ -294,6 +273,32 @@ fn seen(cluster: &ClusterId, key: &str, reply: &Reply) -> Option<(Seen, Option<S
             Some((seen, token))
         }
         _ => None,
+    }
+}
+
+/// A key with a value, as a read or a `put` event has it.
+pub fn found(
+    cluster: &ClusterId,
+    key: &str,
+    value: &JsonText,
+    siblings: Option<&[SiblingInfo]>,
+    context: &str,
+) -> Seen {
+    let winner = value
+        .to_value()
+        .as_u64()
+        .expect("only numbers were written");
+    let (values, tombstones) = siblings.map_or_else(|| (vec![winner], 0), counted);
+    assert_eq!(
+        values.first(),
+        Some(&winner),
+        "the winning value comes first"
+    );
+    Seen {
+        values,
+        tombstones,
+        found: true,
+        clock: decoded(cluster, key, context),
     }
 }
 

@@ -31,7 +31,8 @@ pub fn check(covers: &Cover, end: &FinalState) -> Verdict {
     verdict
 }
 
-fn unexplained(key: &str, key_ops: &KeyOps, seen: &Seen) -> Option<String> {
+/// Describes a value that no write of this key can have stored.
+pub fn unexplained(key: &str, key_ops: &KeyOps, seen: &Seen) -> Option<String> {
     let distinct: BTreeSet<u64> = seen.values.iter().copied().collect();
     if distinct.len() < seen.values.len() {
         let values = &seen.values;

@@ -36,7 +36,7 @@ pub fn clock(entries: Clock) -> VersionVector {
 pub fn history(ops: impl IntoIterator<Item = Op>) -> History {
     History {
         ops: ops.into_iter().collect(),
-        all_killed: Vec::new(),
+        ..History::default()
     }
 }
 
@@ -100,7 +100,7 @@ pub fn unknown(id: u64, called: u64) -> Op {
     op(OpKind::Write(write), called, Outcome::Unknown)
 }
 
-fn seen(values: &[u64], known: Clock) -> Seen {
+pub fn seen(values: &[u64], known: Clock) -> Seen {
     let deleted = values.is_empty() && !known.is_empty();
     Seen {
         values: values.to_vec(),

@@ -4,6 +4,8 @@ use std::{collections::BTreeSet, fmt};
 
 use ringmaster_shared::version::{Dot, VersionVector};
 
+use super::watches::Watch;
+
 /// An operation of a client. Times are nanoseconds since the start of the recording.
 #[derive(Debug, Clone)]
 pub struct Op {
@@ -97,6 +99,7 @@ pub type AllKilled = u64;
 pub struct History {
     pub ops: Vec<Op>,
     pub all_killed: Vec<AllKilled>,
+    pub watches: Vec<Watch>,
 }
 
 impl Op {

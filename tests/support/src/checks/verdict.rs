@@ -27,6 +27,16 @@ pub enum Check {
     StaleContexts,
     /// K10: `If-Match` fails for a version that was superseded.
     Conditions,
+    /// K11: a watcher never gets an older state of a key after a newer one, also at another node.
+    WatchOrder,
+    /// K12: a watcher gets only values that were written.
+    WatchedValues,
+    /// K13: a read that begins after an event returns that state or a newer one.
+    WatchedOnQuorum,
+    /// K14: at `synced`, a watcher has each write acknowledged before its request or more than `age_ms` ago.
+    WatchSynced,
+    /// K15: without writes, a watcher has exactly what reads return.
+    WatchConverges,
 }
 
 impl fmt::Display for Check {
@@ -42,6 +52,11 @@ impl fmt::Display for Check {
             Self::Durability => "K8 durability",
             Self::StaleContexts => "K9 stale contexts",
             Self::Conditions => "K10 conditions",
+            Self::WatchOrder => "K11 watchers never go back",
+            Self::WatchedValues => "K12 watched values written",
+            Self::WatchedOnQuorum => "K13 watched values stay",
+            Self::WatchSynced => "K14 synced misses nothing",
+            Self::WatchConverges => "K15 watchers converge",
         })
     }
 }

@@ -26,11 +26,12 @@ impl Observer<'_> {
             .count()
     }
 
-    /// Writes a unique value to each key, and returns how many writes were acknowledged.
+    /// Writes a unique value to each key or deletes it, and returns how many writes were acknowledged.
     pub async fn write_batch(
         self,
         node: &str,
         api: &Api,
+        change: Change,
         entries: &[(String, Option<CausalContext>)],
     ) -> usize {
         let Some(cluster) = self.recorder.cluster(api).await else {
@@ -38,8 +39,11 @@ impl Observer<'_> {
         };
         let (mut keys, mut writes, mut sent) = (Vec::new(), Vec::new(), Vec::new());
         for (key, context) in entries {
-            let write = new_write(Change::Put, context.as_ref());
-            let mut entry = json!({"key": key, "value": write.id});
+            let write = new_write(change, context.as_ref());
+            let mut entry = json!({"key": key});
+            if change == Change::Put {
+                entry["value"] = write.id.into();
+            }
             if let Some(context) = context {
                 entry["context"] = context.token.as_str().into();
             }
@@ -48,10 +52,12 @@ impl Observer<'_> {
             sent.push(entry);
         }
         let body = json!({"entries": sent});
+        let path = match change {
+            Change::Put => "/api/v1/batch/put",
+            Change::Delete => "/api/v1/batch/delete",
+        };
         let called = self.recorder.now();
-        let result = api
-            .send(Method::POST, "/api/v1/batch/put", Some(&body))
-            .await;
+        let result = api.send(Method::POST, path, Some(&body)).await;
         let times = (called, self.recorder.now());
         let replies = replies_by_key(&result, &keys);
         let mut acknowledged = 0;
