@@ -32,4 +32,5 @@ mod synced;
 mod unread_log;
 mod unseen;
 mod verdict;
+mod watch_limits;
 mod wrong_clock;
