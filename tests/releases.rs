@@ -7,3 +7,4 @@ mod figures;
 mod folders;
 mod lock;
 mod upgrade;
+mod watch;
