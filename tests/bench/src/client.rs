@@ -88,7 +88,8 @@ pub type Connection = http1::SendRequest<Full<Bytes>>;
 
 pub struct Client {
     wire: Wire,
-    value: String,
+    /// What it writes.
+    pub value: String,
 }
 
 enum Wire {

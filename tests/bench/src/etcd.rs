@@ -83,6 +83,14 @@ impl Etcd {
         }
     }
 
+    /// All members, the leader first.
+    pub fn members(&self) -> Target {
+        let mut target = self.target();
+        let all = self.nodes.iter().map(|n| format!("127.0.0.1:{}", n.1));
+        target.addresses.extend(all.filter(|a| *a != self.leader));
+        target
+    }
+
     pub fn gateway(&self) -> Target {
         Target {
             name: "etcd, JSON gateway".into(),

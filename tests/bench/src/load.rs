@@ -41,6 +41,12 @@ impl Figures {
         self.failed += other.failed;
     }
 
+    /// Adds a successful operation on this many keys.
+    pub fn record(&mut self, latency: Duration, keys: usize) {
+        self.samples.push(latency);
+        self.done += keys;
+    }
+
     pub fn per_second(&self) -> f64 {
         self.done as f64 / self.seconds.max(f64::MIN_POSITIVE)
     }
@@ -124,10 +130,7 @@ async fn send_until(
             break;
         }
         match client.send(&operation).await? {
-            Outcome::Done => {
-                figures.samples.push(began.elapsed());
-                figures.done += operation.keys();
-            }
+            Outcome::Done => figures.record(began.elapsed(), operation.keys()),
             Outcome::Conflict => figures.conflicts += 1,
             Outcome::Failed => figures.failed += 1,
         }

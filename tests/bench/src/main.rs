@@ -13,7 +13,7 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs` and `gossip.rs`.
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs`, `gossip.rs` and `watch.rs`.
 
 mod access;
 mod backup;
@@ -28,6 +28,7 @@ mod keys;
 mod load;
 mod rates;
 mod ringd;
+mod watch;
 mod workload;
 
 use std::{
@@ -82,6 +83,12 @@ struct Args {
     /// The grace period of tombstones for --deletes.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     grace_seconds: u64,
+    /// Only measure the time from a write to its event, with 1 and with 1,000 watchers.
+    #[arg(long)]
+    watch: bool,
+    /// Only measure writers beside a stalled watcher, 10,000 watchers, and a watch of this number of keys.
+    #[arg(long, value_name = "KEYS")]
+    watch_limits: Option<u64>,
     /// Run the echo server on this port (used internally).
     #[arg(long, hide = true)]
     echo_server: Option<u16>,
@@ -136,7 +143,27 @@ async fn main() -> anyhow::Result<()> {
         }
         return Ok(());
     }
+    if args.watch {
+        return compare_watches(&args, &ringd, dir.path()).await;
+    }
+    if let Some(keys) = args.watch_limits {
+        watch::allow_many_connections()?;
+        let cluster = Ringd::start(&ringd).await?;
+        let length = Duration::from_secs(args.rates.seconds);
+        return watch::limits::run(&cluster.target(), keys, value_bytes, length).await;
+    }
     compare_rates(&args, &ringd, dir.path()).await
+}
+
+async fn compare_watches(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<()> {
+    watch::allow_many_connections()?;
+    let cluster = Ringd::start(ringd).await?;
+    let other = start_other(args).await?;
+    let etcd = start_etcd(args, dir).await?;
+    let mut targets = vec![cluster.target()];
+    targets.extend(other.as_ref().map(other_target));
+    targets.extend(etcd.as_ref().map(Etcd::members));
+    watch::run(&targets, args.rates.turns as usize, args.rates.value_bytes).await
 }
 
 async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<()> {
@@ -145,10 +172,7 @@ async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<
         "three nodes agree {:.2} s after the last was started\n",
         cluster.agreed_after_s
     );
-    let other = match &args.against {
-        Some(path) => Some(Ringd::start(path).await?),
-        None => None,
-    };
+    let other = start_other(args).await?;
     let etcd = start_etcd(args, dir).await?;
     let mut targets = vec![(Role::Ringd, cluster.target())];
     targets.extend(other.iter().map(|other| (Role::Other, other_target(other))));
@@ -176,6 +200,13 @@ async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<
     Ok(())
 }
 
+async fn start_other(args: &Args) -> anyhow::Result<Option<Ringd>> {
+    match &args.against {
+        Some(path) => Ok(Some(Ringd::start(path).await?)),
+        None => Ok(None),
+    }
+}
+
 fn other_target(cluster: &Ringd) -> Target {
     Target {
         name: "ringd, the other binary".into(),
@@ -185,10 +216,7 @@ fn other_target(cluster: &Ringd) -> Target {
 
 async fn small_beside_large(args: &Args, ringd: &Path, connections: usize) -> anyhow::Result<()> {
     let cluster = Ringd::start(ringd).await?;
-    let other = match &args.against {
-        Some(path) => Some(Ringd::start(path).await?),
-        None => None,
-    };
+    let other = start_other(args).await?;
     let mut targets = vec![cluster.target()];
     targets.extend(other.as_ref().map(other_target));
     flood::run(&targets, connections, args.rates.turns, args.rates.turn()).await

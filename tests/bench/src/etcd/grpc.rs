@@ -1,10 +1,11 @@
-//! The calls of etcd's `KV` service that the benchmark needs.
+//! The calls of etcd's `KV` and `Watch` services that the benchmark needs.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
+use futures_util::{StreamExt, stream};
 use hyper::http::uri::PathAndQuery;
 use prost::Message;
 use tonic::{
-    Request,
+    Request, Streaming,
     client::Grpc,
     transport::{Channel, Endpoint},
 };
@@ -86,6 +87,47 @@ struct TxnDone {
     succeeded: bool,
 }
 
+/// `etcdserverpb.WatchRequest`. Its `WatchCreateRequest` for one key is encoded as a `RangeRequest` is.
+#[derive(Clone, PartialEq, Message)]
+struct Watch {
+    #[prost(message, optional, tag = "1")]
+    create: Option<Range>,
+}
+
+/// `etcdserverpb.WatchResponse`
+#[derive(Clone, PartialEq, Message)]
+struct Watched {
+    #[prost(bool, tag = "3")]
+    created: bool,
+    #[prost(message, repeated, tag = "11")]
+    events: Vec<Event>,
+}
+
+/// `mvccpb.Event`
+#[derive(Clone, PartialEq, Message)]
+struct Event {
+    #[prost(message, optional, tag = "2")]
+    kv: Option<KeyValue>,
+}
+
+/// The watch of one key, on a connection of its own.
+pub struct Watcher {
+    responses: Streaming<Watched>,
+    _client: Client,
+}
+
+impl Watcher {
+    /// Of several values in one response, the last.
+    pub async fn next_value(&mut self) -> anyhow::Result<String> {
+        loop {
+            let mut response = self.responses.message().await?.context("the watch ended")?;
+            if let Some(written) = response.events.pop().and_then(|event| event.kv) {
+                return Ok(String::from_utf8(written.value)?);
+            }
+        }
+    }
+}
+
 fn put(key: &str, value: &str) -> Put {
     Put {
         key: key.into(),
@@ -121,6 +163,23 @@ impl Client {
             }
             Operation::Increment(key) => self.increment(key).await,
             _ => bail!("this operation is not measured for etcd"),
+        })
+    }
+
+    /// Returns once etcd has confirmed the watch.
+    pub async fn watch(mut self, key: &str) -> anyhow::Result<Watcher> {
+        let create = Some(Range { key: key.into() });
+        let requests = stream::iter([Watch { create }]).chain(stream::pending());
+        let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+        self.0.ready().await?;
+        let codec = ProstCodec::<Watch, Watched>::default();
+        let call = self.0.streaming(Request::new(requests), path, codec);
+        let mut responses = call.await?.into_inner();
+        let first = responses.message().await?;
+        ensure!(first.is_some_and(|r| r.created), "etcd refused the watch");
+        Ok(Watcher {
+            responses,
+            _client: self,
         })
     }
 
