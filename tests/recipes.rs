@@ -5,3 +5,5 @@ mod gossip_keys;
 mod kubernetes;
 mod monitoring;
 mod nginx;
+mod watch_page;
+mod watch_scripts;

@@ -1,91 +1,23 @@
 //! The load balancer of the deploy page, while nodes are down, paused, drained and restarted.
 
-use std::{fs, process::Command};
+use std::{fs, time::Duration};
 
 use futures_util::future::join_all;
-use serde_json::json;
+use reqwest::Method;
+use ringmaster_shared::error::ErrorCode;
+use serde_json::{Value, json};
 use test_support::{
-    access::AccessFiles,
+    balancer::Balanced,
     binaries::binaries,
-    client::Api,
-    cluster::Cluster,
+    client::{Api, Reply},
     command::{endpoints, spawn, succeeds, wait},
     dashboard::{COLUMNS, ROWS, connected_to, quits},
-    markdown::fenced,
-    port::free_port,
-    program::Program,
     pty::Terminal,
-    skip::missing,
-    wait::{GENEROUS, eventually},
+    wait::GENEROUS,
 };
 
-const PAGE: &str = include_str!("../../docs/operations/deploy.md");
-
-struct Balanced {
-    _nginx: Program,
-    port: u16,
-    api: Api,
-    cluster: Cluster,
-    files: AccessFiles,
-}
-
-/// The settings of the page for these nodes, within the least that nginx needs around them.
-fn settings(cluster: &Cluster, dir: &str, port: u16) -> String {
-    let printed = fenced(PAGE, "Load balancer", "nginx")[0];
-    let line = |line: &str| match line {
-        _ if line.contains("10.0.0.1:8081") => {
-            let ports = cluster.nodes.iter().map(|node| node.port);
-            let servers = ports.map(|p| line.replace("10.0.0.1:8081", &format!("127.0.0.1:{p}")));
-            servers.collect::<Vec<_>>().join("\n")
-        }
-        _ if line.contains("10.0.0.") => String::new(),
-        _ => line.to_owned(),
-    };
-    let recipe = printed.lines().map(line).collect::<Vec<_>>().join("\n");
-    let recipe = recipe
-        .replace("listen 443", &format!("listen 127.0.0.1:{port}"))
-        .replace("/etc/nginx/ring-ca.crt", "certs/ca.crt")
-        .replace("/etc/nginx/ring.crt", "certs/node-1/tls.crt")
-        .replace("/etc/nginx/ring.key", "certs/node-1/tls.key");
-    format!(
-        "daemon off; master_process off; pid {dir}/nginx.pid; error_log stderr;
-        events {{}}
-        http {{
-            log_format tries '$request_method $upstream_connect_time';
-            access_log {dir}/tries.log tries;
-            client_body_temp_path {dir}/body; proxy_temp_path {dir}/proxy;
-            fastcgi_temp_path {dir}/f; uwsgi_temp_path {dir}/u; scgi_temp_path {dir}/s;
-            {recipe}
-        }}"
-    )
-}
-
-impl Balanced {
-    /// `None` skips the test.
-    async fn start(count: usize) -> Option<Self> {
-        if missing("nginx") {
-            return None;
-        }
-        let files = AccessFiles::create(count);
-        let mut cluster = Cluster::empty().await;
-        cluster.set_env("RINGD_ALLOWED_HOSTS", "ring");
-        cluster.form_secure(count, &files).await;
-        let (port, config) = (free_port(), files.path("nginx.conf"));
-        let dir = files.path("").display().to_string();
-        fs::write(&config, settings(&cluster, &dir, port)).expect("written");
-        let mut command = Command::new("nginx");
-        let nginx = Program::start(command.arg("-c").arg(config), &files.path("nginx.log"));
-        let api = Api::secure_at(files.admin(), &format!("127.0.0.1:{port}"));
-        eventually("nginx answers", GENEROUS, async || api.status().await).await;
-        Some(Self {
-            _nginx: nginx,
-            port,
-            api,
-            cluster,
-            files,
-        })
-    }
-}
+/// Longer than the read timeout of other requests for keys. `RINGD_TEST_WAIT_SECONDS` replaces it.
+const WAIT_SECONDS: u64 = 11;
 
 /// The keys that can be read, whether they exist or not.
 async fn readable(api: &Api) -> Vec<usize> {
@@ -176,4 +108,31 @@ async fn clients_and_a_console_work_while_nodes_drain_and_restart() {
     }
     let ended = wait(restart).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
+}
+
+#[tokio::test]
+async fn streams_and_blocking_reads_pass() {
+    let Some(site) = Balanced::start(1).await else {
+        return;
+    };
+    let seconds = std::env::var("RINGD_TEST_WAIT_SECONDS");
+    let seconds = seconds.map_or(WAIT_SECONDS, |text| text.parse().expect("a number"));
+    let blocking_read = async |key: &str, seconds: u64| {
+        let path = format!("/api/v1/data/{key}?wait={seconds}");
+        let request = site.api.request(Method::GET, &path);
+        let response = request
+            .timeout(Duration::from_secs(seconds) + GENEROUS)
+            .send();
+        let reply = Reply::read(response.await.expect("a response")).await;
+        reply.expect("its body")
+    };
+    let mut stream = site.api.synced_stream("prefix=a/").await;
+    let timed_out = blocking_read("absent", seconds).await;
+    assert_eq!(timed_out.error().code, ErrorCode::KeyNotFound);
+    let (answered, ()) = tokio::join!(blocking_read("a%2Fb", 300), async {
+        site.cluster.api(0).counts_watchers(2).await;
+        site.cluster.write(0, "a%2Fb", &json!(1), GENEROUS).await;
+    });
+    assert_eq!(answered.json::<Value>().expect("JSON")["value"], 1);
+    stream.until_value(&json!(1)).await;
 }

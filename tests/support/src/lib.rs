@@ -3,6 +3,7 @@
 //! It enables no feature of the programs: the benchmark depends on it, and measures them as users build them.
 
 pub mod access;
+pub mod balancer;
 pub mod binaries;
 pub mod campaign;
 pub mod checks;

@@ -2,11 +2,12 @@
 
 use std::{
     fs::{self, OpenOptions},
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 /// Lines of the output shown when a test fails.
 const LOG_TAIL: usize = 40;
@@ -15,6 +16,7 @@ const LOG_TAIL: usize = 40;
 pub struct Program {
     child: Child,
     log: PathBuf,
+    has_group: bool,
 }
 
 impl Program {
@@ -29,7 +31,15 @@ impl Program {
         Self {
             child: command.spawn().expect("the program starts"),
             log: log.to_owned(),
+            has_group: false,
         }
+    }
+
+    /// Like [`Self::start`], for a program whose children must be killed with it.
+    pub fn start_group(command: &mut Command, log: &Path) -> Self {
+        let mut program = Self::start(command.process_group(0), log);
+        program.has_group = true;
+        program
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -47,6 +57,9 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
+        if self.has_group {
+            let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
