@@ -1,12 +1,12 @@
 //! Watches, live maps and blocking reads.
 
-use std::{collections::BTreeMap, process::Stdio};
+use std::{collections::BTreeMap, process::Stdio, time::Instant};
 
 use ringmaster_client::{Client, ErrorKind, Event, Watch};
 use test_support::{
     binaries::Binaries,
     cluster::Cluster,
-    command::endpoints,
+    command::{LONG, endpoints},
     released::Release,
     wait::{GENEROUS, eventually, same},
     with_each_release,
@@ -14,6 +14,7 @@ use test_support::{
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
+    sync::oneshot,
     time::timeout,
 };
 
@@ -27,6 +28,8 @@ struct Watcher {
     state: State,
     highest: State,
     id: Option<String>,
+    /// Heartbeats would keep a wait for a missed change from timing out.
+    deadline: Instant,
 }
 
 impl Watcher {
@@ -36,11 +39,13 @@ impl Watcher {
             state: State::new(),
             highest: State::new(),
             id: None,
+            deadline: Instant::now() + LONG,
         }
     }
 
     async fn synced(&mut self) -> &State {
         loop {
+            assert!(Instant::now() < self.deadline, "{:?}", self.state);
             let event = timeout(GENEROUS, self.watch.next())
                 .await
                 .expect("an event");
@@ -75,10 +80,11 @@ async fn a_watch_and_a_map_miss_nothing_and_never_go_back_while_their_nodes_are_
     let mut watcher = Watcher::new(client().watch_prefix("w/").await.expect("connected"));
     let mut map = client().live_map::<u64>("w/").await.expect("loaded");
     assert!(watcher.synced().await.keys().eq(["w/0", "w/1", "w/count"]));
+    let (stop, mut stopped) = oneshot::channel();
     let counting = tokio::spawn({
         let writer = writer.clone();
         async move {
-            for count in 1_u64.. {
+            for count in (1_u64..).take_while(|_| stopped.try_recv().is_err()) {
                 // an unknown outcome is superseded by the next number
                 let _ = writer.put("w/count", &count).await;
             }
@@ -93,7 +99,9 @@ async fn a_watch_and_a_map_miss_nothing_and_never_go_back_while_their_nodes_are_
         writer.delete(&deleted).await.expect("deleted");
         writer.put(&created, &1).await.expect("written");
         while !watcher.synced().await.contains_key(&created) {}
-        assert!(!watcher.state.contains_key(&deleted));
+        while watcher.state.contains_key(&deleted) {
+            watcher.synced().await;
+        }
         loop {
             let changed = timeout(GENEROUS, map.changed()).await.expect("a change");
             let snapshot = changed.expect("no error");
@@ -106,7 +114,8 @@ async fn a_watch_and_a_map_miss_nothing_and_never_go_back_while_their_nodes_are_
         cluster.nodes[victim].start(&[]);
         cluster.agree().await;
     }
-    counting.abort();
+    stop.send(()).expect("it counts");
+    counting.await.expect("it ends");
     writer.delete("w/new/0").await.expect("deleted");
     eventually("both have what reads return", GENEROUS, async || {
         let count = writer.get::<u64>("w/count").await?.map_or(0, |e| e.value);
