@@ -28,7 +28,7 @@ use super::{
     turns::Turns,
 };
 
-/// A cache without watchers stays this long, for a client that returns.
+/// A cache with state stays this long after its last watcher, for a client that returns.
 const IDLE_FOR: Duration = Duration::from_secs(30);
 const IDLE_MAX: usize = 1024;
 
@@ -180,7 +180,11 @@ impl Machine {
         if let Scope::Prefix(prefix) = &position.subject.scope {
             self.prefixes.remove(prefix);
         }
-        let idle_until = self.now + IDLE_FOR;
+        let idle_until = if position.subject.has_state {
+            self.now + IDLE_FOR
+        } else {
+            self.now
+        };
         if let Some((_, audience)) = self.caches.get_mut(&position.cache)
             && audience.leave(position.watcher, idle_until)
         {

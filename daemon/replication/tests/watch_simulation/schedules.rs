@@ -288,3 +288,14 @@ fn a_watcher_that_is_slower_than_the_writers_gets_every_key_and_synced() {
     assert_eq!(is_synced_again(), (true, true));
     assert_eq!(while_broken("watch-sweep", is_synced_again), (false, false));
 }
+
+#[test]
+fn only_a_cache_with_state_outlasts_its_watchers_for_a_while() {
+    for has_state in [true, false] {
+        let mut world = watching(has_state);
+        world.disconnect(0);
+        assert_eq!(world.caches(0), usize::from(has_state));
+        world.pass(Duration::from_secs(31));
+        assert_eq!(world.caches(0), 0);
+    }
+}

@@ -115,6 +115,10 @@ impl World {
         self.events.into_iter().chain([scans])
     }
 
+    pub fn caches(&mut self, node: usize) -> usize {
+        self.nodes[node].stats().caches
+    }
+
     fn tick(&mut self) -> Time {
         self.now += Duration::from_micros(1);
         self.now
