@@ -119,7 +119,7 @@ async fn a_full_disk_gets_the_deletes_that_it_missed() {
 
 #[tokio::test]
 async fn deleting_large_values_makes_full_disks_writable() {
-    let Some((cluster, _disks)) = on_small_disks().await else {
+    let Some((cluster, disks)) = on_small_disks().await else {
         return;
     };
     let (apis, value) = (cluster.apis(), json!("x".repeat(500_000)));
@@ -131,10 +131,15 @@ async fn deleting_large_values_makes_full_disks_writable() {
                 break;
             }
         }
-        for api in &apis {
-            holds(api.status().await?.storage.read_only, "writable")?;
+        let mut writable = 0;
+        for (api, disk) in apis.iter().zip(&disks) {
+            // two full disks stop all values, so the third may stay just above its limit
+            if !api.status().await?.storage.read_only {
+                disk.fill(5 * MIB);
+                writable += 1;
+            }
         }
-        Ok(())
+        same("writable disks", &writable, &0)
     })
     .await;
     let mut del = vec!["del"];
