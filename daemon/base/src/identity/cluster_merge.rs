@@ -201,7 +201,7 @@ mod tests {
         store.limit_abstention(7).expect("writes");
         store.limit_abstention(3).expect("limited already");
         store.set_had_store().expect("writes");
-        store.next_dot().expect("a dot");
+        store.next_dots(1).expect("a dot");
         store
     }
 

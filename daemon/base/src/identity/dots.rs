@@ -65,13 +65,8 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// A dot never issued before, not even before a restart. Writes the file for the first one and then once
-    /// in a million calls, and fails only if that write does.
-    pub fn next_dot(&self) -> Result<Dot, IdentityError> {
-        self.next_dots(1)
-    }
-
-    /// The last of `count` consecutive dots of one actor, as [`Self::next_dot`] issues them.
+    /// The last of `count` consecutive dots that were never issued before, not even before a restart. Writes the
+    /// file for the first dot and then once in a million, and fails only if that write does.
     pub fn next_dots(&self, count: u64) -> Result<Dot, IdentityError> {
         let mut dots = self.dots();
         if dots.resolved {

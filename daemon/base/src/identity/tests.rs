@@ -209,7 +209,7 @@ fn dots_never_repeat() {
         store.save_topology(&topology(4)).expect("writes");
         for _ in 0..3 {
             assert!(
-                issued.insert(store.next_dot().expect("a dot")),
+                issued.insert(store.next_dots(1).expect("a dot")),
                 "process {process}"
             );
         }
@@ -217,7 +217,7 @@ fn dots_never_repeat() {
         store.dots().next = last_leased;
         for _ in 0..3 {
             assert!(
-                issued.insert(store.next_dot().expect("a dot")),
+                issued.insert(store.next_dots(1).expect("a dot")),
                 "across the end of a lease"
             );
         }
@@ -225,7 +225,7 @@ fn dots_never_repeat() {
         store.mark_data_lost().expect("writes");
         assert!(store.needs_refill() && store.actor().epoch > old.epoch);
         assert!(
-            issued.insert(store.next_dot().expect("a dot")),
+            issued.insert(store.next_dots(1).expect("a dot")),
             "a new actor"
         );
         assert!(
@@ -255,7 +255,7 @@ fn dots_stay_unique_while_the_actor_is_renewed() {
                         store.renew_actor().expect("writes");
                         assert!(store.actor().epoch > before.epoch);
                     }
-                    dots.push(store.next_dot().expect("a dot"));
+                    dots.push(store.next_dots(1).expect("a dot"));
                 }
                 dots
             })
@@ -276,18 +276,18 @@ fn dots_stay_unique_while_the_actor_is_renewed() {
     let store = open(&dir);
     assert_eq!(store.actor(), last);
     for _ in 0..3 {
-        issued.insert(store.next_dot().expect("a dot"));
+        issued.insert(store.next_dots(1).expect("a dot"));
     }
     // a lease ends while the actor is switched
     let leased = store.dots().leased_to;
     store.update(|s| s.actor_epoch += 1).expect("writes");
     store.dots().next = leased + 1;
-    issued.insert(store.next_dot().expect("a dot"));
+    issued.insert(store.next_dots(1).expect("a dot"));
     let promised = store.state().dots_leased_to;
     assert!(promised > leased, "the lease never shrinks");
     store.mark_data_lost().expect("writes");
     assert!(store.actor().epoch > last.epoch + 1, "that epoch is taken");
-    issued.insert(store.next_dot().expect("a dot"));
+    issued.insert(store.next_dots(1).expect("a dot"));
     assert_eq!(issued.len(), 805);
 }
 
@@ -300,7 +300,7 @@ fn dots_are_distinct_across_threads() {
             let store = store.clone();
             std::thread::spawn(move || {
                 (0..500)
-                    .map(|_| store.next_dot().expect("a dot"))
+                    .map(|_| store.next_dots(1).expect("a dot"))
                     .collect::<Vec<_>>()
             })
         })

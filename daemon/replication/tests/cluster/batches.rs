@@ -177,7 +177,7 @@ async fn only_the_keys_that_are_refused_as_stale_begin_again() {
     write_all(&lab, "d", puts(&keys, 0)).await;
     expect_values(&lab, "a", &keys, 0).await;
     let refused = keys.iter().filter(|k| partition_of(k) == partition).count();
-    let dot = lab.node("d").replica.identity.next_dot().expect("a dot");
+    let dot = lab.node("d").replica.identity.next_dots(1).expect("a dot");
     assert_eq!(dot.counter, 31 + refused as u64);
 }
 
@@ -194,7 +194,7 @@ async fn a_batch_follows_a_later_epoch_in_each_round() {
         tokio::join!(write_all(&lab, "a", puts(&keys, 0)), change);
         expect_values(&lab, "b", &keys, 0).await;
         // no key took a second dot
-        let dot = lab.node("a").replica.identity.next_dot().expect("a dot");
+        let dot = lab.node("a").replica.identity.next_dots(1).expect("a dot");
         assert_eq!(dot.counter, 31);
     }
 }

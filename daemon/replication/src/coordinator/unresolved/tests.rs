@@ -109,7 +109,7 @@ async fn a_write_that_needs_too_many_actor_changes_is_refused() {
     let identity = IdentityStore::open(dir.path(), &id("me")).expect("opens");
     let unresolved = UnresolvedWrites::default();
     for n in 0..=CHANGES_MAX {
-        let dot = identity.next_dot().expect("given");
+        let dot = identity.next_dots(1).expect("given");
         unresolved.dots().note(&key("k"), &dot);
         let spared = unresolved
             .protect_unseen(&identity, &key("k"), |_| true)
