@@ -8,6 +8,7 @@
 //! `listing` lists keys and `records` reads whole partitions, both through `gather`.
 
 mod batch;
+mod batch_parts;
 mod calls;
 mod drive;
 mod election;
@@ -80,6 +81,7 @@ use super::{
     },
 };
 
+pub use self::batch_parts::batch_parts;
 pub use self::error::ReplicationError;
 pub(crate) use self::error::{interrupted, names_with_reasons};
 pub use self::listing::{ListRequest, Listing, end_of_folder};

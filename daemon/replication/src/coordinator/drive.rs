@@ -8,6 +8,7 @@
 mod locking;
 mod reading;
 mod sending;
+mod turns;
 mod writing;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

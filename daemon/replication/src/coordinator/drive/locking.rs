@@ -3,21 +3,21 @@
 //! - A single write waits for its lock. Plain writes that wait together [share a round](crate::coordinator::shared_round).
 //! - A batch waits for no lock, so it cannot deadlock, and holds up no key for another one. It writes the keys that are
 //!   free together, and then the others as single writes.
-//! - While clients write single keys, batches take turns, with a few keys in each. So little work is ahead of a single
-//!   write.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use ringmaster_shared::key::Key;
 use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, oneshot},
-    time::{Instant, timeout, timeout_at},
+    sync::oneshot,
+    time::{Instant, timeout_at},
 };
 
-use super::writing::{Locked, Writes};
+use super::{
+    turns::Turns,
+    writing::{Locked, Writes},
+};
 use crate::{
     coordinator::{
         Condition, Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
@@ -27,18 +27,12 @@ use crate::{
     key_locks::KeyGuard,
 };
 
-/// Keys that a batch writes in one turn.
-const TURN_KEYS: usize = 32;
-/// Then the turn passes on, so that slow or distant replicas hold up no other batch.
-const TURN_TIME: Duration = Duration::from_millis(10);
-
 /// The plain writes that wait for the locks of their keys, and the batches that wait for their turns.
 pub struct WaitingWrites {
     rounds: Mutex<OpenRounds<SingleWrite>>,
     /// Time zero of `rounds`.
     began: Instant,
-    /// For half of the threads that serve requests.
-    turns: Semaphore,
+    turns: Turns,
 }
 
 impl Default for WaitingWrites {
@@ -46,7 +40,7 @@ impl Default for WaitingWrites {
         Self {
             rounds: Mutex::default(),
             began: Instant::now(),
-            turns: Semaphore::new(Handle::current().metrics().num_workers().div_ceil(2)),
+            turns: Turns::default(),
         }
     }
 }
@@ -175,7 +169,8 @@ async fn run_round(
 /// Writes each key, and returns the results in their order. The keys differ, and the timeouts are equal.
 pub async fn write_batch(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
     let mut results = if inner.ctx.replica.single_writes.are_recent() {
-        write_in_turns(inner, &requests).await
+        let write = |some| write_free_keys(inner, some);
+        inner.waiting.turns.write(&requests, write).await
     } else {
         write_free_keys(inner, &requests).await
     };
@@ -187,21 +182,6 @@ pub async fn write_batch(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec
         })
         .await;
     results.into_iter().flatten().collect()
-}
-
-async fn write_in_turns(inner: &Arc<Inner>, requests: &[WriteRequest]) -> Vec<Option<WriteResult>> {
-    let mut results = Vec::with_capacity(requests.len());
-    for some in requests.chunks(TURN_KEYS) {
-        let turn = inner.waiting.turns.acquire().await;
-        let mut writing = pin!(write_free_keys(inner, some));
-        let in_time = timeout(TURN_TIME, &mut writing).await;
-        drop(turn);
-        results.extend(match in_time {
-            Ok(written) => written,
-            Err(_) => writing.await,
-        });
-    }
-    results
 }
 
 /// `None` for the requests that were left out, or skipped by a replica.

@@ -1,8 +1,6 @@
 //! Several keys in one request. No transactions: each key has the result of the equivalent single request.
 //! The keys share their messages to the replicas, and their syncs.
 
-use std::collections::HashMap;
-
 use axum::{
     Extension, Json,
     body::Body,
@@ -11,10 +9,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, stream};
-use ringd_base::{large::LARGE_BYTES, time::unix_ms};
+use ringd_base::time::unix_ms;
 use ringd_node::{Node, SharedNode, access::tokens::Need};
 use ringd_replication::coordinator::{
-    Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
+    Condition, ReadOutcome, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, batch_parts,
 };
 use ringmaster_shared::{
     api::{
@@ -26,7 +24,6 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     key::Key,
-    version::Value,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{
@@ -45,8 +42,6 @@ use crate::api::{
 
 /// Only reads, although it is a POST.
 pub const GET_PATH: &str = "/api/v1/batch/get";
-/// Bytes of the values that are written together.
-const PART_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes of a batch's body, unless a single value may be larger, and of its answer.
 const BATCH_BYTES_MAX: usize = 16 * 1024 * 1024;
 
@@ -173,41 +168,6 @@ pub async fn delete(
     let changes = wanted.entries.into_iter().map(|e| (e.key, None, e.context));
     let answer = batch.change_all(changes.collect()).await?;
     held.answer(answer).await
-}
-
-/// Divides writes into parts that are written one after the other. A part has each key once, so the writes of a key
-/// keep their order. A large value is a part of its own, so that a batch does not reach the admission limit by itself.
-fn parts<T>(writes: Vec<(T, WriteRequest)>) -> Vec<Vec<(T, WriteRequest)>> {
-    let mut seen: HashMap<Key, usize> = HashMap::with_capacity(writes.len());
-    // the n-th writes of all keys
-    let mut waves: Vec<Vec<(T, WriteRequest)>> = Vec::new();
-    for write in writes {
-        let earlier = seen.entry(write.1.key.clone()).or_default();
-        if *earlier == waves.len() {
-            waves.push(Vec::new());
-        }
-        waves[*earlier].push(write);
-        *earlier += 1;
-    }
-    let mut parts = Vec::new();
-    for wave in waves {
-        let (mut part, mut part_bytes) = (Vec::new(), 0);
-        for write in wave {
-            let bytes = write.1.value.as_ref().map_or(0, Value::len);
-            if bytes > LARGE_BYTES {
-                parts.push(vec![write]);
-                continue;
-            }
-            if part_bytes + bytes > PART_BYTES_MAX {
-                parts.push(std::mem::take(&mut part));
-                part_bytes = 0;
-            }
-            part_bytes += bytes;
-            part.push(write);
-        }
-        parts.extend((!part.is_empty()).then_some(part));
-    }
-    parts
 }
 
 async fn body_of(
@@ -339,7 +299,7 @@ impl<'a> Batch<'a> {
                 Err(error) => answers.push((at, Err(error))),
             }
         }
-        for part in parts(writes) {
+        for part in batch_parts(writes) {
             let (places, requests): (Vec<_>, Vec<_>) = part.into_iter().unzip();
             for ((at, key), outcome) in places.into_iter().zip(self.write(requests).await) {
                 let answer = outcome.and_then(|outcome| {
@@ -392,38 +352,6 @@ fn shown<T: Serialize>(answer: &T) -> Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// The indexes in each part, for writes of these keys and sizes.
-    fn parts_of(writes: &[(&str, usize)]) -> Vec<Vec<usize>> {
-        let request = |(key, bytes): &(&str, usize)| WriteRequest {
-            key: Key::new(key).expect("valid"),
-            value: Some(Value::Raw(vec![0; *bytes].into())),
-            context: None,
-            condition: Condition::Always,
-            consistency: Consistency::Quorum,
-            timeout: std::time::Duration::ZERO,
-        };
-        let parts = parts(writes.iter().map(request).enumerate().collect());
-        let indexes = |part: Vec<(usize, _)>| part.into_iter().map(|(at, _)| at).collect();
-        parts.into_iter().map(indexes).collect()
-    }
-
-    #[test]
-    fn entries_of_one_key_stay_in_order() {
-        let parts = parts_of(&["a", "b", "a", "c", "b", "a"].map(|key| (key, 1)));
-        assert_eq!(parts, [vec![0, 1, 3], vec![2, 4], vec![5]]);
-        let large = LARGE_BYTES + 1;
-        let parts = parts_of(&[("a", 1), ("a", large), ("b", large), ("b", 1), ("c", 1)]);
-        assert_eq!(parts, [vec![2], vec![0, 4], vec![1], vec![3]]);
-    }
-
-    #[test]
-    fn the_bytes_of_a_part_are_bounded() {
-        let keys: Vec<String> = (0..40).map(|n| n.to_string()).collect();
-        let writes: Vec<_> = keys.iter().map(|key| (&**key, LARGE_BYTES)).collect();
-        let lengths: Vec<usize> = parts_of(&writes).iter().map(Vec::len).collect();
-        assert_eq!(lengths, [16, 16, 8]);
-    }
 
     #[test]
     fn batches_are_bounded() {
