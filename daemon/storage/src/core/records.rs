@@ -111,22 +111,24 @@ impl Core {
         old: Option<Brief>,
         lsn: u64,
     ) -> Result<(), TableError> {
+        let records = &self.table.records;
         let is_for_memtable = self.is_for_memtable(key, record, old);
         self.recent_keys.add(key.hash());
-        if !is_for_memtable {
-            return self.put(key, record, lsn);
-        }
-        while self.table.records.memtable_bytes() > self.memtable_bytes_max {
-            // the flusher is behind
-            self.table.records.flush_some()?;
-        }
         let item = self.add_to_filter(key);
-        let (recent, new) = self.table.records.put_in_memtable(&item, record, lsn)?;
-        // they differ if the entry is applied again, after a full disk
-        let old = recent.as_ref().map(Brief::from).or(old);
+        let new = if is_for_memtable {
+            while records.memtable_bytes() > self.memtable_bytes_max {
+                // the flusher is behind
+                records.flush_some()?;
+            }
+            records.put_in_memtable(&item, record, lsn)?
+        } else {
+            records.put(&item, record, lsn)?.1
+        };
+        self.remove_if_decided(key, &record.clock)?;
+        // last, because the entry is applied again if one of its writes finds the disk full
         self.note_sound(key);
         self.tally(key.hash(), old, Some(Brief::from(&new)));
-        self.remove_if_decided(key, &record.clock)
+        Ok(())
     }
 
     /// Returns the item key.

@@ -21,8 +21,10 @@ use super::TableError;
 
 /// Memory of an entry besides its key and head, bytes.
 const ENTRY_BYTES: usize = 160;
-/// Heads that one step of a flush writes. A write past the memtable waits for at most one step.
-const FLUSH_STEP: usize = 64;
+/// Heads that one step of a flush writes.
+const FLUSH_STEP: usize = 256;
+/// Items in a full leaf of sled, and those that stay in it when one more splits it.
+const LEAF_ITEMS: (usize, usize) = (16, 9);
 /// Heads that a scan copies at first, and at most at a time. A listing begins a scan in each partition.
 const SCAN_STEPS: (usize, usize) = (8, 512);
 
@@ -51,9 +53,10 @@ type Cursor = Option<IVec>;
 #[derive(Default)]
 pub(super) struct Memtable {
     map: RwLock<Map>,
-    /// Where [`Self::flush_some`] continues. Held during every write to the tree, so that a flush never
-    /// overwrites a newer head.
-    writing: Mutex<Cursor>,
+    /// Where [`Self::flush_some`] continues. Held during every step of a flush.
+    flushing: Mutex<Cursor>,
+    /// Held during every write to the tree, so that a flush never overwrites a newer head.
+    writing: Mutex<()>,
 }
 
 impl Memtable {
@@ -67,19 +70,16 @@ impl Memtable {
         map.heads.get(key).map(|recent| recent.head.clone())
     }
 
-    /// Returns the head that the map had for this key.
-    pub fn insert(&self, key: &[u8], head: IVec, lsn: u64) -> Option<IVec> {
+    pub fn insert(&self, key: &[u8], head: IVec, lsn: u64) {
         let mut map = self.map.write();
         map.bytes += size(key, &head);
-        let old = match map.heads.entry(key.into()) {
-            Entry::Occupied(mut entry) => std::mem::replace(&mut entry.get_mut().head, head),
-            Entry::Vacant(entry) => {
-                entry.insert(Recent { head, since: lsn });
-                return None;
+        match map.heads.entry(key.into()) {
+            Entry::Occupied(mut entry) => {
+                let old = std::mem::replace(&mut entry.get_mut().head, head);
+                map.bytes -= size(key, &old);
             }
-        };
-        map.bytes -= size(key, &old);
-        Some(old)
+            Entry::Vacant(entry) => drop(entry.insert(Recent { head, since: lsn })),
+        }
     }
 
     /// Runs `write`, which replaces or removes the key in the tree and returns what the tree had. Returns
@@ -105,7 +105,7 @@ impl Memtable {
         &self,
         insert: impl Fn(&[u8], IVec) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
-        let mut cursor = self.writing.lock();
+        let mut cursor = self.flushing.lock();
         let flushed = self.flush_step(&mut cursor, u64::MAX, &insert);
         MutexGuard::unlock_fair(cursor);
         flushed
@@ -119,9 +119,9 @@ impl Memtable {
     ) -> Result<(), TableError> {
         let mut cursor = None;
         loop {
-            let writing = self.writing.lock();
+            let flushing = self.flushing.lock();
             self.flush_step(&mut cursor, lsn, &insert)?;
-            MutexGuard::unlock_fair(writing);
+            MutexGuard::unlock_fair(flushing);
             if cursor.is_none() {
                 return Ok(());
             }
@@ -135,27 +135,39 @@ impl Memtable {
         insert: &impl Fn(&[u8], IVec) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
         let from = cursor.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let step: Vec<Item> = {
+        let keys: Vec<IVec> = {
             let map = self.map.read();
             let rest = map.heads.range::<[u8], _>((from, Bound::Unbounded));
             let due = rest.filter(|(_, recent)| recent.since <= through);
-            due.take(FLUSH_STEP).map(copied).collect()
+            due.take(FLUSH_STEP).map(|(key, _)| key.clone()).collect()
         };
-        for (key, head) in &step {
-            insert(key, head.clone())?;
+        for key in in_two_passes(&keys) {
+            self.flush_one(key, insert)?;
         }
-        *cursor = step.get(FLUSH_STEP - 1).map(|(key, _)| key.clone());
+        *cursor = keys.get(FLUSH_STEP - 1).cloned();
+        Ok(())
+    }
+
+    fn flush_one(
+        &self,
+        key: &IVec,
+        insert: &impl Fn(&[u8], IVec) -> Result<(), TableError>,
+    ) -> Result<(), TableError> {
+        let writing = self.writing.lock();
+        let Some(head) = self.get(key) else {
+            return Ok(());
+        };
+        insert(key, head.clone())?;
         let mut map = self.map.write();
-        for (key, head) in step {
-            let bytes = size(&key, &head);
-            // it may have been replaced during the step
-            if let Entry::Occupied(entry) = map.heads.entry(key)
-                && entry.get().head == head
-            {
-                entry.remove();
-                map.bytes -= bytes;
-            }
+        // it may have been replaced during the insert
+        if let Entry::Occupied(entry) = map.heads.entry(key.clone())
+            && entry.get().head == head
+        {
+            entry.remove();
+            map.bytes -= size(key, &head);
         }
+        drop(map);
+        MutexGuard::unlock_fair(writing);
         Ok(())
     }
 
@@ -193,6 +205,17 @@ impl Memtable {
         let resume = items.get(limit - 1).map(|(key, _)| key.clone());
         (items, resume)
     }
+}
+
+/// The order in which sorted keys enter sled. Each split of a leaf rewrites its parent, which has up to 256 items.
+/// A run of ascending keys leaves its leaves about half full. The second pass fills these without further splits.
+fn in_two_passes<T>(keys: &[T]) -> impl Iterator<Item = &T> {
+    let (full, kept) = LEAF_ITEMS;
+    let pass = move |is_first: bool| {
+        let keys = keys.iter().enumerate();
+        keys.filter_map(move |(at, key)| ((at % full < kept) == is_first).then_some(key))
+    };
+    pass(true).chain(pass(false))
 }
 
 fn copied((key, recent): (&IVec, &Recent)) -> Item {
@@ -319,6 +342,27 @@ mod tests {
         both.flush(199);
         let expected = (0..200).map(|n| item(n, "second"));
         assert!(both.stored().into_iter().eq(expected));
+    }
+
+    #[test]
+    fn a_flush_does_not_overwrite_a_write_that_bypassed_it_during_its_step() {
+        let both = Both::default();
+        (0..2).for_each(|n| both.write(n, "older", 1));
+        let step = both
+            .memtable
+            .map
+            .read()
+            .heads
+            .keys()
+            .cloned()
+            .collect::<Vec<_>>();
+        let (key, newer) = item(1, "newer");
+        let write = || both.insert()(&key, newer.clone()).map(|()| None);
+        assert_eq!(both.memtable.bypass(&key, write), Ok(Some("older".into())));
+        for key in &step {
+            assert_eq!(both.memtable.flush_one(key, &both.insert()), Ok(()));
+        }
+        assert_eq!(both.stored(), [item(0, "older"), item(1, "newer")]);
     }
 
     #[test]

@@ -238,18 +238,17 @@ impl RecordTree {
     }
 
     /// [`Self::put`] that leaves sled to a later flush. Neither the record nor the stored one may have a
-    /// body. The old metadata is returned only if the memtable had it.
+    /// body. Returns the new metadata.
     pub fn put_in_memtable(
         &self,
         key: &[u8],
         record: &Record,
         lsn: u64,
-    ) -> Result<(Option<Meta>, Meta), TableError> {
+    ) -> Result<Meta, TableError> {
         let encoded = record::encode(key, record, lsn).map_err(TableError::Failed)?;
         debug_assert!(encoded.body.is_none());
-        let old = self.memtable.insert(key, encoded.head.into(), lsn);
-        let old = old.map(|head| checked(key, &head)).transpose()?;
-        Ok((old, encoded.meta))
+        self.memtable.insert(key, encoded.head.into(), lsn);
+        Ok(encoded.meta)
     }
 
     pub fn memtable_bytes(&self) -> usize {

@@ -126,3 +126,29 @@ async fn a_later_proposal_takes_the_place_of_an_earlier_one() {
         "{late:?}"
     );
 }
+
+/// The applier repeats an entry that failed on a full disk. Here its last write fails, the removal of a proposal.
+#[tokio::test]
+async fn a_record_that_is_applied_again_after_a_failure_is_counted_once() {
+    let (key, won) = (key("k"), proposal(1, 10));
+    let mut counted = Vec::new();
+    for fails in [false, true] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (store, _) = open(dir.path());
+        propose(&store, &key, &won).await;
+        let core = &store.inner.core;
+        let entry = crate::commit_log::LogOp::Replace {
+            key: key.clone(),
+            record: won.record.clone(),
+            old: None,
+        };
+        if fails {
+            core.table.proposals.spoil(&core.record_item(&key));
+            assert!(core.apply(&entry, 2).is_err());
+        }
+        assert_eq!(core.apply(&entry, 2), Ok(()));
+        counted.push((store.stats().keys, core.digests.all()));
+    }
+    assert_eq!((counted[0].0, counted[1].0), (1, 1));
+    assert!(counted[0].1 == counted[1].1, "the digests differ");
+}
