@@ -151,6 +151,28 @@ async fn a_batch_with_a_condition_writes_nothing() {
 }
 
 #[tokio::test]
+async fn if_absent_writes_only_keys_without_a_value() {
+    let cluster = Cluster::start(1).await;
+    let api = cluster.api(0);
+    let entries = |keys: &[&str], value: u8| {
+        let entry = |key| json!({"key": key, "value": value});
+        json!({"entries": keys.iter().map(entry).collect::<Vec<_>>()})
+    };
+    batch(&api, "put", &entries(&["kept", "deleted"], 1)).await;
+    batch(&api, "delete", &json!({"entries": [{"key": "deleted"}]})).await;
+    let body = entries(&["kept", "deleted", "new", "new"], 2);
+    let path = "/api/v1/batch/put?if_absent=true&consistency=one";
+    let refused = api.send(Method::POST, path, Some(&body)).await;
+    assert_eq!(refused.expect("response").status, 400);
+    let added = batch(&api, "put?if_absent=true", &body).await;
+    let statuses: Vec<u16> = added.results.iter().map(|r| r.status).collect();
+    assert_eq!(statuses, [412, 200, 200, 412]);
+    for (key, value) in [("kept", 1), ("deleted", 2), ("new", 2)] {
+        assert_eq!(api.value(key).await.expect("read"), Some(json!(value)));
+    }
+}
+
+#[tokio::test]
 async fn a_delete_with_a_context_keeps_what_it_has_not_seen() {
     let cluster = Cluster::start(1).await;
     let api = cluster.api(0);

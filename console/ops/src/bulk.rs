@@ -4,11 +4,12 @@
 //!   is not noticed.
 //! - Few requests are in flight, none is hedged, and a busy node is left alone for a moment: clients come first.
 
+mod adding;
 mod connecting;
 mod reading;
 mod restoring;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ringmaster_client::{
     Client,
@@ -35,6 +36,7 @@ pub struct Cluster {
     /// For reads.
     patient: Client,
     retry: Retry,
+    forecast: Arc<adding::Forecast>,
 }
 
 impl Cluster {
@@ -52,6 +54,7 @@ impl Cluster {
             patient: client.without_hedging().with_retry(retry.clone()),
             client,
             retry,
+            forecast: Arc::default(),
         }
     }
 }

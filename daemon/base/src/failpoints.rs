@@ -78,6 +78,8 @@ mod active {
         "batch-rounds",
         // the answer about the first key of a batch counts for all of them
         "batch-answers",
+        // a write begins again alone if a replica skips its final query
+        "skipped-query",
         // a tombstone is removed while a member is writing its key
         "gc-despite-write",
         // or while a proposal of its key is open

@@ -41,6 +41,7 @@ features! {
     PATHS: "post /api/v1/admin/paths", "test its connections";
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
+    BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
     WAIT: "get /api/v1/data/{key} ?wait", "wait for a change of a key";
     WATCH: "get /api/v1/watch", "watch keys";

@@ -168,6 +168,16 @@ impl Node<'_> {
         self.results(self.post(&path, request).await?, request.entries.len())
     }
 
+    /// As [`Self::put_batch`], for the keys that have no value. Always with the default consistency.
+    pub async fn put_batch_if_absent(
+        self,
+        request: &BatchPutRequest,
+    ) -> Result<Vec<Result<JsonText>>> {
+        let response = self.post("/api/v1/batch/put?if_absent=true", request).await;
+        let response = self.using(Feature::BATCH_IF_ABSENT, response).await?;
+        self.results(response, request.entries.len())
+    }
+
     /// As [`Self::put_batch`], for deletes.
     pub async fn delete_batch(self, request: &BatchDeleteRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/delete{}", self.query());

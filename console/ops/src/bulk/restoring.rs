@@ -2,7 +2,7 @@
 //!
 //! Each key is read first, written with the context of that read, and read again. If a client wrote the key in
 //! between, both values are siblings, and the client's replaces the restored one. A restore that was interrupted
-//! continues where it ended.
+//! continues where it ended. Absent keys take a [shortcut](super::adding) without these reads.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -27,7 +27,7 @@ use super::{Cluster, reading::Found};
 use crate::{archive::Entry, backup::is_lock};
 
 /// The siblings of one key may be as large as a whole request.
-const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub(super) const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
 #[derive(Debug, Default)]
@@ -151,8 +151,30 @@ impl Cluster {
     ) -> anyhow::Result<Tally> {
         let mut tally = Tally::default();
         entries.retain(|entry| tally.admits(entry));
-        // keys whose write may have been stored
-        let mut tried: HashMap<String, Tried> = HashMap::new();
+        let keys = entries.len();
+        let added = self.add_absent(entries).await;
+        tally.added = added.count;
+        let stored = Tried {
+            is_stored: true,
+            ..Tried::default()
+        };
+        let tried = added.concurrent.into_iter().map(|key| (key, stored));
+        tally += self
+            .read_and_write(id, added.rest, tried.collect(), saved)
+            .await?;
+        self.forecast.note(tally.added, keys);
+        Ok(tally)
+    }
+
+    /// `tried` has the keys whose write may have been stored.
+    async fn read_and_write(
+        &self,
+        id: &ClusterId,
+        mut entries: Vec<Entry>,
+        mut tried: HashMap<String, Tried>,
+        saved: &Saved,
+    ) -> anyhow::Result<Tally> {
+        let mut tally = Tally::default();
         let mut backoff = self.retry.begin();
         while !entries.is_empty() {
             let found = self.current(&entries).await?;
@@ -384,131 +406,4 @@ fn outcome(error: &ClientError) -> anyhow::Result<Written> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::{Arc, Mutex};
-
-    use fake_node::{FakeNode, ok};
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    /// Writes "new" and its sibling "old" into a fake cluster. `put` answers the n-th write, and `get` reads after
-    /// n writes. Returns the entries of each write.
-    async fn restore(
-        saved: &Saved,
-        put: impl Fn(usize) -> Value + Send + 'static,
-        get: impl Fn(usize) -> Value + Send + 'static,
-    ) -> (Tally, Vec<Value>) {
-        let written = Arc::new(Mutex::new(Vec::new()));
-        let log = written.clone();
-        let node = FakeNode::start(move |request, body| {
-            let mut writes = log.lock().expect("no panic");
-            let results = if request.ends_with("/put") {
-                writes.push(body["entries"].clone());
-                put(writes.len())
-            } else {
-                json!([get(writes.len())])
-            };
-            ok(&json!({"results": results, "succeeded": 1, "failed": 1}))
-        })
-        .await;
-        let client = crate::fixture::client(std::slice::from_ref(&node.address));
-        let cluster = Cluster::new(&client, |_| {});
-        let value = |text: &str| Content::Json(JsonText::string(text));
-        let entry = Entry {
-            key: "k".to_owned(),
-            values: vec![value("new"), value("old")],
-        };
-        let id = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
-        let tally = cluster.restore(&id, vec![entry], saved).await;
-        let writes = written.lock().expect("no panic").clone();
-        (tally.expect("written"), writes)
-    }
-
-    fn stored() -> Value {
-        json!({"key": "k", "status": 200, "answer": {}})
-    }
-
-    fn late() -> Value {
-        let answer = json!({"error": "late", "code": "DEADLINE_EXCEEDED", "details": {"outcome": "unknown"}});
-        json!({"key": "k", "status": 504, "answer": answer})
-    }
-
-    /// The write of both siblings after a read of [`found`], the newest last.
-    fn both() -> Value {
-        json!([
-            {"key": "k", "value": "old", "context": "c"},
-            {"key": "k", "value": "new", "context": "c"},
-        ])
-    }
-
-    fn found(values: &[&str]) -> Value {
-        let siblings: Vec<Value> = values.iter().map(|value| json!({"value": value})).collect();
-        let answer = json!({"value": values[0], "siblings": siblings, "context": "c"});
-        json!({"key": "k", "status": 200, "answer": answer})
-    }
-
-    fn absent() -> Value {
-        let answer = json!({"error": "key not found", "code": "KEY_NOT_FOUND"});
-        json!({"key": "k", "status": 404, "answer": answer})
-    }
-
-    #[tokio::test]
-    async fn a_repeated_write_replaces_the_siblings_that_were_stored() {
-        let put = |write| match write {
-            // the older value is stored, the newer one is not
-            1 => json!([stored(), late()]),
-            _ => json!([stored(), stored()]),
-        };
-        let get = |writes| match writes {
-            0 => absent(),
-            1 => found(&["old"]),
-            _ => found(&["new", "old"]),
-        };
-        let (tally, writes) = restore(&Saved::default(), put, get).await;
-        assert_eq!((tally.added, tally.kept), (1, 0), "{tally:?}");
-        assert_eq!(writes[1..], [both()]);
-    }
-
-    /// The cluster has "old" from before, which the write replaces.
-    #[tokio::test]
-    async fn all_siblings_are_written_again_if_nothing_was_stored() {
-        let put = |write| match write {
-            1 => json!([late(), late()]),
-            _ => json!([stored(), stored()]),
-        };
-        let mut saved = Saved::default();
-        saved.add("k", "c");
-        let get = |writes| match writes {
-            2 => found(&["new", "old"]),
-            _ => found(&["old"]),
-        };
-        let (tally, writes) = restore(&saved, put, get).await;
-        assert_eq!(tally.replaced, 1, "{tally:?}");
-        assert_eq!(writes, [both(), both()]);
-    }
-
-    #[tokio::test]
-    async fn what_a_client_writes_at_the_same_moment_replaces_the_restored_value() {
-        let put = |write| match write {
-            1 => json!([stored(), stored()]),
-            _ => json!([stored()]),
-        };
-        let get = |writes| match writes {
-            0 => absent(),
-            1 => found(&["new", "client", "old"]),
-            _ => found(&["client"]),
-        };
-        let (tally, writes) = restore(&Saved::default(), put, get).await;
-        assert_eq!((tally.added, tally.changed), (0, 1), "{tally:?}");
-        let client = json!([{"key": "k", "value": "client", "context": "c"}]);
-        assert_eq!(writes[1..], [client]);
-    }
-
-    #[tokio::test]
-    async fn a_key_that_a_client_deletes_stays_deleted() {
-        let put = |_| json!([stored(), stored()]);
-        let (tally, writes) = restore(&Saved::default(), put, |_| absent()).await;
-        assert_eq!((tally.changed, writes.len()), (1, 1), "{tally:?}");
-    }
-}
+mod tests;

@@ -15,7 +15,7 @@ use super::round::{ReplicaFailure, ReplicaRequest, ReplicaResponse};
 pub enum Input {
     Response(NodeId, ReplicaResponse),
     Failed(NodeId, ReplicaFailure),
-    /// A replica does not answer this read within a batch. The key has stored nothing new, and begins again alone.
+    /// A replica does not answer this read within a batch. Unless it is a final query, the key begins again alone.
     Skipped,
     /// A later topology was adopted. Names the replica that refused the old epoch, if it did nothing.
     TopologyChanged(Option<NodeId>),

@@ -42,7 +42,7 @@ pub enum ReplicationError {
     },
     #[error("{}", if *.present { "the condition does not hold for the key" } else { "the key has no value" })]
     Precondition { clock: VersionVector, present: bool },
-    /// A conditional write was concurrent with another write. Only while a member may run 0.1.0.
+    /// A conditional write was concurrent with another write. Only without an election.
     #[error(
         "a concurrent write of the key was stored as well; this one is its sibling or was superseded by it: read the key, resolve the siblings, and write with the context of that read"
     )]

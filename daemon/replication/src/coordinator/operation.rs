@@ -68,7 +68,7 @@ pub enum Step {
     Attempt,
     /// As `Attempt`, after a random pause: another coordinator holds a ballot.
     BackOff,
-    /// `None` for [`WriteOperation::finishing`].
+    /// `None` for [`WriteOperation::finishing`], and after [`WriteOperation::on_skipped`].
     Done(Option<Written>),
     Failed(OperationFailure),
 }
@@ -177,7 +177,7 @@ impl WriteOperation {
 
     fn needs_election(&self) -> bool {
         self.replicas.hold_elections
-            && self.request.condition.excludes_others()
+            && self.request.condition.needs_election()
             && self.request.consistency != Consistency::One
     }
 
@@ -436,6 +436,17 @@ impl WriteOperation {
                 self.after_write(step)
             }
             (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
+        }
+    }
+
+    /// A replica does not answer a read within a batch. The write ends, and its caller repeats it alone.
+    pub fn on_skipped(&self) -> Step {
+        match &self.phase {
+            // its record is stored, and the other replicas were asked too
+            Phase::Write(machine) if machine.is_in_final_query() && !broken("skipped-query") => {
+                Step::Wait
+            }
+            _ => Step::Done(None),
         }
     }
 

@@ -154,7 +154,7 @@ pub enum OperationFailure {
         /// Whether there is a value.
         present: bool,
     },
-    /// A conditional write was stored, but so was a concurrent write. Only while a member may run 0.1.0.
+    /// A conditional write was stored, but so was a concurrent write. Only without an election.
     NotAlone { clock: VersionVector },
     /// The write would leave too many siblings; nothing was stored.
     Siblings { clock: VersionVector, count: usize },

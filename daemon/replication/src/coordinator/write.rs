@@ -11,7 +11,7 @@
 //!   every replica that was sent the record is known not to have stored it (refused as stale).
 //!
 //! **Conditional writes** (`Exactly`, `Absent`) win an election before they come here: see `election`.
-//! While nodes of 0.1.0 are members, they end with a [`final_query`] instead.
+//! In a batch, and while nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    coordinator::{ReadResult, WriteRequest, WriteResult},
+    coordinator::{Condition, ReadResult, ReplicationError, WriteRequest, WriteResult},
     replica::BATCH_ANSWER_BYTES,
     testing::{
         head, id, key,
@@ -135,6 +135,7 @@ async fn nodes_of_earlier_releases_get_single_requests() {
         for name in earlier {
             lab.wire(name, Wire::NoBatches);
         }
+        write_all(&lab, "a", adds(&keys[..10], 0)).await;
         write_all(&lab, "a", puts(&keys, 0)).await;
         converge(&lab, &keys).await;
         assert!(lab.node("a").replica.store.pending_hints().is_empty());
@@ -233,4 +234,52 @@ async fn large_records_leave_their_batch() {
     for result in write(&lab, "a", requests).await {
         assert_eq!(result.expect("written").record.siblings.len(), 2);
     }
+}
+
+fn adds(keys: &[String], base: u64) -> Vec<WriteRequest> {
+    let mut requests = puts(keys, base);
+    for request in &mut requests {
+        request.condition = Condition::AbsentWithoutElection;
+    }
+    requests
+}
+
+#[tokio::test]
+async fn a_batch_that_only_adds_keys_reports_values_and_concurrent_writes() {
+    let (lab, keys) = (three(), names(4));
+    lab.put("b", "k1", 7).await.expect("written");
+    lab.put("b", "k2", 7).await.expect("written");
+    lab.write("b", "k2", None, None).await.expect("deleted");
+    lab.hold(|_, request| matches!(request, Request::WriteBatch { .. }));
+    let between = async {
+        until("its records are under way", || lab.held() > 0).await;
+        lab.wire("a", Wire::Stalled);
+        lab.put("b", "k3", 7).await.expect("written");
+        lab.hold(|_, _| false);
+    };
+    let (results, ()) = tokio::join!(write(&lab, "a", adds(&keys, 100)), between);
+    let is_expected = matches!(
+        results[..],
+        [
+            Err(ReplicationError::Precondition { .. }),
+            Ok(_),
+            Err(ReplicationError::ConcurrentWrite { .. }),
+            Ok(_)
+        ]
+    );
+    assert!(is_expected, "{results:?}");
+    let siblings = |read: Option<ReadResult>| {
+        read.expect("not skipped")
+            .expect("read")
+            .record
+            .siblings
+            .len()
+    };
+    let siblings: Vec<usize> = read(&lab, "a", &keys)
+        .await
+        .into_iter()
+        .map(siblings)
+        .collect();
+    assert_eq!(siblings, [1, 1, 2, 1]);
+    assert_eq!(head(&lab.get("a", "k1").await.expect("read").record), 7);
 }

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{
     coordinator::{
-        Condition, Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
-        WriteResult, interrupted,
+        Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, WriteResult,
+        interrupted,
         shared_round::{OpenRounds, Role, earlier_context},
     },
     key_locks::KeyGuard,
@@ -195,7 +195,7 @@ async fn write_free_keys(
     };
     let lock = |(at, request): (usize, &WriteRequest)| {
         let is_alike = request.value.is_some() == first.value.is_some();
-        if !is_alike || request.condition != Condition::Always {
+        if !is_alike || request.condition.needs_election() {
             return None;
         }
         let locked = Locked {

@@ -50,7 +50,7 @@ struct Write {
     lock: Option<KeyGuard>,
 }
 
-/// The writes of one driver. Several are either all deletes or all values, and none has a condition: an election
+/// The writes of one driver. Several are either all deletes or all values, and none holds an election, which
 /// pauses the whole driver.
 pub struct Writes {
     drive: Drive,
@@ -147,7 +147,7 @@ impl Writes {
         match input {
             Input::Response(replica, response) => operation.on_response(&replica, response),
             Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
-            Input::Skipped => Step::Done(None),
+            Input::Skipped => operation.on_skipped(),
             Input::TopologyChanged(refuser) => {
                 if !operation.is_delete() {
                     self.drive.avoid_read_only();

@@ -19,6 +19,8 @@ pub enum Condition {
     Always,
     /// The key has no value: never written, or deleted.
     Absent,
+    /// As `Absent`, but with a [final query](super::final_query) in place of an election. So it can run in a batch.
+    AbsentWithoutElection,
     Present,
     /// A read would return exactly this version.
     Exactly(VersionVector),
@@ -28,7 +30,7 @@ impl Condition {
     pub fn holds(&self, clock: &VersionVector, present: bool) -> bool {
         match self {
             Self::Always => true,
-            Self::Absent => !present,
+            Self::Absent | Self::AbsentWithoutElection => !present,
             Self::Present => present,
             Self::Exactly(wanted) => clock.is_same_version(wanted),
         }
@@ -36,6 +38,11 @@ impl Condition {
 
     /// Whether at most one of several writes with this condition may succeed.
     pub fn excludes_others(&self) -> bool {
+        self.needs_election() || *self == Self::AbsentWithoutElection
+    }
+
+    /// Whether a write with this condition holds an election, if the cluster does.
+    pub fn needs_election(&self) -> bool {
         matches!(self, Self::Absent | Self::Exactly(_))
     }
 }

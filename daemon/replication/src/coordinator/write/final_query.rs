@@ -1,4 +1,4 @@
-//! Conditional writes without an election. Needed while a member may run 0.1.0, which holds none.
+//! Conditional writes without an election. Batches hold none, and neither does a cluster while a member may run 0.1.0.
 //!
 //! Such a write stores only if the condition holds for the version query. Then it asks a read quorum again, and
 //! succeeds only if that returns no version that it has not seen. So of all writes with the same condition at most one
@@ -42,6 +42,16 @@ impl WriteMachine {
         if self.exclusion == Exclusion::Query {
             self.exclusion = Exclusion::Superseded;
         }
+    }
+
+    pub fn is_in_final_query(&self) -> bool {
+        matches!(
+            self.phase,
+            WritePhase::Store {
+                final_query: Some(_),
+                ..
+            }
+        )
     }
 
     /// A write quorum has the record; a conditional write starts its final query.

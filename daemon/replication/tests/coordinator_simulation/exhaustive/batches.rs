@@ -17,7 +17,7 @@ use rustc_hash::FxHashSet;
 
 use self::coordinator::{
     Coordinator,
-    Kind::{self, Reads, Writes},
+    Kind::{self, Adds, Reads, Writes},
     index_of_key,
 };
 use super::{
@@ -323,6 +323,16 @@ fn each_key_of_a_batch_learns_its_own_outcome() {
     let of_a_key = [Outcome::Acknowledged, Outcome::NoEffect, Outcome::Unknown];
     let expected = [0, 1].map(|key| of_a_key.map(|outcome| (1, key, outcome)));
     assert_eq!(outcomes, expected.into_iter().flatten().collect());
+}
+
+#[test]
+fn a_batch_that_only_adds_keys_leaves_a_value_alone_and_learns_its_own_outcome() {
+    let outcomes = search(World::new(&[(Adds, &[0, 1])], 0)).expect("holds");
+    let expected = [(1, 0, Outcome::NoEffect), (1, 1, Outcome::Acknowledged)];
+    assert_eq!(outcomes, expected.into());
+    let world = World::new(&[(Adds, &[1])], 1);
+    assert!(while_broken("skipped-query", || search(world.clone())).is_err());
+    search(world).expect("holds");
 }
 
 #[test]

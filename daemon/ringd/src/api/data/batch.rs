@@ -79,6 +79,27 @@ struct Entry<'a> {
     context: Option<String>,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PutParameters {
+    #[serde(default)]
+    consistency: Consistency,
+    #[serde(default)]
+    if_absent: bool,
+}
+
+impl PutParameters {
+    fn condition(&self) -> ApiResult<Condition> {
+        match (self.if_absent, self.consistency) {
+            (false, _) => Ok(Condition::Always),
+            (true, Consistency::One) => Err(ApiError::bad_request(
+                "if_absent needs consistency=quorum or all: one replica cannot tell whether a key is absent",
+            )),
+            (true, _) => Ok(Condition::AbsentWithoutElection),
+        }
+    }
+}
+
 /// The body of the response about one key.
 type Answer = ApiResult<Box<RawValue>>;
 /// A key, and its outcome if it was read with the others.
@@ -108,7 +129,7 @@ pub async fn get(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
+    let batch = Batch::open(&node, level.consistency, &headers, permit.as_deref())?;
     let wanted: BatchGetRequest = parsed(&headers, &held)?;
     bounded(wanted.keys.len())?;
     let together = batch.read_together(&wanted.keys).await;
@@ -129,23 +150,26 @@ pub async fn get(
 
 /// Writes several keys independently; entries of one key in their order.
 #[utoipa::path(post, path = "/api/v1/batch/put", tag = "data", security(("token" = ["write"])), request_body = BatchPutRequest,
-    params(("consistency" = Option<Consistency>, Query, description = "quorum by default")),
+    params(("consistency" = Option<Consistency>, Query, description = "quorum by default"),
+           ("if_absent" = Option<bool>, Query, description = "Write only the keys that have no value")),
     responses((status = 200, body = BatchResponse)))]
 pub async fn put(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
     permit: Option<Extension<Permit>>,
-    Query(level): Query<Level>,
+    Query(parameters): Query<PutParameters>,
     headers: HeaderMap,
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
+    let batch = Batch::open(&node, parameters.consistency, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     let entries = wanted.entries.into_iter();
     let changes = entries.map(|e| (e.key, Some(e.value), e.context));
-    let answer = batch.change_all(changes.collect()).await?;
+    let answer = batch
+        .change_all(changes.collect(), parameters.condition()?)
+        .await?;
     held.answer(answer).await
 }
 
@@ -162,11 +186,13 @@ pub async fn delete(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, &level, &headers, permit.as_deref())?;
+    let batch = Batch::open(&node, level.consistency, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
     let changes = wanted.entries.into_iter().map(|e| (e.key, None, e.context));
-    let answer = batch.change_all(changes.collect()).await?;
+    let answer = batch
+        .change_all(changes.collect(), Condition::Always)
+        .await?;
     held.answer(answer).await
 }
 
@@ -215,7 +241,7 @@ fn whole(results: Vec<KeyResult>) -> Response {
 impl<'a> Batch<'a> {
     fn open(
         node: &'a Node,
-        level: &Level,
+        level: Consistency,
         headers: &'a HeaderMap,
         permit: Option<&'a Permit>,
     ) -> ApiResult<Self> {
@@ -223,7 +249,7 @@ impl<'a> Batch<'a> {
         Ok(Self {
             service: DataService::open(node)?,
             node,
-            level: level.consistency,
+            level,
             permit,
             request_id: request_id.and_then(|v| v.to_str().ok()).unwrap_or_default(),
         })
@@ -265,16 +291,26 @@ impl<'a> Batch<'a> {
         self.result(text, answer)
     }
 
-    async fn change_all(&self, changes: Vec<Change<'_>>) -> ApiResult<Response> {
+    async fn change_all(
+        &self,
+        changes: Vec<Change<'_>>,
+        condition: Condition,
+    ) -> ApiResult<Response> {
         bounded(changes.len())?;
-        let requests = changes.iter().map(|change| self.request(change));
+        let requests = changes
+            .iter()
+            .map(|change| self.request(change, &condition));
         let answers = self.write_all(requests.collect()).await;
         let results = changes.into_iter().zip(answers);
         let results = results.map(|((key, ..), answer)| self.result(key, answer));
         Ok(whole(results.collect()))
     }
 
-    fn request(&self, (text, value, context): &Change<'_>) -> ApiResult<WriteRequest> {
+    fn request(
+        &self,
+        (text, value, context): &Change<'_>,
+        condition: &Condition,
+    ) -> ApiResult<WriteRequest> {
         let key = key::parse(text)?;
         login::check(self.permit, Need::Write(text))?;
         let value = value.map(|value| value::kept(value, self.node.config.limits.value_bytes));
@@ -283,7 +319,7 @@ impl<'a> Batch<'a> {
             value: value.transpose()?,
             context: context.transpose()?,
             key,
-            condition: Condition::Always,
+            condition: condition.clone(),
             consistency: self.level,
             timeout: self.service.timeout(),
         })

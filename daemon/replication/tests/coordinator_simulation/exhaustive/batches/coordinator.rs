@@ -16,7 +16,7 @@ use crate::{
         batch::{Batch, Input},
         operation::{Step, WriteOperation},
         read::{ReadDone, ReadMachine},
-        round::{FailureKind, Reach, RoundStep},
+        round::{FailureKind, OperationFailure, Reach, RoundStep},
     },
     testing::{dot_of, key},
 };
@@ -25,6 +25,8 @@ use crate::{
 pub enum Kind {
     Reads,
     Writes,
+    /// Writes with [`Condition::AbsentWithoutElection`]. They are judged as plain writes that may have no effect.
+    Adds,
 }
 
 pub fn index_of_key(key: &Key) -> usize {
@@ -76,7 +78,7 @@ impl Coordinator {
         let (requires, deletes) = (Requires::Nothing, false);
         match self.kind {
             Kind::Reads => Call::Read,
-            Kind::Writes => Call::Write { requires, deletes },
+            Kind::Writes | Kind::Adds => Call::Write { requires, deletes },
         }
     }
 
@@ -87,7 +89,11 @@ impl Coordinator {
                 self.begin_read(at, now);
                 continue;
             }
-            let request = request_for(1 << self.id, Condition::Always);
+            let condition = match self.kind {
+                Kind::Adds => Condition::AbsentWithoutElection,
+                _ => Condition::Always,
+            };
+            let request = request_for(1 << self.id, condition);
             let operation = WriteOperation::new(request, replicas(), self.node());
             self.write(at, (Box::new(operation), 0), Step::Attempt, now);
         }
@@ -107,7 +113,7 @@ impl Coordinator {
             ) {
                 (Machine::NotStarted | Machine::Ended, _) => {}
                 // it begins again alone, which is another operation
-                (_, Input::Skipped) | (Machine::Read(_), Input::Deadline) => {
+                (Machine::Read(_), Input::Skipped | Input::Deadline) => {
                     self.end(at, Outcome::NoEffect);
                 }
                 (_, Input::Late) => unreachable!("it hedges at once"),
@@ -129,6 +135,7 @@ impl Coordinator {
                         Input::TopologyChanged(refuser) => {
                             operation.on_topology_change(refuser.as_ref(), replicas())
                         }
+                        Input::Skipped => operation.on_skipped(),
                         _ => Step::Failed(operation.on_deadline()),
                     };
                     self.write(at, (operation, dots), step, now);
@@ -195,7 +202,13 @@ impl Coordinator {
                     self.batch.begin_again(at, Hlc(now));
                     operation.attempt(WriteBallot { round: 0, tie: 0 })
                 }
-                Step::Done(_) => return self.end(at, Outcome::Acknowledged),
+                Step::Done(Some(_)) => return self.end(at, Outcome::Acknowledged),
+                Step::Done(None) | Step::Failed(OperationFailure::Precondition { .. }) => {
+                    return self.end(at, Outcome::NoEffect);
+                }
+                Step::Failed(OperationFailure::NotAlone { .. }) => {
+                    return self.end(at, Outcome::Unknown);
+                }
                 Step::Failed(failure) => return self.end(at, outcome_of(&failure)),
                 Step::Begin(_) | Step::Publish { .. } | Step::BackOff => {
                     unreachable!("a batch holds no elections")

@@ -1,0 +1,84 @@
+//! The shortcut of a restore into absent keys: one request, in which the nodes check that each key has no value, and
+//! that no client writes it at the same moment. It changes no key that has a value.
+//!
+//! Every entry that it does not add, for any reason, takes the [usual way](super::restoring).
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use ringmaster_client::{Outcome, admin::Content};
+use ringmaster_shared::api::data::{BatchPut, BatchPutRequest};
+
+use super::{Cluster, restoring::BATCHED_BYTES_MAX};
+use crate::archive::Entry;
+
+/// Whether the shortcut will pay for the next entries.
+#[derive(Debug, Default)]
+pub(super) struct Forecast {
+    is_unsupported: AtomicBool,
+    most_keys_exist: AtomicBool,
+}
+
+impl Forecast {
+    /// The keys of a batch were absent so often.
+    pub fn note(&self, absent: u64, keys: usize) {
+        self.most_keys_exist
+            .store(2 * absent < keys as u64, Relaxed);
+    }
+
+    fn is_good(&self) -> bool {
+        !self.is_unsupported.load(Relaxed) && !self.most_keys_exist.load(Relaxed)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Added {
+    pub count: u64,
+    /// The entries that need a read.
+    pub rest: Vec<Entry>,
+    /// Their keys that were stored, but at the same moment as a client's write.
+    pub concurrent: Vec<String>,
+}
+
+impl Cluster {
+    pub(super) async fn add_absent(&self, entries: Vec<Entry>) -> Added {
+        let mut added = Added::default();
+        let mut request = BatchPutRequest {
+            entries: Vec::new(),
+        };
+        let is_worthwhile = self.forecast.is_good();
+        for entry in entries {
+            let fits = is_worthwhile && entry.bytes() <= BATCHED_BYTES_MAX;
+            match &entry.values[..] {
+                [Content::Json(value)] if fits => request.entries.push(BatchPut {
+                    value: value.clone(),
+                    key: entry.key,
+                    context: None,
+                }),
+                _ => added.rest.push(entry),
+            }
+        }
+        if request.entries.is_empty() {
+            return added;
+        }
+        let writing = self.client.write(|node| node.put_batch_if_absent(&request));
+        let results = writing.await.unwrap_or_else(|error| {
+            let is_unsupported = &self.forecast.is_unsupported;
+            is_unsupported.fetch_or(error.is_unsupported(), Relaxed);
+            vec![Err(error); request.entries.len()]
+        });
+        for (BatchPut { key, value, .. }, result) in request.entries.into_iter().zip(results) {
+            let Err(error) = result else {
+                added.count += 1;
+                continue;
+            };
+            // After an unknown outcome, a value that equals the entry's may have been there before. So the key
+            // counts as not written, as it does in the next run after an interruption.
+            if error.outcome() == Outcome::Stored {
+                added.concurrent.push(key.clone());
+            }
+            let values = vec![Content::Json(value)];
+            added.rest.push(Entry { key, values });
+        }
+        added
+    }
+}
