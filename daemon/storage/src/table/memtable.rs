@@ -22,9 +22,7 @@ use super::TableError;
 /// Memory of an entry besides its key and head, bytes.
 const ENTRY_BYTES: usize = 160;
 /// Heads that one step of a flush writes.
-const FLUSH_STEP: usize = 256;
-/// Items in a full leaf of sled, and those that stay in it when one more splits it.
-const LEAF_ITEMS: (usize, usize) = (16, 9);
+const FLUSH_STEP: usize = 64;
 /// Heads that a scan copies at first, and at most at a time. A listing begins a scan in each partition.
 const SCAN_STEPS: (usize, usize) = (8, 512);
 
@@ -141,7 +139,7 @@ impl Memtable {
             let due = rest.filter(|(_, recent)| recent.since <= through);
             due.take(FLUSH_STEP).map(|(key, _)| key.clone()).collect()
         };
-        for key in in_two_passes(&keys) {
+        for key in &keys {
             self.flush_one(key, insert)?;
         }
         *cursor = keys.get(FLUSH_STEP - 1).cloned();
@@ -205,17 +203,6 @@ impl Memtable {
         let resume = items.get(limit - 1).map(|(key, _)| key.clone());
         (items, resume)
     }
-}
-
-/// The order in which sorted keys enter sled. Each split of a leaf rewrites its parent, which has up to 256 items.
-/// A run of ascending keys leaves its leaves about half full. The second pass fills these without further splits.
-fn in_two_passes<T>(keys: &[T]) -> impl Iterator<Item = &T> {
-    let (full, kept) = LEAF_ITEMS;
-    let pass = move |is_first: bool| {
-        let keys = keys.iter().enumerate();
-        keys.filter_map(move |(at, key)| ((at % full < kept) == is_first).then_some(key))
-    };
-    pass(true).chain(pass(false))
 }
 
 fn copied((key, recent): (&IVec, &Recent)) -> Item {
