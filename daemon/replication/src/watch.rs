@@ -6,7 +6,7 @@
 //! - At [`Event::Synced`] it has every write that was acknowledged before it joined, or more than `age` ago.
 //! - No write waits for a watcher, and a slow watcher skips states.
 //!
-//! [`machine`] and its parts decide without I/O; [`driver`] sends their requests. `docs/design/watch.md` has the rules.
+//! `machine` and its parts decide without I/O; `driver` sends their requests. `docs/design/watch.md` has the rules.
 
 mod cache;
 mod contents;

@@ -33,7 +33,7 @@ pub enum Event {
     /// It follows each group of changes, and comes every 5 seconds.
     Synced {
         /// For [`resume`](crate::WatchRequest::resume), until the next `Reset`, `Put` or `Delete`.
-        /// A watch with `initial(false)` has none.
+        /// A watch with `initial(false)` has none, and neither has one that is read more slowly than its keys change.
         id: Option<String>,
         /// As of the moment at which the node sent the event.
         age: Duration,
