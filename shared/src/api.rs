@@ -7,6 +7,7 @@
 pub mod admin;
 pub mod data;
 pub mod engine;
+pub mod expiry;
 pub mod feature;
 pub mod figures;
 pub mod health;

@@ -230,6 +230,7 @@ mod tests {
             table: vec![vec![0, 1, 2], vec![1, 2, 3]],
             transition: None,
             directories: Directories::new(),
+            accepts_deadlines: false,
         }
     }
 

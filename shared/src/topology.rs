@@ -98,6 +98,9 @@ pub struct Topology {
     /// member without an entry; clusters founded by released versions begin without entries.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub directories: Directories,
+    /// Values may have deadlines. Versions that do not know them can no longer be members. It is never unset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_deadlines: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,6 +125,7 @@ impl Topology {
             table: vec![vec![0]; usize::from(partition_count)],
             transition: None,
             directories: Directories::new(),
+            accepts_deadlines: false,
         }
     }
 
@@ -387,6 +391,7 @@ mod tests {
             table,
             transition,
             directories: Directories::new(),
+            accepts_deadlines: false,
         }
     }
 

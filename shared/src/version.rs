@@ -13,6 +13,7 @@
 //! epoch (`basho/riak_kv#679`).
 
 mod counters;
+mod deadlines;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{clock::Hlc, id::NodeId};
 
 pub use counters::Counters;
+pub use deadlines::Presence;
 
 /// Issuer of dots: a node and an epoch. The epoch changes when the node may have lost data (first
 /// start, quarantine), and when a new dot must not cover the previous ones.
@@ -96,13 +98,28 @@ pub enum Value {
     Json(Bytes),
     /// Raw bytes (`application/octet-stream`).
     Raw(Bytes),
+    /// One of the two that expires. The others keep their encoding.
+    Expiring {
+        /// Unix milliseconds.
+        deadline: u64,
+        is_raw: bool,
+        bytes: Bytes,
+    },
 }
 
 impl Value {
-    pub fn len(&self) -> usize {
+    pub fn bytes(&self) -> &Bytes {
         match self {
-            Self::Json(b) | Self::Raw(b) => b.len(),
+            Self::Json(bytes) | Self::Raw(bytes) | Self::Expiring { bytes, .. } => bytes,
         }
+    }
+
+    pub fn is_raw(&self) -> bool {
+        matches!(self, Self::Raw(_) | Self::Expiring { is_raw: true, .. })
+    }
+
+    pub fn len(&self) -> usize {
+        self.bytes().len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -136,8 +153,7 @@ pub struct RecordVersion {
     pub hlc: Hlc,
     /// [`Record::fingerprint`]; 0 without a record.
     pub fingerprint: u64,
-    /// Whether there is a winning sibling that is not a tombstone.
-    pub present: bool,
+    pub presence: Presence,
 }
 
 impl Record {
@@ -156,7 +172,8 @@ impl Record {
         Record { clock, siblings }
     }
 
-    /// Joins the records of two replicas.
+    /// Joins the records of two replicas. Of two copies of one write, the expired one wins, and then the one with
+    /// the later deadline.
     #[must_use]
     pub fn merge(&self, other: &Record) -> Record {
         let keeps = |mine: &Sibling, theirs: &Record| {
@@ -169,8 +186,10 @@ impl Record {
             .cloned()
             .collect();
         for theirs in other.siblings.iter().filter(|s| keeps(s, self)) {
-            if !siblings.iter().any(|s| s.dot == theirs.dot) {
-                siblings.push(theirs.clone());
+            match siblings.iter_mut().find(|s| s.dot == theirs.dot) {
+                Some(mine) if theirs.presence() > mine.presence() => mine.clone_from(theirs),
+                Some(_) => {}
+                None => siblings.push(theirs.clone()),
             }
         }
         siblings.sort_by(|a, b| a.dot.cmp(&b.dot));
@@ -237,8 +256,8 @@ impl Record {
             .unwrap_or_default()
     }
 
-    /// Equal on all nodes for equal records. Covers clock, dots, timestamps and tombstone flags but
-    /// not values, because a dot identifies exactly one value.
+    /// Equal on all nodes for equal records. Covers clock, dots, timestamps, tombstone flags and
+    /// deadlines, but not values, because a dot identifies exactly one value.
     pub fn fingerprint(&self) -> u64 {
         let entries = self.clock.0.len() + 2 * self.siblings.len();
         let mut bytes = Vec::with_capacity(entries * size_of::<Dot>());
@@ -257,6 +276,9 @@ impl Record {
                 &sibling.dot.actor,
                 sibling.hlc.0 ^ u64::from(sibling.value.is_some()),
             );
+            if let Some(deadline) = sibling.deadline() {
+                text(&sibling.dot.actor, deadline);
+            }
         }
         xxh3_64(&bytes).max(1)
     }
@@ -266,7 +288,7 @@ impl Record {
             clock: self.clock.clone(),
             hlc: self.max_hlc(),
             fingerprint: self.fingerprint(),
-            present: self.winner().is_some_and(|s| s.value.is_some()),
+            presence: self.presence(),
         }
     }
 }

@@ -87,6 +87,8 @@ impl Client {
                     key,
                     value,
                     context: None,
+                    ttl: None,
+                    expires_at: None,
                 });
             });
             invalid.push(put.err());

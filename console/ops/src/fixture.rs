@@ -100,6 +100,7 @@ pub fn topology(nodes: usize) -> Topology {
         table: (0..256).map(row).collect(),
         transition: None,
         directories: Directories::new(),
+        accepts_deadlines: false,
     }
 }
 

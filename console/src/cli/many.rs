@@ -189,6 +189,8 @@ mod tests {
             key: format!("k{n}"),
             value: json!(n).into(),
             context: None,
+            ttl: None,
+            expires_at: None,
         };
         (0..count).map(entry).collect()
     }

@@ -48,6 +48,7 @@ pub fn topology(names: &[&str]) -> Topology {
         table: vec![(0..names.len().min(3) as u16).collect(); 4],
         transition: None,
         directories: Directories::new(),
+        accepts_deadlines: false,
     }
 }
 

@@ -443,6 +443,7 @@ mod tests {
                 target: vec![vec![0, 2], vec![0, 1], vec![1, 2], vec![0, 2]],
             }),
             directories: Directories::new(),
+            accepts_deadlines: false,
         };
         let shared = shared_with(&topology, &id("a"));
         assert_eq!(

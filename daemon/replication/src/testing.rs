@@ -42,8 +42,8 @@ pub fn head(record: &Record) -> u64 {
 /// The number in a record's winning sibling.
 pub fn found(record: &Record) -> Option<u64> {
     match record.winner().and_then(|s| s.value.as_ref()) {
-        Some(Value::Json(text) | Value::Raw(text)) => {
-            let text = std::str::from_utf8(text).expect("digits");
+        Some(value) => {
+            let text = std::str::from_utf8(value.bytes()).expect("digits");
             Some(text.parse().expect("digits"))
         }
         None => None,

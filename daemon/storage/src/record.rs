@@ -8,7 +8,7 @@
 
 use ringmaster_shared::{
     clock::Hlc,
-    version::{Record, RecordVersion, Sibling, VersionVector},
+    version::{Presence, Record, RecordVersion, Sibling, VersionVector},
 };
 use serde::{Deserialize, Serialize};
 
@@ -245,7 +245,11 @@ pub(super) fn version(head: &[u8], meta: &Meta) -> Result<Option<RecordVersion>,
         clock,
         hlc: meta.hlc,
         fingerprint: meta.fingerprint,
-        present: meta.present,
+        presence: if meta.present {
+            Presence::Present
+        } else {
+            Presence::Absent
+        },
     }))
 }
 

@@ -110,6 +110,7 @@ mod tests {
                 target: vec![target.to_vec()],
             }),
             directories: Directories::new(),
+            accepts_deadlines: false,
         }
     }
 

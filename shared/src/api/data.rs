@@ -32,6 +32,13 @@ pub struct PutRequest {
     /// Token from a read of this key. Without it, the write supersedes all current versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
+    /// Seconds after which the value expires. Without it and `expires_at`, it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    /// Instead of `ttl`: the deadline that a read returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 /// Optional body of `DELETE`.
@@ -63,6 +70,15 @@ pub struct WriteResponse {
     pub replication_result: ReplicationResult,
     /// Unix seconds.
     pub timestamp: i64,
+    /// Seconds until the value expires; absent if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
+    /// Only for a conditional write: a number that grows from each winner of the key to the next.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fence: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -97,6 +113,12 @@ pub struct ReadResponse {
     pub read_result: ReadResult,
     /// Unix seconds.
     pub timestamp: i64,
+    /// Seconds until the value expires; absent if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -117,6 +139,12 @@ pub struct SiblingInfo {
     /// The coordinator of the write.
     #[schema(value_type = String)]
     pub node_id: NodeId,
+    /// Seconds until the value expires; absent if it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -157,6 +185,13 @@ pub struct BatchPut {
     pub value: JsonText,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
+    /// Seconds after which the value expires. Without it and `expires_at`, it never does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ttl: Option<f64>,
+    /// Instead of `ttl`: the deadline that a read returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 /// `POST /api/v1/batch/delete`: several deletes in one request. Not a transaction: each succeeds or
@@ -202,6 +237,9 @@ pub struct ListResponse {
     /// With `sizes=true`, one for each key: the bytes of its newest value, or null if they are not known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sizes: Vec<Option<u64>>,
+    /// If a key of the page expires, one for each key: the seconds that its newest value has left, or null.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ttls: Vec<Option<f64>>,
     /// With a `delimiter`: the common prefixes of the keys that are not in `keys`, in byte order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub folders: Vec<Folder>,
@@ -224,7 +262,7 @@ pub struct Folder {
     pub at_least: bool,
 }
 
-/// `GET /api/v1/records?partition=&after=`.
+/// `GET /api/v1/records?partition=&after=&expiring=`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RecordsResponse {
     /// In byte order of their keys.
@@ -250,6 +288,10 @@ pub struct RecordValue {
     /// Whether `value` is `{"base64": ...}` and stands for raw bytes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub raw: bool,
+    /// Only with `expiring=true` are such values returned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>, format = DateTime)]
+    pub expires_at: Option<Timestamp>,
 }
 
 /// `GET /api/v1/data/{key}/replicas`.

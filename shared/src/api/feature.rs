@@ -45,6 +45,15 @@ features! {
     RESTART_CHECK: "post /api/v1/admin/restart .check_only", "test a restart beforehand";
     WAIT: "get /api/v1/data/{key} ?wait", "wait for a change of a key";
     WATCH: "get /api/v1/watch", "watch keys";
+    TTL: "put /api/v1/data/{key} .ttl", "store values that expire";
+    TTL_IN_QUERY: "put /api/v1/data/{key} ?ttl", "store values that expire";
+    DEADLINE: "put /api/v1/data/{key} .expires_at", "store values that expire";
+    DEADLINE_IN_QUERY: "put /api/v1/data/{key} ?expires_at", "store values that expire";
+    BATCH_TTL: "post /api/v1/batch/put .entries .ttl", "store values that expire";
+    BATCH_DEADLINE: "post /api/v1/batch/put .entries .expires_at", "store values that expire";
+    RENEW: "post /api/v1/data/{key}/renew", "renew values that expire";
+    BATCH_RENEW: "post /api/v1/batch/renew", "renew values that expire";
+    EXPIRING_RECORDS: "get /api/v1/records ?expiring", "store values that expire";
 }
 
 impl Feature {

@@ -20,6 +20,9 @@ pub struct RingResponse {
     /// Replicas by partition, as indexes into `nodes`, the primary first.
     pub table: Table,
     pub transition: Option<TransitionInfo>,
+    /// Whether writes may have a `ttl`.
+    #[serde(default)]
+    pub accepts_deadlines: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -124,6 +127,7 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
                 .count(),
             target: t.target.clone(),
         }),
+        accepts_deadlines: topology.accepts_deadlines,
     }
 }
 
@@ -148,6 +152,7 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
             target: t.target.clone(),
         }),
         directories: Directories::new(),
+        accepts_deadlines: ring.accepts_deadlines,
     };
     topology.is_well_formed().then_some(topology)
 }

@@ -47,7 +47,7 @@ pub enum WatchEvent {
     Delete { key: String },
     /// The watcher has every write that was acknowledged before its request, or more than `age_ms` ago.
     Synced {
-        /// For `Last-Event-ID`, at any node. Absent with `initial=false`.
+        /// For `Last-Event-ID`, at any node. Absent with `initial=false`, and while the watcher is behind.
         #[serde(skip_serializing_if = "Option::is_none")]
         id: Option<String>,
         age_ms: u64,

@@ -3,7 +3,7 @@
 //! Without data directories it equals that of released versions, where the last field is an
 //! `Option<Transition>` with the tags 0 and 1. Two further tags announce the directories after it.
 //! Released versions refuse these tags, so a topology lists directories only when no member runs such
-//! a version.
+//! a version. The last tag, for a cluster that accepts deadlines, is unknown to all of them.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -27,6 +27,7 @@ enum Rest<Change, Listed> {
     Changing(Change),
     SettledWith(Listed),
     ChangingWith(Change, Listed),
+    WithDeadlines(Option<Change>, Listed),
 }
 
 impl Serialize for Topology {
@@ -42,6 +43,9 @@ impl Serialize for Topology {
             members: &self.members,
             table: &self.table,
             rest: match (&self.transition, listed) {
+                (change, _) if self.accepts_deadlines => {
+                    Rest::WithDeadlines(change.as_ref(), &self.directories)
+                }
                 (None, None) => Rest::Settled,
                 (Some(change), None) => Rest::Changing(change),
                 (None, Some(listed)) => Rest::SettledWith(listed),
@@ -59,11 +63,13 @@ impl<'de> Deserialize<'de> for Topology {
             return Self::deserialize(deserializer); // the derived function
         }
         let binary = Owned::deserialize(deserializer)?;
+        let accepts_deadlines = matches!(binary.rest, Rest::WithDeadlines(..));
         let (transition, directories) = match binary.rest {
             Rest::Settled => (None, Directories::new()),
             Rest::Changing(change) => (Some(change), Directories::new()),
             Rest::SettledWith(listed) => (None, listed),
             Rest::ChangingWith(change, listed) => (Some(change), listed),
+            Rest::WithDeadlines(change, listed) => (change, listed),
         };
         Ok(Self {
             cluster_id: binary.cluster_id,
@@ -73,6 +79,7 @@ impl<'de> Deserialize<'de> for Topology {
             table: binary.table,
             transition,
             directories,
+            accepts_deadlines,
         })
     }
 }
@@ -97,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_directories_change_the_format() {
+    fn only_listed_directories_and_deadlines_change_the_format() {
         let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
         let id = NodeId::new("a").expect("valid");
         let member = RingMember {
@@ -127,7 +134,8 @@ mod tests {
             };
             let plain = postcard::to_stdvec(&topology).expect("encodes");
             assert_eq!(plain, postcard::to_stdvec(&released).expect("encodes"));
-            for listed in [false, true] {
+            for (listed, deadlines) in [(false, false), (true, false), (true, true)] {
+                topology.accepts_deadlines = deadlines;
                 if listed {
                     let directory = DirectoryId::new(7);
                     topology.directories.insert(id.clone(), directory);
@@ -138,6 +146,7 @@ mod tests {
                 assert_eq!(read, topology);
                 let text = serde_json::to_string(&topology).expect("encodes");
                 assert_eq!(text.contains("directories"), listed);
+                assert_eq!(text.contains("deadlines"), deadlines);
                 let read: Topology = serde_json::from_str(&text).expect("decodes");
                 assert_eq!(read, topology);
             }

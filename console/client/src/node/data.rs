@@ -135,7 +135,16 @@ impl Node<'_> {
         } = mutation.clone();
         let mut request = match value {
             None => json(Method::DELETE, &path, &DeleteRequest { context })?,
-            Some(Content::Json(value)) => json(Method::PUT, &path, &PutRequest { value, context })?,
+            Some(Content::Json(value)) => json(
+                Method::PUT,
+                &path,
+                &PutRequest {
+                    value,
+                    context,
+                    ttl: None,
+                    expires_at: None,
+                },
+            )?,
             Some(Content::Raw(bytes)) => {
                 let mut headers = vec![(CONTENT_TYPE.as_str(), RAW.to_owned())];
                 headers.extend(context.map(|context| ("x-ring-context", context)));

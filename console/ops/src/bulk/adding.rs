@@ -53,6 +53,8 @@ impl Cluster {
                     value: value.clone(),
                     key: entry.key,
                     context: None,
+                    ttl: None,
+                    expires_at: None,
                 }),
                 _ => added.rest.push(entry),
             }

@@ -276,6 +276,8 @@ impl Cluster {
             key: key.to_owned(),
             value: JsonText::string(""),
             context: Some("invalid".to_owned()),
+            ttl: None,
+            expires_at: None,
         }];
         let request = BatchPutRequest { entries };
         let results = self.client.write(|node| node.put_batch(&request)).await;
@@ -387,6 +389,8 @@ fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
             key: write.entry.key.clone(),
             value: value.clone(),
             context: Some(write.context.clone()),
+            ttl: None,
+            expires_at: None,
         }),
         Content::Raw(_) => None,
     })

@@ -387,6 +387,7 @@ fn topology(ring: &RingResponse, cluster_id: &str) -> Option<Topology> {
         table: ring.table.clone(),
         transition,
         directories: Directories::new(),
+        accepts_deadlines: false,
     };
     topology.is_well_formed().then_some(topology)
 }

@@ -458,6 +458,7 @@ fn no_ring() -> RingResponse {
         digest: String::new(),
         table: Vec::new(),
         transition: None,
+        accepts_deadlines: false,
     }
 }
 

@@ -321,7 +321,7 @@ fn view(node_id: NodeId, said: Result<Option<RecordVersion>, String>) -> Replica
         error,
         fingerprint: version.as_ref().map(|v| format!("{:016x}", v.fingerprint)),
         written_at: version.as_ref().map(|v| timestamp_of_ms(v.hlc.unix_ms())),
-        present: version.is_some_and(|v| v.present),
+        present: version.is_some_and(|v| v.presence.has_value()),
     }
 }
 

@@ -225,11 +225,11 @@ impl WriteOperation {
         let holds = self
             .request
             .condition
-            .holds(&version.clock, version.present);
+            .holds(&version.clock, version.presence.has_value());
         match fate {
             Some(Fate::Won) => self.next(Start::Read),
             Some(Fate::NotProposed) if !holds => {
-                let (clock, present) = (version.clock.clone(), version.present);
+                let (clock, present) = (version.clock.clone(), version.presence.has_value());
                 self.refuse(OperationFailure::Precondition { clock, present })
             }
             _ => self.next(Start::Ballot),

@@ -101,7 +101,7 @@ pub(super) struct Seen {
 impl Seen {
     pub fn version(&mut self, version: &RecordVersion) {
         self.base.clock.join(&version.clock);
-        self.latest(version.hlc, version.present);
+        self.latest(version.hlc, version.presence.has_value());
     }
 
     pub fn record(&mut self, record: &Record) {

@@ -35,6 +35,7 @@ fn topology(rf: u16, transition: Option<Transition>) -> Topology {
         table: vec![(0..rf).collect(), vec![3, 4]],
         transition,
         directories: Directories::new(),
+        accepts_deadlines: false,
     }
 }
 

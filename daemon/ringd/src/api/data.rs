@@ -107,14 +107,8 @@ fn read_answer(
     };
     let token = service.token(key, &outcome.record.clock);
     let siblings = outcome.record.siblings.len();
-    let raw = match head {
-        Value::Raw(bytes)
-            if accept::prefers(headers, "application/octet-stream", "application/json") =>
-        {
-            Some(bytes)
-        }
-        _ => None,
-    };
+    let prefers_raw = || accept::prefers(headers, "application/octet-stream", "application/json");
+    let raw = (head.is_raw() && prefers_raw()).then(|| head.bytes());
     let form = raw.map_or(Form::Json, |_| Form::Raw);
     if !conditions::is_expected(headers, &token)? {
         return Err(another_version(&token));
@@ -268,7 +262,7 @@ async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<
     let answer = value::write_answer(&key, token.clone(), &outcome, value.as_ref())?.response()?;
     // the ETag that a read in the same form returns
     let form = match value {
-        Some(Value::Raw(_)) => Form::Raw,
+        Some(value) if value.is_raw() => Form::Raw,
         _ => Form::Json,
     };
     Ok(conditions::mark(answer, &token, form))

@@ -48,6 +48,7 @@ fn topology() -> Topology {
             target: vec![vec![6]],
         }),
         directories: Directories::new(),
+        accepts_deadlines: false,
     }
 }
 
@@ -299,7 +300,7 @@ fn responses() -> Vec<Response> {
         clock: clock(),
         hlc: Hlc(1),
         fingerprint: 2,
-        present: true,
+        presence: ringmaster_shared::version::Presence::Present,
     };
     let keyring = KeyringState {
         keys: vec![Fingerprint([1, 2, 3, 4, 5, 6])],

@@ -107,7 +107,7 @@ impl Model {
         }
         scanned.sort_by(|a, b| a.0.cmp(&b.0));
         assert!(scanned.into_iter().eq(self.records.clone()));
-        let present = |r: &&Record| r.version().present;
+        let present = |r: &&Record| r.presence().has_value();
         let stats = store.stats();
         let live = self.records.values().filter(present).count() as u64;
         assert_eq!(

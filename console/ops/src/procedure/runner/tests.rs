@@ -39,6 +39,8 @@ fn read_of(value: &Value) -> Reply {
             repaired: vec![],
         },
         timestamp: 0,
+        ttl: None,
+        expires_at: None,
     })
 }
 

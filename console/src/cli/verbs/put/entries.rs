@@ -105,6 +105,8 @@ impl<'de> Visitor<'de> for Forms {
                 key,
                 value,
                 context: None,
+                ttl: None,
+                expires_at: None,
             });
         }
         Ok(Batch::Object(entries))

@@ -158,6 +158,7 @@ mod tests {
             table: vec![vec![0]; 256],
             transition: None,
             directories: Directories::new(),
+            accepts_deadlines: false,
         }
     }
 

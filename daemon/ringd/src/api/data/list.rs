@@ -71,6 +71,7 @@ pub async fn list(
         sizes: found.sizes,
         folders: found.folders,
         cursor: found.after.as_deref().map(cursor),
+        ttls: Vec::new(),
     }))
 }
 

@@ -6,12 +6,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use ringd_node::{SharedNode, access::tokens::Need};
-use ringmaster_shared::{
-    api::data::RecordsResponse,
-    id::PartitionId,
-    key::Key,
-    version::{Record, Value},
-};
+use ringmaster_shared::{api::data::RecordsResponse, id::PartitionId, key::Key, version::Record};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -94,7 +89,7 @@ fn answer(key: Key, record: &Record) -> ApiResult<RecordAnswer> {
     let values = values.map(|value| {
         Ok(ValueAnswer {
             value: shown(value)?.into_owned(),
-            raw: matches!(value, Value::Raw(_)),
+            raw: value.is_raw(),
         })
     });
     Ok(RecordAnswer {

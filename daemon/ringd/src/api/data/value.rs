@@ -94,25 +94,20 @@ pub fn shown(value: &Value) -> ApiResult<Cow<'_, RawValue>> {
             format!("a stored value is not JSON: {e}"),
         )
     };
-    match value {
-        Value::Json(text) => serde_json::from_slice(text)
-            .map(Cow::Borrowed)
-            .map_err(broken),
-        Value::Raw(bytes) => {
-            let mut text = String::from(r#"{"base64":""#);
-            STANDARD.encode_string(bytes, &mut text); // nothing in it needs an escape
-            text.push_str("\"}");
-            RawValue::from_string(text).map(Cow::Owned).map_err(broken)
-        }
+    if !value.is_raw() {
+        let text = serde_json::from_slice(value.bytes());
+        return text.map(Cow::Borrowed).map_err(broken);
     }
+    let mut text = String::from(r#"{"base64":""#);
+    STANDARD.encode_string(value.bytes(), &mut text); // nothing in it needs an escape
+    text.push_str("\"}");
+    RawValue::from_string(text).map(Cow::Owned).map_err(broken)
 }
 
 /// Whether a value that looks like `{"base64": …}` stands for raw bytes; `None` for other values.
 pub fn is_raw(value: &Value) -> Option<bool> {
-    match value {
-        Value::Json(text) => text.starts_with(br#"{"base64":"#).then_some(false),
-        Value::Raw(_) => Some(true),
-    }
+    let looks_raw = value.is_raw() || value.bytes().starts_with(br#"{"base64":"#);
+    looks_raw.then(|| value.is_raw())
 }
 
 /// `WriteResponse`, with the value as text.
@@ -261,7 +256,7 @@ mod tests {
     fn stored(body: &str) -> Result<String, ErrorCode> {
         match parse_put(body.as_bytes(), 100).map_err(|e| e.code())?.value {
             Value::Json(text) => Ok(String::from_utf8(text.to_vec()).expect("UTF-8")),
-            Value::Raw(_) => panic!("JSON is not raw"),
+            other => panic!("{other:?} is not JSON"),
         }
     }
 

@@ -100,6 +100,8 @@ fn read(value: serde_json::Value, context: &str) -> DataOutcome {
             repaired: vec![],
         },
         timestamp: 0,
+        ttl: None,
+        expires_at: None,
     })
 }
 
@@ -319,6 +321,7 @@ fn a_listed_key_is_read_before_it_is_edited() {
         folders: Vec::new(),
         keys: vec!["a b".into(), "k".into()],
         cursor: None,
+        ttls: Vec::new(),
     };
     update(&mut app, Msg::Keys(*id, Ok(page)));
     assert_eq!(app.screens.data.key, "a b");
@@ -371,6 +374,9 @@ fn a_write_reports_its_synced_replicas() {
             quorum_achieved: true,
         },
         timestamp: 0,
+        ttl: None,
+        expires_at: None,
+        fence: None,
     };
     answer(&mut app, Ok(DataOutcome::Written(written)));
     let line = app.screens.data.log.back().expect("a line");

@@ -6,7 +6,7 @@ use super::*;
 fn the_absent_condition_uses_the_latest_version() {
     let tombstone = |hlc| {
         ReplicaResponse::Version(Some(RecordVersion {
-            present: false,
+            presence: ringmaster_shared::version::Presence::Absent,
             ..record("z", 5, hlc).version()
         }))
     };

@@ -1,0 +1,206 @@
+//! Values with a deadline, and the two changes of a record that keep its dots: expiry and renewal.
+//!
+//! Both keep the timestamps too, so every other write wins over them. Only an election may make them
+//! (`docs/design/expiry.md`). Deadlines are Unix milliseconds; a value is due from its deadline on.
+
+use std::{cmp::Ordering, sync::LazyLock};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Actor, Record, Sibling, Value};
+use crate::id::NodeId;
+
+/// The entry of a version vector that counts expiries, so that each makes another context. No node issues dots
+/// as this actor, because real ones have the time at which they began as their epoch.
+static EXPIRIES: LazyLock<Option<Actor>> = LazyLock::new(|| {
+    let node = NodeId::new(".").ok()?;
+    Some(Actor { node, epoch: 1 })
+});
+
+/// What a read finds in a sibling. The first two are encoded as `false` and `true`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Presence {
+    /// No sibling, or a tombstone.
+    #[default]
+    Absent,
+    Present,
+    Until(u64),
+}
+
+impl Presence {
+    /// Whether there is a value, due or not.
+    pub fn has_value(self) -> bool {
+        self != Self::Absent
+    }
+
+    pub fn deadline(self) -> Option<u64> {
+        match self {
+            Self::Until(deadline) => Some(deadline),
+            Self::Absent | Self::Present => None,
+        }
+    }
+}
+
+/// The order in which one write passes through them: renewals, and then its expiry.
+impl Ord for Presence {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rank = |presence: &Self| (!presence.has_value(), presence.deadline());
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Presence {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Value {
+    pub fn deadline(&self) -> Option<u64> {
+        match self {
+            Self::Expiring { deadline, .. } => Some(*deadline),
+            Self::Json(_) | Self::Raw(_) => None,
+        }
+    }
+
+    /// The same content with this deadline.
+    #[must_use]
+    pub fn until(&self, deadline: u64) -> Self {
+        Self::Expiring {
+            deadline,
+            is_raw: self.is_raw(),
+            bytes: self.bytes().clone(),
+        }
+    }
+}
+
+impl Sibling {
+    pub fn deadline(&self) -> Option<u64> {
+        self.value.as_ref().and_then(Value::deadline)
+    }
+
+    pub fn presence(&self) -> Presence {
+        match &self.value {
+            Some(value) => value.deadline().map_or(Presence::Present, Presence::Until),
+            None => Presence::Absent,
+        }
+    }
+}
+
+impl Record {
+    /// Of the winning sibling.
+    pub fn presence(&self) -> Presence {
+        self.winner().map_or(Presence::Absent, Sibling::presence)
+    }
+
+    pub fn earliest_deadline(&self) -> Option<u64> {
+        self.siblings.iter().filter_map(Sibling::deadline).min()
+    }
+
+    /// With tombstones in place of the siblings that are due at `now`; `None` if none is.
+    pub fn expired(&self, now: u64) -> Option<Record> {
+        self.earliest_deadline().filter(|first| *first <= now)?;
+        let mut record = self.clone();
+        for sibling in &mut record.siblings {
+            if sibling.deadline().is_some_and(|deadline| deadline <= now) {
+                sibling.value = None;
+            }
+        }
+        if let Some(actor) = EXPIRIES.as_ref() {
+            let count = record.clock.0.get(actor).copied().unwrap_or_default();
+            record
+                .clock
+                .0
+                .insert(actor.clone(), count.saturating_add(1));
+        }
+        Some(record)
+    }
+
+    /// With a winning sibling that lives at least until `deadline`; `None` if that has no deadline.
+    pub fn renewed(&self, deadline: u64) -> Option<Record> {
+        let winner = self.winner()?;
+        let value = winner
+            .value
+            .as_ref()?
+            .until(deadline.max(winner.deadline()?));
+        let mut record = self.clone();
+        let renewed = record.siblings.iter_mut().find(|s| s.dot == winner.dot)?;
+        renewed.value = Some(value);
+        Some(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::{
+        clock::Hlc,
+        version::{Dot, VersionVector},
+    };
+
+    fn written(name: &str, hlc: u64, deadline: Option<u64>) -> Record {
+        let actor = Actor {
+            node: NodeId::new(name).expect("valid"),
+            epoch: 7,
+        };
+        let value = Value::Raw(Bytes::from_static(b"v"));
+        let sibling = Sibling {
+            dot: Dot { actor, counter: 1 },
+            hlc: Hlc(hlc),
+            value: Some(deadline.map_or(value.clone(), |at| value.until(at))),
+        };
+        Record::after_write(&Record::default(), &VersionVector::default(), sibling)
+    }
+
+    #[test]
+    fn presence_without_a_deadline_is_encoded_as_a_bool() {
+        for (presence, released) in [(Presence::Absent, false), (Presence::Present, true)] {
+            assert_eq!(
+                postcard::to_stdvec(&presence),
+                postcard::to_stdvec(&released)
+            );
+        }
+    }
+
+    #[test]
+    fn an_expiry_makes_another_context_and_uncovers_no_older_value() {
+        let both = written("a", 1, None).merge(&written("b", 2, Some(100)));
+        assert_eq!(both.expired(99), None);
+        let expired = both.expired(100).expect("due");
+        assert_eq!(expired.presence(), Presence::Absent);
+        assert!(!expired.clock.is_same_version(&both.clock));
+        assert_eq!(both.merge(&expired), expired);
+        assert_eq!(expired.renewed(200), None);
+    }
+
+    #[test]
+    fn a_renewal_keeps_the_context_and_never_shortens() {
+        let record = written("a", 1, Some(100));
+        let renewed = record.renewed(200).expect("has a deadline");
+        assert_eq!(renewed.clock, record.clock);
+        assert_eq!(record.merge(&renewed).presence(), Presence::Until(200));
+        assert_eq!(renewed.renewed(150), Some(renewed));
+        assert_eq!(written("a", 1, None).renewed(200), None);
+    }
+
+    proptest! {
+        #[test]
+        fn merge_stays_a_join(steps in prop::collection::vec((0_usize..3, 0_u8..3, 0_u64..6), 0..16)) {
+            let mut r = [written("a", 1, Some(1)), written("b", 2, Some(2)), written("c", 3, None)];
+            for (who, step, n) in steps {
+                let next = match step {
+                    0 => r[who].expired(n),
+                    1 => r[who].renewed(n),
+                    _ => Some(r[who].merge(&r[n as usize % 3])),
+                };
+                r[who] = next.unwrap_or(r[who].clone());
+            }
+            prop_assert_eq!(r[0].merge(&r[1]), r[1].merge(&r[0]));
+            prop_assert_eq!(r[0].merge(&r[1]).merge(&r[2]), r[0].merge(&r[1].merge(&r[2])));
+            prop_assert_eq!(r[0] == r[1], r[0].fingerprint() == r[1].fingerprint());
+        }
+    }
+}
