@@ -3,19 +3,22 @@
 //! The requests go one after the other. Each key succeeds or fails by itself, and is repeated by the rule of
 //! `retry.rs`. If a whole request fails, the keys after it are not sent.
 
-use std::{collections::HashMap, sync::OnceLock};
+use std::{collections::HashMap, sync::OnceLock, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use ringmaster_shared::{
-    api::data::{
-        BATCH_MAX, BatchDelete, BatchDeleteRequest, BatchGetRequest, BatchPut, BatchPutRequest,
+    api::{
+        data::{
+            BATCH_MAX, BatchDelete, BatchDeleteRequest, BatchGetRequest, BatchPut, BatchPutRequest,
+        },
+        expiry::{BatchRenew, BatchRenewRequest},
     },
     json_text::JsonText,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Client, Context, Entry, Error, ErrorCode, Result,
+    Client, Context, Entry, Error, ErrorCode, Expiry, Receipt, Renewed, Result,
     admin::Mutation,
     keys::found,
     retry::Effect,
@@ -79,26 +82,70 @@ impl Client {
         &self,
         entries: impl IntoIterator<Item = (impl AsRef<str>, impl Serialize)>,
     ) -> Vec<Result<Context>> {
+        let entries = entries.into_iter();
+        let entries = entries.map(|(key, value)| (key, value, Expiry::Never));
+        let results = self.put_many_expiring(entries).await.into_iter();
+        results.map(|result| Ok(result?.context)).collect()
+    }
+
+    /// Like [`Self::put_many`], with an [`Expiry`] for each value: a `Duration` as its time to live, or a deadline.
+    pub async fn put_many_expiring(
+        &self,
+        entries: impl IntoIterator<Item = (impl AsRef<str>, impl Serialize, impl Into<Expiry>)>,
+    ) -> Vec<Result<Receipt>> {
         let (mut puts, mut invalid) = (Vec::new(), Vec::new());
-        for (key, value) in entries {
+        for (key, value, expiry) in entries {
             let key = key.as_ref().to_owned();
-            let put = to_json(&key, &value).map(|value| {
+            let put = to_json(&key, &value).and_then(|value| {
+                let (ttl, expires_at) = expiry.into().fields()?;
                 puts.push(BatchPut {
                     key,
                     value,
                     context: None,
-                    ttl: None,
-                    expires_at: None,
+                    ttl,
+                    expires_at,
                 });
+                Ok(())
             });
             invalid.push(put.err());
         }
         let mut answers = self.write_batch(&puts).await.into_iter();
         let results = invalid.into_iter().filter_map(|invalid| match invalid {
             Some(error) => Some(Err(error)),
-            None => Some(answers.next()?.parse().map(|Written { context }| context)),
+            None => Some(answers.next()?.parse().map(Written::into_receipt)),
         });
         results.collect()
+    }
+
+    /// Renews any number of keys, each for its time to live. The results are in their order, each as from [`Self::renew`].
+    pub async fn renew_many(
+        &self,
+        entries: impl IntoIterator<Item = (impl AsRef<str>, Duration)>,
+    ) -> Vec<Result<Renewed>> {
+        let entries: Vec<BatchRenew> = entries
+            .into_iter()
+            .map(|(key, ttl)| BatchRenew {
+                key: key.as_ref().to_owned(),
+                ttl: ttl.as_secs_f64(),
+            })
+            .collect();
+        let answers = self.renew_batch(&entries).await.into_iter();
+        answers.map(|answer| Renewed::of(answer.parse())).collect()
+    }
+
+    /// See [`crate::admin`].
+    #[doc(hidden)]
+    pub async fn renew_batch(&self, entries: &[BatchRenew]) -> Vec<KeyAnswer> {
+        // a batch is slow by nature, and two nodes would compete for each of its keys
+        let client = &self.without_hedging();
+        let send = |part: Vec<usize>| async move {
+            let entries = part.iter().map(|&at| entries[at].clone()).collect();
+            let request = &BatchRenewRequest { entries };
+            client.read(|node| node.renew_batch(request)).await
+        };
+        let may_repeat = |_, error: &Error| Effect::Reads.may_repeat_after(error);
+        let sizes = entries.iter().map(|entry| entry.key.len()).collect();
+        self.in_parts(sizes, send, may_repeat).await
     }
 
     /// See [`crate::admin`].

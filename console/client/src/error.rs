@@ -209,6 +209,14 @@ impl Error {
         Self::new(ErrorKind::NotSent, Outcome::NotStored, "", why)
     }
 
+    /// The last error of a request that is repeated whatever its outcome: an earlier attempt may have had an effect.
+    pub(crate) fn after_repetitions(mut self) -> Self {
+        if self.is_temporary() && self.kind() != ErrorKind::NotSent {
+            self.0.outcome = Outcome::Unknown;
+        }
+        self
+    }
+
     /// The same error, where it failed a read or came before the write was sent.
     pub(crate) fn without_effect(mut self) -> Self {
         self.0.outcome = Outcome::NotStored;

@@ -1,13 +1,13 @@
 //! Reads and writes of one key.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use crate::{
-    Client, Context, Entry, Error, ErrorCode, Outcome, Result, Siblings,
+    Client, Context, Entry, Error, ErrorCode, Expiry, Outcome, Receipt, Result, Siblings,
     node::{Condition, Mutation},
     value::{Content, Version, Versions, Written, from_json, to_json},
 };
@@ -31,13 +31,17 @@ impl Client {
     pub async fn get_siblings<T: DeserializeOwned>(&self, key: &str) -> Result<Siblings<T>> {
         let read = self.read(|node| node.versions(key)).await;
         let (versions, context) = read.map_err(Error::without_effect)?;
+        let present = versions.iter().filter(|version| version.value.is_some());
+        let deadlines: Option<Vec<_>> = present.map(|version| version.expires_at).collect();
+        let latest = deadlines.into_iter().flatten().max();
         let values = versions
             .into_iter()
-            .filter_map(|Version { value, raw }| Some(from_json(key, &value?, raw)));
+            .filter_map(|Version { value, raw, .. }| Some(from_json(key, &value?, raw)));
         let values = values.collect::<Result<_>>()?;
         Ok(Siblings {
             values,
             context: context.into(),
+            expires_at: latest.map(Into::into),
         })
     }
 
@@ -48,6 +52,8 @@ impl Client {
     }
 
     /// Writes a value as JSON. It supersedes all versions of the key, unless the [`Write`] names some.
+    ///
+    /// The value never expires, unless the [`Write`] has a [`ttl`](Write::ttl) or [keeps a deadline](Write::expires_at).
     pub fn put(&self, key: &str, value: &(impl Serialize + ?Sized)) -> Write<'_> {
         Write::new(self, key, to_json(key, value).map(Mutation::put))
     }
@@ -70,6 +76,8 @@ impl Client {
     ///
     /// The change is stored at most once. If the key has siblings, `change` gets the newest value, and its result
     /// supersedes them all.
+    ///
+    /// The new value keeps the deadline of the old one. If the key has no value, the new one never expires.
     pub async fn update<T>(&self, key: &str, mut change: impl FnMut(Option<T>) -> T) -> Result<T>
     where
         T: Serialize + DeserializeOwned,
@@ -77,10 +85,39 @@ impl Client {
         self.try_update(key, |old| Ok(change(old))).await
     }
 
+    /// Like [`Self::update`], but if the key has no value, the new one expires after `ttl`.
+    ///
+    /// Later updates keep that deadline, as the counter of a rate limit needs it.
+    pub async fn update_expiring<T>(
+        &self,
+        key: &str,
+        ttl: Duration,
+        mut change: impl FnMut(Option<T>) -> T,
+    ) -> Result<T>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        self.compare_and_set(key, ttl.into(), |old| Ok(change(old)))
+            .await
+    }
+
     /// Like [`Self::update`], but `change` may decline: its error is returned, and nothing is written.
     pub async fn try_update<T, E>(
         &self,
         key: &str,
+        change: impl FnMut(Option<T>) -> Result<T, E>,
+    ) -> Result<T, E>
+    where
+        T: Serialize + DeserializeOwned,
+        E: From<Error>,
+    {
+        self.compare_and_set(key, Expiry::Never, change).await
+    }
+
+    async fn compare_and_set<T, E>(
+        &self,
+        key: &str,
+        if_created: Expiry,
         mut change: impl FnMut(Option<T>) -> Result<T, E>,
     ) -> Result<T, E>
     where
@@ -91,15 +128,16 @@ impl Client {
         let mut backoff = self.retry.clone().pausing(first, longest).begin();
         loop {
             let began = Instant::now();
-            let (old, context) = self
+            let (old, version) = self
                 .get(key)
                 .await?
-                .map(|entry| (entry.value, entry.context))
+                .map(|entry| (entry.value, (entry.context, entry.expires_at)))
                 .unzip();
             let new = change(old)?;
-            let write = match &context {
-                Some(context) => self.put(key, &new).if_match(context),
-                None => self.put(key, &new).if_absent(),
+            let write = self.put(key, &new);
+            let write = match version {
+                Some((context, deadline)) => write.if_match(&context).expires_at(deadline),
+                None => write.if_absent().map(|write| write.with_expiry(if_created)),
             };
             let Err(error) = write.await else {
                 return Ok(new);
@@ -166,6 +204,28 @@ impl<'a> Write<'a> {
         self.map(|write| write.with_context(Some(context.to_string())))
     }
 
+    /// The value expires after this time, unless it is [renewed](Client::renew): from one second to ten years.
+    ///
+    /// Nodes before 0.3.0 fail it with [`Unsupported`](crate::ErrorKind::Unsupported). Until an hour after the last of
+    /// them was upgraded, the cluster refuses it with [`ErrorCode::Conflict`].
+    pub fn ttl(self, ttl: Duration) -> Self {
+        self.map(|write| write.with_expiry(ttl))
+    }
+
+    /// Instead of [`Self::ttl`]: the value keeps the deadline that a read has returned. With `None` it never expires.
+    ///
+    /// A renewal since that read does not change the context, so this write may take that renewal back.
+    pub fn expires_at(self, deadline: impl Into<Option<SystemTime>>) -> Self {
+        self.map(|write| write.with_expiry(deadline.into()))
+    }
+
+    /// Sends the write as awaiting it does, and also returns its deadline and its fencing number.
+    pub async fn send(self) -> Result<Receipt> {
+        let (key, mutation) = (&self.key, &self.mutation?);
+        let written = self.client.write(|node| node.write(key, mutation)).await;
+        written.map(Written::into_receipt)
+    }
+
     fn map(mut self, change: impl FnOnce(Mutation) -> Mutation) -> Self {
         self.mutation = self.mutation.map(change);
         self
@@ -177,10 +237,6 @@ impl<'a> IntoFuture for Write<'a> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async move {
-            let (key, mutation) = (&self.key, &self.mutation?);
-            let written: Written = self.client.write(|node| node.write(key, mutation)).await?;
-            Ok(written.context)
-        })
+        Box::pin(async move { Ok(self.send().await?.context) })
     }
 }

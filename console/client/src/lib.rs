@@ -6,6 +6,7 @@ mod client;
 mod connection;
 mod endpoint;
 mod error;
+mod expiry;
 mod failover;
 mod http;
 mod keys;
@@ -24,10 +25,11 @@ mod watch;
 pub use builder::ClientBuilder;
 pub use client::Client;
 pub use error::{Error, ErrorKind, Outcome, Result};
+pub use expiry::{Expiry, Renew, Renewed};
 pub use keys::Write;
 pub use list::{Children, Keys, Listed};
 pub use ringmaster_shared::{api::data::Consistency, error::ErrorCode};
-pub use value::{Context, Entry, Siblings};
+pub use value::{Context, Entry, Receipt, Siblings};
 pub use watch::{Event, LiveMap, Put, Snapshot, Watch, WatchRequest};
 
 /// What the console needs beyond keys and values: each route of each node, and the parts of failover.
@@ -42,6 +44,7 @@ pub mod admin {
         connection::{ConnectError, Stream, innermost, reason},
         endpoint::parse as parse_endpoint,
         error::NO_ANSWER,
+        expiry::time_left,
         http::{Access, Names},
         node::{
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,

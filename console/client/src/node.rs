@@ -28,7 +28,7 @@ pub use self::{
     watch::{Scope, Waited, WatchQuery},
 };
 use crate::{
-    Consistency, Error, ErrorKind, Outcome, Result,
+    Consistency, Error, ErrorCode, ErrorKind, Outcome, Result,
     connection::{ConnectError, Stream},
     http::{Request, Response, Transport},
 };
@@ -114,12 +114,23 @@ impl<'a> Node<'a> {
         self.call(request).await
     }
 
+    /// As [`Self::using`], for a request that may use no feature.
+    async fn using_any<T>(self, feature: Option<Feature>, response: Result<T>) -> Result<T> {
+        match feature {
+            Some(feature) => self.using(feature, response).await,
+            None => response,
+        }
+    }
+
     /// The response to a request that uses `feature`, or [`ErrorKind::Unsupported`] if the node lacks it.
     async fn using<T>(self, feature: Feature, response: Result<T>) -> Result<T> {
         let error = match response {
             // any other response is of a node that understood the request, or is too busy for a second one
             Err(error)
-                if error.code().is_some() && matches!(error.status(), Some(400 | 404 | 405)) =>
+                if error
+                    .code()
+                    .is_some_and(|code| code != ErrorCode::KeyNotFound)
+                    && matches!(error.status(), Some(400 | 404 | 405)) =>
             {
                 error
             }

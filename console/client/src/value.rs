@@ -1,8 +1,12 @@
 //! Values, their siblings and their contexts.
 
-use std::fmt;
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use jiff::Timestamp;
 use ringmaster_shared::{
     context,
     id::ClusterId,
@@ -12,7 +16,7 @@ use ringmaster_shared::{
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::{Error, ErrorKind, Outcome, Result};
+use crate::{Error, ErrorKind, Outcome, Result, expiry::time_left};
 
 /// What a read found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +28,10 @@ pub struct Entry<T> {
     pub siblings: Vec<T>,
     /// Names these versions for a later write.
     pub context: Context,
+    /// The time that the newest value has left. `None` if it never expires, and always in the entries of a watch.
+    pub ttl: Option<Duration>,
+    /// Its deadline, for a write that [keeps it](crate::Write::expires_at). `None` whenever `ttl` is.
+    pub expires_at: Option<SystemTime>,
 }
 
 /// All values of a key; see [`Client::get_siblings`](crate::Client::get_siblings).
@@ -34,6 +42,26 @@ pub struct Siblings<T> {
     pub values: Vec<T>,
     /// Names these versions for a later write, also if there are none.
     pub context: Context,
+    /// The deadline [for the merged value](crate::Write::expires_at): the latest one of the values.
+    ///
+    /// `None` if one of them never expires, or if there are none.
+    pub expires_at: Option<SystemTime>,
+}
+
+/// The result of a write; see [`Write::send`](crate::Write::send).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Receipt {
+    /// Names the new version.
+    pub context: Context,
+    /// The time that the value has left; `None` if it never expires.
+    pub ttl: Option<Duration>,
+    /// Its deadline, by the clocks of the cluster.
+    pub expires_at: Option<SystemTime>,
+    /// The fencing number of a conditional write: it grows from each winner of the key to the next.
+    ///
+    /// Nodes before 0.3.0 return none.
+    pub fence: Option<u64>,
 }
 
 /// The versions of one key that a read or a write has seen. It is valid at every node, and for that key only.
@@ -125,6 +153,10 @@ pub struct Versions {
     #[serde(default)]
     pub siblings: Option<Vec<Version>>,
     pub context: String,
+    #[serde(default)]
+    pub ttl: Option<f64>,
+    #[serde(default)]
+    pub expires_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -134,6 +166,8 @@ pub struct Version {
     pub value: Option<JsonText>,
     #[serde(default)]
     pub raw: Option<bool>,
+    #[serde(default)]
+    pub expires_at: Option<Timestamp>,
 }
 
 impl Versions {
@@ -143,6 +177,7 @@ impl Versions {
             vec![Version {
                 value: Some(self.value),
                 raw: self.raw,
+                expires_at: self.expires_at,
             }]
         };
         (self.siblings.unwrap_or_else(only), self.context)
@@ -153,11 +188,13 @@ impl Versions {
         decode: impl Fn(JsonText, Option<bool>) -> Result<T>,
     ) -> Result<Entry<T>> {
         let others = self.siblings.into_iter().flatten().skip(1);
-        let siblings = others.filter_map(|Version { value, raw }| Some(decode(value?, raw)));
+        let siblings = others.filter_map(|Version { value, raw, .. }| Some(decode(value?, raw)));
         Ok(Entry {
             value: decode(self.value, self.raw)?,
             siblings: siblings.collect::<Result<_>>()?,
             context: Context(self.context),
+            ttl: self.ttl.map(time_left),
+            expires_at: self.expires_at.map(Into::into),
         })
     }
 
@@ -197,7 +234,21 @@ pub fn from_json<T: DeserializeOwned>(key: &str, value: &JsonText, raw: Option<b
 /// The part of a `WriteResponse` that a program needs.
 #[derive(Deserialize)]
 pub struct Written {
-    pub context: Context,
+    context: Context,
+    ttl: Option<f64>,
+    expires_at: Option<Timestamp>,
+    fence: Option<u64>,
+}
+
+impl Written {
+    pub fn into_receipt(self) -> Receipt {
+        Receipt {
+            context: self.context,
+            ttl: self.ttl.map(time_left),
+            expires_at: self.expires_at.map(Into::into),
+            fence: self.fence,
+        }
+    }
 }
 
 pub fn to_json(key: &str, value: &(impl Serialize + ?Sized)) -> Result<JsonText> {

@@ -1,6 +1,8 @@
 //! The routes that read and write keys. Where the caller chooses the type of a response, it may be a part of the
 //! documented one, or its text.
 
+use std::time::Duration;
+
 use hyper::{
     Method,
     header::{ACCEPT, CONTENT_TYPE},
@@ -12,6 +14,7 @@ use ringmaster_shared::{
             BatchDeleteRequest, BatchGetRequest, BatchPutRequest, BatchResponse, BatchResult,
             DeleteRequest, ListResponse, PutRequest, RecordsResponse, ReplicasResponse,
         },
+        expiry::{BatchRenewRequest, HEADER_TTL, RenewRequest, RenewResponse},
         feature::Feature,
     },
     id::ClusterId,
@@ -21,7 +24,8 @@ use serde::de::DeserializeOwned;
 
 use super::{Node, PATIENT_TIMEOUT, encode, get, json};
 use crate::{
-    Consistency, Error, ErrorCode, Result,
+    Consistency, Error, ErrorCode, Expiry, Result,
+    expiry::time_left,
     http::Request,
     value::{Absent, Content, Version, Versions, blank_context},
 };
@@ -56,6 +60,15 @@ pub enum Condition {
     Absent,
 }
 
+impl Condition {
+    fn header(self) -> (&'static str, String) {
+        match self {
+            Self::Match(context) => ("if-match", format!("\"{context}\"")),
+            Self::Absent => ("if-none-match", "*".to_owned()),
+        }
+    }
+}
+
 /// A put or a delete.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Mutation {
@@ -64,6 +77,7 @@ pub struct Mutation {
     /// The versions that it supersedes; without a context, all.
     pub context: Option<String>,
     pub condition: Option<Condition>,
+    pub expiry: Expiry,
 }
 
 impl Mutation {
@@ -86,6 +100,13 @@ impl Mutation {
     #[must_use]
     pub fn with_condition(self, condition: Option<Condition>) -> Self {
         Self { condition, ..self }
+    }
+
+    /// Takes a `Duration` as time to live or a `SystemTime` as deadline, also in an `Option`.
+    #[must_use]
+    pub fn with_expiry(self, expiry: impl Into<Expiry>) -> Self {
+        let expiry = expiry.into();
+        Self { expiry, ..self }
     }
 }
 
@@ -110,29 +131,41 @@ impl Node<'_> {
         Ok((Vec::new(), blank_context(&cluster, key)))
     }
 
-    /// The newest value as it is stored, and the number of siblings.
-    pub async fn content(self, key: &str) -> Result<(Content, usize)> {
+    /// The newest value as it is stored, the number of siblings, and the time that the value has left.
+    pub async fn content(self, key: &str) -> Result<(Content, usize, Option<Duration>)> {
         let mut request = get(key_path(key) + self.query());
         request.headers.push((ACCEPT.as_str(), RAW.to_owned()));
         let response = self.send(&request).await?;
         let header = |name: &str| response.headers.get(name).and_then(|v| v.to_str().ok());
         if header(CONTENT_TYPE.as_str()) == Some(RAW) {
             let siblings = header(HEADER_SIBLINGS).and_then(|n| n.parse().ok());
-            return Ok((Content::Raw(response.body.into()), siblings.unwrap_or(1)));
+            let ttl = header(HEADER_TTL).and_then(|ttl| ttl.parse().ok());
+            let content = Content::Raw(response.body.into());
+            return Ok((content, siblings.unwrap_or(1), ttl.map(time_left)));
         }
         let read: Versions = self.parse(&response)?;
         let siblings = read.siblings.map_or(1, |siblings| siblings.len());
-        Ok((Content::Json(read.value), siblings))
+        Ok((Content::Json(read.value), siblings, read.ttl.map(time_left)))
     }
 
     /// The response is a `WriteResponse`.
     pub async fn write<T: DeserializeOwned>(self, key: &str, mutation: &Mutation) -> Result<T> {
-        let path = key_path(key) + self.query();
+        let mut path = key_path(key) + self.query();
         let Mutation {
             value,
             context,
             condition,
+            expiry,
         } = mutation.clone();
+        let (ttl, expires_at) = expiry.fields()?;
+        let feature = match (&value, expiry) {
+            (_, Expiry::Never) => None,
+            (None, _) => return Err(Error::invalid("a delete cannot expire")),
+            (Some(Content::Json(_)), Expiry::After(_)) => Some(Feature::TTL),
+            (Some(Content::Json(_)), Expiry::At(_)) => Some(Feature::DEADLINE),
+            (Some(Content::Raw(_)), Expiry::After(_)) => Some(Feature::TTL_IN_QUERY),
+            (Some(Content::Raw(_)), Expiry::At(_)) => Some(Feature::DEADLINE_IN_QUERY),
+        };
         let mut request = match value {
             None => json(Method::DELETE, &path, &DeleteRequest { context })?,
             Some(Content::Json(value)) => json(
@@ -141,11 +174,16 @@ impl Node<'_> {
                 &PutRequest {
                     value,
                     context,
-                    ttl: None,
-                    expires_at: None,
+                    ttl,
+                    expires_at,
                 },
             )?,
             Some(Content::Raw(bytes)) => {
+                let deadline = expires_at.map(|at| format!("expires_at={at}"));
+                if let Some(parameter) = ttl.map(|ttl| format!("ttl={ttl}")).or(deadline) {
+                    path.push(if self.query().is_empty() { '?' } else { '&' });
+                    path += &parameter;
+                }
                 let mut headers = vec![(CONTENT_TYPE.as_str(), RAW.to_owned())];
                 headers.extend(context.map(|context| ("x-ring-context", context)));
                 Request {
@@ -156,13 +194,23 @@ impl Node<'_> {
                 }
             }
         };
-        request
-            .headers
-            .extend(condition.map(|condition| match condition {
-                Condition::Match(context) => ("if-match", format!("\"{context}\"")),
-                Condition::Absent => ("if-none-match", "*".to_owned()),
-            }));
-        self.call(request).await
+        request.headers.extend(condition.map(Condition::header));
+        self.using_any(feature, self.call(request).await).await
+    }
+
+    /// With a `context`, it renews only that version. Always with the default consistency.
+    pub async fn renew(
+        self,
+        key: &str,
+        ttl: Duration,
+        context: Option<&str>,
+    ) -> Result<RenewResponse> {
+        let ttl = ttl.as_secs_f64();
+        let path = key_path(key) + "/renew";
+        let mut request = json(Method::POST, &path, &RenewRequest { ttl })?;
+        let condition = context.map(|context| Condition::Match(context.to_owned()));
+        request.headers.extend(condition.map(Condition::header));
+        self.using(Feature::RENEW, self.call(request).await).await
     }
 
     /// For each key, the response that [`Self::get`] would have had.
@@ -174,7 +222,9 @@ impl Node<'_> {
     /// For each entry, the response that [`Self::write`] would have had.
     pub async fn put_batch(self, request: &BatchPutRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/put{}", self.query());
-        self.results(self.post(&path, request).await?, request.entries.len())
+        let response = self.post(&path, request).await;
+        let response = self.using_any(expiry_in(request), response).await?;
+        self.results(response, request.entries.len())
     }
 
     /// As [`Self::put_batch`], for the keys that have no value. Always with the default consistency.
@@ -183,7 +233,8 @@ impl Node<'_> {
         request: &BatchPutRequest,
     ) -> Result<Vec<Result<JsonText>>> {
         let response = self.post("/api/v1/batch/put?if_absent=true", request).await;
-        let response = self.using(Feature::BATCH_IF_ABSENT, response).await?;
+        let response = self.using(Feature::BATCH_IF_ABSENT, response).await;
+        let response = self.using_any(expiry_in(request), response).await?;
         self.results(response, request.entries.len())
     }
 
@@ -192,6 +243,13 @@ impl Node<'_> {
         let path = format!("/api/v1/batch/delete{}", self.query());
         let response = self.post(&path, request).await;
         let response = self.using(Feature::BATCH_DELETE, response).await?;
+        self.results(response, request.entries.len())
+    }
+
+    /// As [`Self::put_batch`], for renewals.
+    pub async fn renew_batch(self, request: &BatchRenewRequest) -> Result<Vec<Result<JsonText>>> {
+        let response = self.post("/api/v1/batch/renew", request).await;
+        let response = self.using(Feature::BATCH_RENEW, response).await?;
         self.results(response, request.entries.len())
     }
 
@@ -267,13 +325,21 @@ impl Node<'_> {
         self.using(feature, response).await
     }
 
-    /// A page of the records of a partition.
+    /// A page of the records of a partition, without the values that expire.
     pub async fn records(self, partition: u16, after: Option<&str>) -> Result<RecordsResponse> {
-        let after = after.map_or_else(String::new, |after| format!("&after={}", encode(after)));
-        let response = self
-            .call(get(format!("/api/v1/records?partition={partition}{after}")))
-            .await;
+        let response = self.call(get(records_path(partition, after))).await;
         self.using(Feature::RECORDS, response).await
+    }
+
+    /// As [`Self::records`], with the values that expire. A node that lacks this stores no such value.
+    pub async fn records_with_expiring(
+        self,
+        partition: u16,
+        after: Option<&str>,
+    ) -> Result<RecordsResponse> {
+        let path = records_path(partition, after) + "&expiring=true";
+        let response = self.call(get(path)).await;
+        self.using(Feature::EXPIRING_RECORDS, response).await
     }
 
     /// The state of each replica of a key.
@@ -288,6 +354,19 @@ impl Node<'_> {
             Consistency::All => "?consistency=all",
         }
     }
+}
+
+fn records_path(partition: u16, after: Option<&str>) -> String {
+    let after = after.map_or_else(String::new, |after| format!("&after={}", encode(after)));
+    format!("/api/v1/records?partition={partition}{after}")
+}
+
+/// The feature that a batch needs for its values that expire.
+fn expiry_in(request: &BatchPutRequest) -> Option<Feature> {
+    request.entries.iter().find_map(|entry| {
+        let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
+        entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)
+    })
 }
 
 pub(super) fn key_path(key: &str) -> String {

@@ -103,6 +103,7 @@ impl Put {
         let version = |sibling: &SiblingInfo| Version {
             value: sibling.value.clone(),
             raw: sibling.raw,
+            expires_at: None,
         };
         let siblings = self.siblings.as_ref();
         Ok(Versions {
@@ -110,6 +111,8 @@ impl Put {
             raw: self.raw,
             siblings: siblings.map(|all| all.iter().map(version).collect()),
             context: self.context.to_string(),
+            ttl: None,
+            expires_at: None,
         })
     }
 }

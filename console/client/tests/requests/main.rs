@@ -2,6 +2,7 @@
 
 mod batches;
 mod errors;
+mod expiry;
 mod failover;
 mod features;
 mod keys;

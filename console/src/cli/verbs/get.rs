@@ -18,7 +18,7 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
     let siblings = match (args.keys.as_slice(), args.raw) {
         ([key], false) => print_value(&client, key, output).await?,
         ([key], true) => {
-            let (content, siblings) = client.read(|node| node.content(key)).await?;
+            let (content, siblings, _) = client.read(|node| node.content(key)).await?;
             print_bytes(&content.into_bytes());
             siblings
         }
