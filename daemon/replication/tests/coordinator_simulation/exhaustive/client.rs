@@ -35,8 +35,10 @@ pub fn write_of(dot: &Dot) -> WriteId {
 /// A value is a set of writes, one bit for each.
 pub fn elements(record: &Record) -> u64 {
     let values = record.siblings.iter().filter_map(|s| s.value.as_ref());
-    let bits = |(Value::Json(text) | Value::Raw(text)): &Value| -> u64 {
-        String::from_utf8_lossy(text).parse().expect("a number")
+    let bits = |value: &Value| -> u64 {
+        String::from_utf8_lossy(value.bytes())
+            .parse()
+            .expect("a number")
     };
     values.map(bits).fold(0, |all, one| all | one)
 }
