@@ -16,8 +16,12 @@ use test_support::{
 
 /// One node without a terminal, as under a supervisor, and the path of its program.
 async fn service() -> (Cluster, PathBuf) {
+    service_of(&binaries().ringd).await
+}
+
+async fn service_of(ringd: &Path) -> (Cluster, PathBuf) {
     let mut cluster = Cluster::empty().await;
-    let program = cluster.install(&binaries().ringd);
+    let program = cluster.install(ringd);
     let supervised = ["env", "--default-signal=HUP", "setsid"].map(String::from);
     cluster.add_wrapped(&[], supervised.to_vec(), &[]).await;
     cluster.agree().await;
@@ -86,8 +90,10 @@ async fn a_node_that_went_back_to_0_2_0_can_be_stopped() {
     let Some(earlier) = V0_2_0.programs() else {
         return;
     };
-    let (mut cluster, program) = service().await;
-    let before = cluster.nodes[0].serves().await;
+    // a cluster that today's version founds has no way back
+    let (mut cluster, program) = service_of(&earlier.ringd).await;
+    install(&binaries().ringd, &program);
+    let before = cluster.api(0).restart().await;
     install(&earlier.ringd, &program);
     let after = cluster.api(0).restart().await;
     assert_ne!(after.version, before.version);

@@ -148,7 +148,7 @@ async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
 async fn nodes_of_both_versions_serve_together(release: Release, programs: &Binaries) {
     let mut cluster = Cluster::empty().await;
     // elections begin with the last new node, not an hour later
-    cluster.set_env("RINGD_BREAK", "list-after");
+    cluster.set_env("RINGD_BREAK", "way-back");
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
     let (apis, seed) = (cluster.apis(), cluster.seed(0));

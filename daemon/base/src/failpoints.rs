@@ -108,8 +108,8 @@ mod active {
         "watch-reporter",
         // a failed read is not repeated
         "watch-retry",
-        // the first list of data directories is proposed at once
-        "list-after",
+        // the way back from an upgrade is closed at once, and not after an hour
+        "way-back",
         // a replica copies records without the conditional writes that may have won
         "copied-proposals",
         // timestamps begin at zero with each process

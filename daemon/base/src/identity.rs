@@ -409,6 +409,11 @@ impl IdentityStore {
         self.update(|state| state.had_store = true)
     }
 
+    /// Whether the store has belonged to a cluster that accepts deadlines.
+    pub fn may_hold_deadlines(&self) -> bool {
+        self.state().may_hold_deadlines
+    }
+
     /// The ID of the store that belongs to this data directory.
     pub fn store_id(&self) -> Option<String> {
         self.state().store.map(|id| id.to_string())

@@ -7,6 +7,7 @@
 
 mod batches;
 mod changes;
+mod format;
 mod refusals;
 pub(crate) mod rules;
 mod votes;
@@ -285,6 +286,8 @@ impl LocalReplica {
         if let Some((key, _)) = entries.iter().find(|(key, _)| foreign(key)) {
             return Err(not_replica(topology.partition_of(key)));
         }
+        let stored = self.may_store(entries.iter().map(|(_, record)| record));
+        stored.map_err(|why| refusal(RefusalCode::NotServing, why))?;
         let now = self.identity.least_time_ms();
         let offered = entries.len();
         entries.retain(|(_, record)| !record.max_hlc().exceeds_max_drift(now));

@@ -108,6 +108,8 @@ pub struct RemotePeer {
     pub takes_batches: bool,
     /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].
     pub serves_watches: bool,
+    /// Whether it can decode values with deadlines, and the topology that accepts them.
+    pub knows_deadlines: bool,
 }
 
 /// Tells how far this node's log is on disk.
@@ -221,6 +223,11 @@ impl Peers {
     /// connection.
     pub fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
         self.inner.greetings.lock().get(node)?.0.directory
+    }
+
+    /// Whether the version of a member knows deadlines; `None` before the first connection.
+    pub fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
+        Some(self.inner.greetings.lock().get(node)?.0.knows_deadlines)
     }
 
     pub fn set_written(&self, own: OwnWritten) {

@@ -15,13 +15,9 @@
 //! directory finds no quorum, by rule 3. At a later one it never serves, by rule 4.
 //!
 //! A member without an entry counts with any directory. Entries are added with the next epoch, from what
-//! each node says when it is connected to. A topology of 0.1.0 has none; see
-//! [`LIST_AFTER`].
+//! each node says when it is connected to. A topology of 0.1.0 has none; see `upgrade`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringd_base::identity::Successor;
 use ringmaster_shared::{
@@ -31,10 +27,6 @@ use ringmaster_shared::{
 };
 
 use super::transition::Progress;
-
-/// All members have run versions that list directories for so long before the first list is proposed.
-/// Until then, an upgraded node can go back to the version before.
-pub(super) const LIST_AFTER: Duration = Duration::from_secs(3600);
 
 /// The directory that takes the place of `own` in `next`. A new directory that waits for its place sees the
 /// old one listed in both topologies, and a joining node is not a member of `current`.

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use ringd_base::{failpoints::broken, list};
+use ringd_base::list;
 use ringd_gossip::{GossipHandle, Members};
 use ringd_rpc::{
     frames::{MemberState, Request, Response},
@@ -37,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     TopologyHandle, directories, epoch_event,
     transition::{ChangePurpose, Decision, ObservedMember, Progress, Situation, decide},
+    upgrade::{Upgrade, Versions},
 };
 use ballots::{BallotOutcome, Proposing};
 use recovery_task::RecoveryTask;
@@ -72,6 +73,8 @@ pub(super) trait Environment: Clone + Send + Sync + 'static {
     fn mark_left(&self, node: &NodeId);
     /// The data directory of a member, if it was connected to and has an ID.
     fn directory_of(&self, node: &NodeId) -> Option<DirectoryId>;
+    /// Whether the version of a node knows deadlines; `None` before it was connected to.
+    fn knows_deadlines(&self, node: &NodeId) -> Option<bool>;
     /// One request to a member, answered or failed within `timeout`.
     fn call(
         &self,
@@ -109,6 +112,10 @@ impl Environment for LiveCluster {
         self.peers.directory_of(node)
     }
 
+    fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
+        self.peers.knows_deadlines(node)
+    }
+
     fn call(
         &self,
         node: &NodeId,
@@ -139,8 +146,7 @@ pub(super) struct Driver<A> {
     /// Answers about the current epoch.
     progress: BTreeMap<NodeId, Progress>,
     catch_up_after: Instant,
-    /// Since when every member has had a directory ID, in a topology without a list.
-    all_have_directories: Option<Instant>,
+    upgrade: Upgrade,
     /// Messages already reported for the current epoch.
     reported: BTreeSet<String>,
     stall_reported: bool,
@@ -161,7 +167,7 @@ impl<A: Environment> Driver<A> {
             change_since: None,
             progress: BTreeMap::new(),
             catch_up_after: now,
-            all_have_directories: None,
+            upgrade: Upgrade::default(),
             reported: BTreeSet::new(),
             stall_reported: false,
         }
@@ -345,13 +351,19 @@ impl<A: Environment> Driver<A> {
         let Some(topology) = self.published.clone() else {
             return IDLE;
         };
-        let sightings = self.observe();
+        let mut sightings = self.observe();
+        if topology.accepts_deadlines {
+            // gossip still carries an older node that was admitted earlier; its join could never finish
+            let is_older = |id: &NodeId| self.environment.knows_deadlines(id) == Some(false);
+            sightings.retain(|s| topology.contains(&s.id) || !is_older(&s.id));
+        }
+        let upgraded = self.upgraded(&topology);
         let mut decision = self.decide(&topology, &sightings);
         if let Decision::Await(whom) = decision {
             decision = self.poll(&topology, &sightings, whom).await;
         }
         match decision {
-            Decision::Idle => match self.first_list(&topology) {
+            Decision::Idle => match upgraded {
                 Some(next) => self.propose(&topology, &next).await,
                 None => IDLE,
             },
@@ -438,34 +450,12 @@ impl<A: Environment> Driver<A> {
         asked.all(|answer| std::future::ready(answer.is_ok())).await
     }
 
-    fn directory_of(&self, id: &NodeId) -> Option<DirectoryId> {
-        if *id == self.me {
-            return Some(self.handle.inner.identity.directory());
-        }
-        self.environment.directory_of(id)
-    }
-
-    /// The first topology with a list of data directories, in a cluster that 0.1.0 founded.
-    /// The first reachable member proposes it.
-    fn first_list(&mut self, topology: &Topology) -> Option<Topology> {
-        let mut next = topology.clone();
-        next.epoch += 1;
-        directories::complete(&mut next, |id| self.directory_of(id));
-        let all = next.directories.len() == next.members.len();
-        if !topology.directories.is_empty() || topology.transition.is_some() || !all {
-            self.all_have_directories = None;
-            return None;
-        }
-        let since = *self.all_have_directories.get_or_insert_with(Instant::now);
-        let members = self.environment.members();
-        let is_reachable = |id: &NodeId| {
-            members
-                .iter()
-                .any(|m| m.state.id == *id && m.state.status.is_reachable())
-        };
-        let first = topology.members.iter().find(|m| is_reachable(&m.id));
-        let is_due = since.elapsed() >= directories::LIST_AFTER || broken("list-after");
-        (is_due && first.is_some_and(|m| m.id == self.me)).then_some(next)
+    /// The topology that ends an upgrade, if it is this node's turn to propose one.
+    fn upgraded(&mut self, topology: &Topology) -> Option<Topology> {
+        let mut upgrade = self.upgrade;
+        let next = upgrade.next(topology, &self.me, self, Instant::now());
+        self.upgrade = upgrade;
+        next
     }
 
     fn decide(&self, topology: &Topology, sightings: &[ObservedMember]) -> Decision {
@@ -553,6 +543,25 @@ impl<A: Environment> Driver<A> {
             decision = self.decide(topology, sightings);
         }
         decision
+    }
+}
+
+impl<A: Environment> Versions for Driver<A> {
+    fn directory_of(&self, node: &NodeId) -> Option<DirectoryId> {
+        if *node == self.me {
+            return Some(self.handle.inner.identity.directory());
+        }
+        self.environment.directory_of(node)
+    }
+
+    fn knows_deadlines(&self, node: &NodeId) -> bool {
+        *node == self.me || self.environment.knows_deadlines(node) == Some(true)
+    }
+
+    fn reachable(&self) -> Vec<NodeId> {
+        let members = self.environment.members();
+        let reachable = members.iter().filter(|m| m.state.status.is_reachable());
+        reachable.map(|m| m.state.id.clone()).collect()
     }
 }
 

@@ -141,7 +141,7 @@ fn is_unchanged(before: &Topology, next: &Topology) -> bool {
         && all.all(|p| holders(before, p) == holders(next, p))
 }
 
-/// Only addresses or zones have changed.
+/// No member and no replica has changed.
 fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     let differs = |what: fn(&RingMember) -> &str| -> Vec<NodeId> {
         let members = next.members.iter();
@@ -151,7 +151,7 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
             .collect()
     };
     let (moved, rezoned) = (differs(|m| &m.address), differs(|m| &m.zone));
-    let changes: Vec<String> = [
+    let mut changes: Vec<String> = [
         (&moved, "has a new address", "have new addresses"),
         (&rezoned, "is in a new zone", "are in new zones"),
     ]
@@ -159,6 +159,9 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     .filter(|(ids, ..)| !ids.is_empty())
     .map(|(ids, one, many)| sentence(ids, one, many))
     .collect();
+    if next.accepts_deadlines && !before.accepts_deadlines {
+        changes.push("keys may expire, and nodes of 0.2.0 and earlier are refused".to_owned());
+    }
     let changes = if changes.is_empty() {
         "nothing moved".to_owned()
     } else {

@@ -9,6 +9,7 @@
 //! - `acceptor_recovery`: when a voter that lost its acceptor state may vote again, pure
 //! - `transition`: when to propose which step of a ring change, pure
 //! - `steps`: the topologies of each step
+//! - `upgrade`: when the way back to an earlier version is closed, pure
 //! - `plan`: what an operator's change would do; `change`: committing it
 //! - `epoch_gate`: which epochs still have requests in flight
 //! - `driver`: the task that polls, proposes and catches up
@@ -29,6 +30,7 @@ mod steps;
 #[path = "../tests/cluster/mod.rs"]
 mod tests;
 mod transition;
+mod upgrade;
 
 use std::sync::{
     Arc, OnceLock,

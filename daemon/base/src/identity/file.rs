@@ -31,6 +31,8 @@ pub(super) const TEMP_NAME: &str = "identity.json.tmp";
 const FORMAT: u32 = 2;
 /// The topology lists data directories, which versions with format 2 would drop.
 const FORMAT_WITH_DIRECTORIES: u32 = 3;
+/// The store may hold values with deadlines, which versions with format 3 cannot read.
+const FORMAT_WITH_DEADLINES: u32 = 4;
 /// Larger files are refused; two topologies of 32768 partitions stay below.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -70,6 +72,9 @@ pub(super) struct Persisted {
     /// Which store; 0.1.0 gave them no ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<DirectoryId>,
+    /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_hold_deadlines: bool,
     pub filled_epoch: Epoch,
     /// The lost acceptor state may include votes on top of epochs up to this one; `Epoch::MAX`
     /// while no limit is known.
@@ -123,6 +128,7 @@ impl Persisted {
             lost_through: 0,
             had_store: false,
             store: None,
+            may_hold_deadlines: false,
             filled_epoch: 0,
             abstain_through: 0,
             was_member: false,
@@ -153,6 +159,7 @@ impl Persisted {
             }
         }
         self.note_membership(ring);
+        self.may_hold_deadlines |= ring.accepts_deadlines;
         let outdated = |a: &AcceptorState| a.base_epoch < ring.epoch;
         if self.acceptor.as_ref().is_some_and(outdated) {
             self.acceptor = None;
@@ -278,11 +285,11 @@ impl IdentityFile {
     fn decode(&self, bytes: &[u8]) -> Result<Persisted, IdentityError> {
         let not_json = |why: serde_json::Error| self.damaged(why.to_string());
         let FormatOnly { format } = serde_json::from_slice(bytes).map_err(not_json)?;
-        if format > FORMAT_WITH_DIRECTORIES {
+        if format > FORMAT_WITH_DEADLINES {
             return Err(IdentityError::NewerFormat {
                 file: self.path.clone(),
                 found: format,
-                known: FORMAT_WITH_DIRECTORIES,
+                known: FORMAT_WITH_DEADLINES,
             });
         }
         let envelope: Envelope = serde_json::from_slice(bytes).map_err(not_json)?;
@@ -325,7 +332,9 @@ fn encode(persisted: &Persisted) -> Result<String, serde_json::Error> {
         persisted.topology.iter().chain(accepted.map(|(_, t)| t))
     };
     let envelope = Envelope {
-        format: if topologies().any(|t| !t.directories.is_empty()) {
+        format: if persisted.may_hold_deadlines || topologies().any(|t| t.accepts_deadlines) {
+            FORMAT_WITH_DEADLINES
+        } else if topologies().any(|t| !t.directories.is_empty()) {
             FORMAT_WITH_DIRECTORIES
         } else {
             FORMAT

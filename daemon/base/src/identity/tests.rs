@@ -437,10 +437,10 @@ fn a_damaged_file_is_refused() {
             "{what}: {why}"
         );
     }
-    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 4", 1)).expect("writes");
+    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 5", 1)).expect("writes");
     assert!(matches!(
         refusal(dir.path(), "node-1"),
-        IdentityError::NewerFormat { found: 4, .. }
+        IdentityError::NewerFormat { found: 5, .. }
     ));
     fs::write(&path, good.replacen("\"format\": 2", "\"format\": 1", 1)).expect("writes");
     assert_eq!(open(&dir).topology(), Some(topology(4)), "the first format");
@@ -463,6 +463,43 @@ fn a_damaged_file_is_refused() {
     assert_eq!(open(&dir).topology(), Some(listing));
     fs::write(&path, &good).expect("writes");
     assert_eq!(open(&dir).topology(), Some(topology(4)));
+}
+
+#[test]
+fn the_format_of_deadlines_lasts_from_the_vote_until_the_store_is_wiped() {
+    let dir = TempDir::new().expect("temp dir");
+    let (store, format) = (open(&dir), || format_of(dir.path()));
+    store.set_cluster(cluster('1')).expect("writes");
+    store.save_topology(&topology(4)).expect("writes");
+    let accepting = Topology {
+        accepts_deadlines: true,
+        ..topology(5)
+    };
+    let ballot = Ballot {
+        round: 1,
+        node: id("node-1"),
+        generation: 1,
+    };
+    let vote = AcceptorState {
+        accepted: Some((ballot, accepting.clone())),
+        ..AcceptorState::fresh(4)
+    };
+    assert_eq!(format(), Some(2));
+    store.save_acceptor(&vote).expect("writes");
+    assert_eq!(format(), Some(4), "0.2.0 would change the accepted value");
+
+    store.save_topology(&accepting).expect("writes");
+    let route = MergeRoute {
+        from: cluster('1'),
+        into: cluster('2'),
+        through: Vec::new(),
+        partition_count: 256,
+    };
+    store.leave_cluster(route).expect("writes");
+    store.pushed(Vec::new()).expect("writes");
+    assert_eq!((store.topology(), format()), (None, Some(4)));
+    store.mark_wiped(Vec::new()).expect("writes");
+    assert_eq!(format(), Some(2));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use ringd_base::{failure::Failure, plural::plural};
+use ringd_rpc::accept::handshake::too_old_for_deadlines;
 use ringmaster_shared::id::NodeId;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +59,10 @@ pub enum JoinRefusal {
     },
     /// What it states of itself has an invalid form.
     InvalidState {
+        id: NodeId,
+    },
+    /// The cluster accepts deadlines, and the version of the node knows none.
+    TooOld {
         id: NodeId,
     },
     /// The reason from gossip encryption.
@@ -125,6 +130,7 @@ impl JoinRefusal {
             Self::WrongAddress { .. } => "WRONG_ADDRESS",
             Self::ClockAhead { .. } => "CLOCK_AHEAD",
             Self::InvalidState { .. } => "INVALID_STATE",
+            Self::TooOld { .. } => "TOO_OLD",
             Self::Keys(_) => "GOSSIP_KEYS",
             Self::EarlierProcess { .. } => "EARLIER_PROCESS",
             Self::OnlyItself { .. } => "ONLY_ITSELF",
@@ -157,6 +163,7 @@ impl JoinRefusal {
                 "[correct the clocks](#a-clock-that-was-more-than-a-year-ahead)"
             }
             Self::InvalidState { .. } => "correct `--advertise` and `--zone` of the new node",
+            Self::TooOld { .. } => "upgrade the new node to the version of the cluster",
             Self::Keys(_) => "start it with the `--gossip-keyring-file` of the cluster",
             Self::EarlierProcess { .. } => {
                 "start it with another `--node-id`, or with another seed"
@@ -226,6 +233,7 @@ impl fmt::Display for JoinRefusal {
                 f,
                 "invalid member state of {id}: the address must be HOST:PORT, and the other texts short"
             ),
+            Self::TooOld { id } => f.write_str(&too_old_for_deadlines(id)),
             Self::Keys(why) => f.write_str(why),
             Self::EarlierProcess {
                 id,
@@ -325,7 +333,8 @@ mod tests {
             JoinRefusal::EarlierProcess { .. } => {
                 Some(JoinRefusal::InvalidState { id: id.clone() })
             }
-            JoinRefusal::InvalidState { .. } => None,
+            JoinRefusal::InvalidState { .. } => Some(JoinRefusal::TooOld { id: id.clone() }),
+            JoinRefusal::TooOld { .. } => None,
         };
         std::iter::successors(Some(JoinRefusal::NoCluster), next).collect()
     }

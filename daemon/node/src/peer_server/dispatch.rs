@@ -70,7 +70,21 @@ impl Dispatch {
         let ours = self.node.identity.cluster_id();
         let ours = ours.filter(|_| self.node.is_admitted());
         let lifecycle = self.node.lifecycle.get();
-        refusal(lifecycle, ours.as_ref(), caller, request)
+        refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
+    }
+
+    /// The handshake lets an older node pass if it has no cluster, or connected before deadlines were accepted.
+    fn too_old(&self, caller: &Caller, request: &Request) -> Option<Response> {
+        if caller.knows_deadlines || matches!(request, Request::Ping | Request::Formation(_)) {
+            return None;
+        }
+        self.node.topology.current()?.accepts_deadlines.then(|| {
+            let id = caller.node_id.clone();
+            refused(
+                RefusalCode::NotServing,
+                JoinRefusal::TooOld { id }.to_string(),
+            )
+        })
     }
 }
 
@@ -475,6 +489,7 @@ mod tests {
             directory: None,
             written: None,
             accepts_read_only: true,
+            knows_deadlines: true,
         };
         match refusal(lifecycle, cluster(ours).as_ref(), &caller, request)? {
             Response::Refused { code, reason } => {

@@ -21,9 +21,9 @@ use serde_json::{Value, json};
 use crate::{
     frames::PROTOCOL,
     peers::handshake::{
-        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_READ_ONLY,
-        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_process_header,
-        add_state_headers,
+        HEADER_CLUSTER, HEADER_DEADLINES, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE,
+        HEADER_READ_ONLY, HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers,
+        add_process_header, add_state_headers,
     },
     written::{Written, WrittenMarks},
 };
@@ -40,6 +40,8 @@ pub struct Caller {
     pub written: Option<Written>,
     /// Whether it can decode `Response::ReadOnly`.
     pub accepts_read_only: bool,
+    /// Whether it can decode values with deadlines, and the topology that accepts them.
+    pub knows_deadlines: bool,
 }
 
 /// Checks handshakes for this node.
@@ -125,6 +127,12 @@ impl Handshake {
             );
             return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
         }
+        // a caller without a cluster gets in: an older cluster may ask a vacant node to join it
+        let accepts_deadlines = ring.is_some_and(|ring| ring.accepts_deadlines);
+        if accepts_deadlines && !caller.knows_deadlines && caller.cluster.is_some() {
+            let sentence = too_old_for_deadlines(&caller.node_id);
+            return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
+        }
         match text(headers, HEADER_TARGET) {
             Some(target) if target != self.node_id.as_str() => {
                 let sentence = format!("this is {}, not {target:?}", self.node_id);
@@ -206,6 +214,13 @@ impl Handshake {
     }
 }
 
+/// Why a cluster that accepts deadlines refuses a node.
+pub fn too_old_for_deadlines(node: &NodeId) -> String {
+    format!(
+        "this cluster has keys that can expire, which the version of {node} does not support: upgrade it to 0.3.0 or later"
+    )
+}
+
 fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
     let bad = |name: &str| {
         let sentence = format!("the header {name} is missing or invalid");
@@ -223,6 +238,7 @@ fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
     };
     Ok(Caller {
         accepts_read_only: headers.contains_key(HEADER_READ_ONLY),
+        knows_deadlines: headers.contains_key(HEADER_DEADLINES),
         node_id: node_id.ok_or_else(|| bad(HEADER_NODE))?,
         generation: generation.ok_or_else(|| bad(HEADER_GENERATION))?,
         cluster,

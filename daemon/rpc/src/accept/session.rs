@@ -369,6 +369,7 @@ mod tests {
             directory: None,
             written: None,
             accepts_read_only: true,
+            knows_deadlines: true,
         };
         let session = run(there, caller, Arc::clone(handler), CancellationToken::new());
         tokio::spawn(session);

@@ -61,6 +61,8 @@ pub const HEADER_BATCHES: &str = "x-ring-batches";
 pub const HEADER_WATCHES: &str = "x-ring-watches";
 /// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
 pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
+/// The version of the sender or responder knows values with deadlines; 0.2.0 and earlier cannot decode them.
+pub const HEADER_DEADLINES: &str = "x-ring-deadlines";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -247,6 +249,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(UPGRADE, PROTOCOL)
         .header(HEADER_NODE, hello.local.node_id.as_str())
         .header(HEADER_READ_ONLY, "1")
+        .header(HEADER_DEADLINES, "1")
         .header(HEADER_GENERATION, hello.local.generation);
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());
@@ -348,6 +351,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         has_figures: headers.contains_key(HEADER_FIGURES),
         takes_batches: headers.contains_key(HEADER_BATCHES),
         serves_watches: headers.contains_key(HEADER_WATCHES),
+        knows_deadlines: headers.contains_key(HEADER_DEADLINES),
     })
 }
 
@@ -391,6 +395,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_FIGURES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_DEADLINES), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

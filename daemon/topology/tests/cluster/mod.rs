@@ -349,10 +349,11 @@ async fn a_request_of_an_earlier_epoch_blocks_the_next_step() {
     cluster.assert_one_content_per_epoch();
 }
 
-/// A cluster that a released version founded lists its data directories once no member runs such a version.
+/// A cluster that a released version founded lists its data directories and accepts deadlines once no member runs such
+/// a version.
 #[tokio::test(start_paused = true)]
 async fn an_upgraded_cluster_lists_its_directories_after_an_hour() {
-    const HOUR: Duration = directories::LIST_AFTER;
+    const HOUR: Duration = upgrade::WAY_BACK;
     let cluster = Cluster::founded_without_directories("n1");
     cluster.start("n2");
     cluster.start("n3");
@@ -373,8 +374,18 @@ async fn an_upgraded_cluster_lists_its_directories_after_an_hour() {
     assert_eq!(list("n1"), 0, "the way back is open");
     for name in ["n1", "n2", "n3"] {
         cluster
-            .until(name, HOUR, |t| t.directories.len() == 3)
+            .until(name, HOUR, |t| {
+                t.directories.len() == 3 && t.accepts_deadlines
+            })
             .await;
     }
+
+    cluster.set_released("n4", true);
+    cluster.start("n4");
+    cluster.start("n5");
+    let has_joined = |t: &Topology| t.transition.is_none() && t.contains(&id("n5"));
+    cluster.until("n1", SOON, has_joined).await;
+    let ring = cluster.handle("n1").current().expect("one");
+    assert!(!ring.contains(&id("n4")), "it could not read the topology");
     cluster.assert_one_content_per_epoch();
 }

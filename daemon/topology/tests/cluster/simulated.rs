@@ -82,12 +82,14 @@ struct State {
     /// Stopped because they were removed from the ring.
     departed: BTreeSet<NodeId>,
     data: data::Data,
-    /// Nodes of a released version, which report no directory ID.
+    /// Nodes of a released version, which report no directory ID and know no deadlines.
     released: BTreeSet<NodeId>,
     /// The data directory that each node lost last, and what its store held.
     replaced: BTreeMap<NodeId, (TempDir, data::Store)>,
     /// The digests of all topologies that any node had, by epoch.
     history: BTreeMap<Epoch, BTreeSet<u64>>,
+    /// Whether each epoch accepts deadlines.
+    deadlines: BTreeMap<Epoch, bool>,
 }
 
 #[derive(Clone, Default)]
@@ -131,14 +133,15 @@ impl Cluster {
         self.boot(name, Lifecycle::Candidate, None);
     }
 
-    /// `founds`: whether the founder lists its data directory.
+    /// `founds`: whether the founder runs today's version.
     fn boot(&self, name: &str, lifecycle: Lifecycle, founds: Option<bool>) {
         let (handle, dir) = quiet_handle(name, &cluster());
-        if let Some(lists) = founds {
+        if let Some(is_new) = founds {
             let mut first = Topology::initial(cluster(), member(name), 3, PARTITIONS);
-            if lists {
+            if is_new {
                 let directory = handle.inner.identity.directory();
                 first.directories.insert(id(name), directory);
+                first.accepts_deadlines = true;
             }
             handle
                 .inner
@@ -488,5 +491,7 @@ impl Cluster {
         for (epoch, digests) in &world.history {
             assert_eq!(digests.len(), 1, "epoch {epoch} has two topologies");
         }
+        let deadlines = &world.deadlines;
+        assert!(deadlines.values().is_sorted(), "unset: {deadlines:?}");
     }
 }

@@ -63,6 +63,8 @@ impl SimulatedNode {
                     .entry(topology.epoch)
                     .or_default()
                     .insert(topology.digest());
+                let accepts = topology.accepts_deadlines;
+                world.deadlines.insert(topology.epoch, accepts);
                 if let Some(state) = world.gossip.get_mut(&self.me)
                     && inside
                     && matches!(state.lifecycle, Lifecycle::Joining | Lifecycle::Candidate)
@@ -180,6 +182,10 @@ impl Environment for SimulatedNode {
         }
         let handle = self.cluster.handle_of(node)?;
         Some(handle.inner.identity.directory())
+    }
+
+    fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
+        Some(!self.cluster.lock().released.contains(node))
     }
 
     async fn call(

@@ -174,6 +174,11 @@ impl RecordPusher {
     /// then end by themselves.
     async fn try_write(&self, key: &Key, record: &Record) -> Result<(), WriteError> {
         let topology = self.topology();
+        // the check before the merge does not see hints, nor a write that came after it
+        if !topology.accepts_deadlines && record.earliest_deadline().is_some() {
+            let why = "a value that expires: that cluster accepts no deadlines; upgrade its nodes";
+            return Err(WriteError::Failed(why.into()));
+        }
         let need = topology.requirement(topology.partition_of(key), Access::Write);
         let others: Vec<NodeId> = need
             .replicas()

@@ -1,0 +1,153 @@
+//! The epochs that end an upgrade, and when they are due. Pure.
+//!
+//! Earlier versions cannot read these topologies, so each closes the way back to them:
+//!
+//! | the topology | closes the way back to |
+//! |---|---|
+//! | lists the data directories | 0.1.0 |
+//! | accepts deadlines | 0.2.0 |
+//!
+//! Every later topology is derived from its predecessor, so neither is ever undone.
+
+use std::time::Duration;
+
+use ringd_base::failpoints::broken;
+use ringmaster_shared::{
+    id::{DirectoryId, NodeId},
+    topology::Topology,
+};
+use tokio::time::Instant;
+
+use super::directories;
+
+/// All members have run a later version for so long before the way back is closed.
+pub(super) const WAY_BACK: Duration = Duration::from_secs(3600);
+
+/// What this node knows of the others, from their last handshakes and from gossip.
+pub(super) trait Versions {
+    /// `None` for a node of 0.1.0, and before the first handshake.
+    fn directory_of(&self, node: &NodeId) -> Option<DirectoryId>;
+    fn knows_deadlines(&self, node: &NodeId) -> bool;
+    /// This node too, and those that wait to join the ring.
+    fn reachable(&self) -> Vec<NodeId>;
+}
+
+/// Since when all members have run a version that allows each of the epochs.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Upgrade {
+    directories: Option<Instant>,
+    deadlines: Option<Instant>,
+}
+
+impl Upgrade {
+    /// The topology that `me` should propose now. The first reachable member does.
+    pub(super) fn next(
+        &mut self,
+        ring: &Topology,
+        me: &NodeId,
+        versions: &impl Versions,
+        now: Instant,
+    ) -> Option<Topology> {
+        if ring.accepts_deadlines {
+            return None;
+        }
+        let members = || ring.members.iter().map(|m| &m.id);
+        let have_directories = members().all(|id| versions.directory_of(id).is_some());
+        let know_deadlines = members().all(|id| versions.knows_deadlines(id));
+        let lists = has_lasted(&mut self.directories, have_directories, now);
+        let accepts = has_lasted(&mut self.deadlines, know_deadlines, now);
+
+        let reachable = versions.reachable();
+        if ring.transition.is_some() || members().find(|id| reachable.contains(id)) != Some(me) {
+            return None;
+        }
+        // a member that is down may be on its way back, and an older candidate could never join
+        let accepts = accepts
+            && members().all(|id| reachable.contains(id))
+            && reachable.iter().all(|id| versions.knows_deadlines(id));
+        (accepts || lists && ring.directories.is_empty()).then(|| {
+            let mut next = Topology {
+                epoch: ring.epoch + 1,
+                accepts_deadlines: accepts,
+                ..ring.clone()
+            };
+            // expiry needs elections, which come with the list
+            directories::complete(&mut next, |id| versions.directory_of(id));
+            next
+        })
+    }
+}
+
+/// Whether a condition has held for [`WAY_BACK`].
+fn has_lasted(since: &mut Option<Instant>, holds: bool, now: Instant) -> bool {
+    *since = holds.then(|| since.unwrap_or(now));
+    since.is_some_and(|since| now - since >= WAY_BACK || broken("way-back"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        fixture::{id, member, topology},
+        steps,
+    };
+
+    /// The reachable nodes, and those of 0.2.0.
+    struct Seen(&'static [&'static str], &'static [&'static str]);
+
+    impl Versions for Seen {
+        fn directory_of(&self, _: &NodeId) -> Option<DirectoryId> {
+            Some(DirectoryId::new(1))
+        }
+
+        fn knows_deadlines(&self, node: &NodeId) -> bool {
+            !self.1.contains(&node.as_str())
+        }
+
+        fn reachable(&self) -> Vec<NodeId> {
+            self.0.iter().map(|name| id(name)).collect()
+        }
+    }
+
+    const ALL: &[&str] = &["a", "b", "c"];
+
+    /// Whether `me` proposes deadlines, for each observation. They are half of the hour apart.
+    fn proposes(ring: &Topology, me: &str, observations: &[Seen]) -> Vec<bool> {
+        let (mut upgrade, mut now) = (Upgrade::default(), Instant::now());
+        let observe = |seen| {
+            now += WAY_BACK / 2;
+            let next = upgrade.next(ring, &id(me), seen, now);
+            next.is_some_and(|next| next.accepts_deadlines && next.holds_elections())
+        };
+        observations.iter().map(observe).collect()
+    }
+
+    #[test]
+    fn the_hour_begins_again_when_a_member_goes_back() {
+        let (new, back) = (|| Seen(ALL, &[]), Seen(ALL, &["c"]));
+        let observations = [new(), new(), back, new(), new(), new()];
+        assert_eq!(
+            proposes(&topology(4, ALL), "a", &observations),
+            [false, false, false, false, false, true]
+        );
+    }
+
+    #[test]
+    fn after_the_hour_all_nodes_must_be_up_and_upgraded() {
+        let ring = topology(4, ALL);
+        let joining = steps::joining(&ring, vec![member("d")], &[]);
+        let with_d = &["a", "b", "c", "d"];
+        let cases = [
+            (&ring, "a", Seen(ALL, &[]), true),
+            (&ring, "b", Seen(ALL, &[]), false),
+            (&ring, "a", Seen(&["a", "b"], &[]), false),
+            (&ring, "a", Seen(with_d, &[]), true),
+            (&ring, "a", Seen(with_d, &["d"]), false),
+            (&joining, "a", Seen(with_d, &[]), false),
+        ];
+        for (case, (ring, me, last, expected)) in cases.into_iter().enumerate() {
+            let observations = [Seen(ALL, &[]), Seen(ALL, &[]), last];
+            assert_eq!(proposes(ring, me, &observations)[2], expected, "{case}");
+        }
+    }
+}
