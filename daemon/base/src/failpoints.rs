@@ -84,6 +84,32 @@ mod active {
         "gc-despite-write",
         // or while a proposal of its key is open
         "gc-despite-proposal",
+        // an expiry or a renewal is a new write
+        "in-place",
+        // or is stored without a proposal
+        "in-place-election",
+        // replicas keep their own copy of a write
+        "in-place-merge",
+        // a read hides a due value without storing its tombstone
+        "expiry-stored",
+        // an expiry ignores the deadlines that its promises returned
+        "expiry-judges",
+        // leaves no tombstone
+        "expiry-tombstone",
+        // or keeps the context
+        "expiry-count",
+        // reads return due values
+        "reads-look",
+        // conditions and renewals accept them
+        "conditions-look",
+        // the coordinator's clock alone sets a deadline
+        "clocks-to-write",
+        // or says that it has passed
+        "clocks-to-expire",
+        // two clocks are enough although they disagree
+        "third-clock",
+        // the fencing number of a write is the round of its last proposal
+        "first-round",
         // a new watcher gets a cache that was current once
         "watch-barrier",
         // one replica makes a cache current

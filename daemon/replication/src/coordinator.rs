@@ -6,15 +6,19 @@
 //!
 //! `operation`, `election`, `write`, `read`, `round`, `batch` and `shared_round` decide without I/O; `drive` runs them;
 //! `listing` lists keys and `records` reads whole partitions, both through `gather`.
+//! `expiry` and `sweep` remove values that are due, by the time of `cluster_time`.
 
 mod batch;
 mod batch_parts;
 mod calls;
+mod cluster_time;
 mod drive;
 mod election;
 mod error;
+mod expiry;
 mod finishing;
 mod gather;
+mod in_place;
 mod latency;
 mod listing;
 mod operation;
@@ -27,6 +31,7 @@ mod shared_round;
 #[cfg(test)]
 #[path = "../tests/coordinator_simulation/mod.rs"]
 mod simulation;
+mod sweep;
 mod unresolved;
 mod wire;
 mod write;
@@ -57,8 +62,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    drive::WaitingWrites, replica_selector::ReplicaSelector, unresolved::UnresolvedWrites,
-    write::SIBLINGS_WARN,
+    cluster_time::ClusterTime, drive::WaitingWrites, expiry::ExpiryCounters,
+    replica_selector::ReplicaSelector, unresolved::UnresolvedWrites, write::SIBLINGS_WARN,
 };
 use super::{
     anti_entropy::AntiEntropy,
@@ -84,6 +89,7 @@ use super::{
 pub use self::batch_parts::batch_parts;
 pub use self::error::ReplicationError;
 pub(crate) use self::error::{interrupted, names_with_reasons};
+pub use self::expiry::ExpiryStats;
 pub use self::listing::{ListRequest, Listing, end_of_folder};
 pub use self::records::RecordPage;
 pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
@@ -111,6 +117,8 @@ pub struct WriteRequest {
     pub condition: Condition,
     pub consistency: Consistency,
     pub timeout: Duration,
+    /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
+    pub time: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -126,6 +134,8 @@ pub struct WriteOutcome {
     pub context: VersionVector,
     /// Time spent waiting for earlier writes of the same key.
     pub waited: Duration,
+    /// After an election: the round in which the record was first proposed.
+    pub fence: Option<u64>,
 }
 
 pub type WriteResult = Result<WriteOutcome, ReplicationError>;
@@ -199,6 +209,8 @@ struct Inner {
     unresolved: UnresolvedWrites,
     waiting: WaitingWrites,
     selector: ReplicaSelector,
+    time: ClusterTime,
+    expiries: ExpiryCounters,
     /// A replica has refused all rounds up to this one, as it does after a start.
     ended_round: AtomicU64,
     operations: Arc<Semaphore>,
@@ -206,7 +218,7 @@ struct Inner {
 }
 
 impl Coordinator {
-    /// Also starts the background tasks: hint replay, anti-entropy, tombstone removal, bootstrap of
+    /// Also starts the background tasks: hint replay, anti-entropy, the sweep, tombstone removal, bootstrap of
     /// gained partitions and re-replication of lost data.
     pub fn start(parts: CoordinatorParts) -> Self {
         let replica = LocalReplica {
@@ -251,12 +263,15 @@ impl Coordinator {
             hints,
             waiting: WaitingWrites::default(),
             selector: ReplicaSelector::new(),
+            time: ClusterTime::default(),
+            expiries: ExpiryCounters::default(),
             ended_round: AtomicU64::new(0),
             operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
             tails: Arc::new(Semaphore::new(TAIL_KIB_MAX)),
         };
         let inner = Arc::new(inner);
         finishing::start(&inner);
+        sweep::start(&inner);
         Self {
             inner,
             repair,

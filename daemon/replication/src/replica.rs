@@ -8,6 +8,7 @@
 mod batches;
 mod changes;
 mod format;
+mod listing;
 mod refusals;
 pub(crate) mod rules;
 mod votes;
@@ -76,12 +77,15 @@ impl LocalReplica {
         }
     }
 
-    /// Serves a read of keys without waiting; `None` for other requests.
+    /// Serves a read of keys or of the clock without waiting; `None` for other requests.
     pub fn read_now(&self, epoch: Epoch, request: &Request) -> Option<Response> {
         let answer = match request {
             Request::ReadVersion { key } => self.version(epoch, key),
             Request::ReadRecord { key } => self.record(epoch, key),
             Request::ReadBatch { keys, whole } => self.read_batch(epoch, keys, *whole),
+            Request::Clock => Ok(Response::Clock {
+                unix_ms: self.clock.wall_ms(),
+            }),
             _ => return None,
         };
         Some(answer.unwrap_or_else(|ReplicaRefusal(response)| *response))
@@ -224,18 +228,7 @@ impl LocalReplica {
                 prefix,
                 after,
                 limit,
-            } => {
-                // a listing is a read: a replica that dropped partitions or lost its data must not
-                // return an empty page
-                let _guard = self.topology.guard(epoch)?;
-                self.must_have_data()?;
-                let limit = (limit as usize).min(KEYS_MAX);
-                self.off_thread(move |store| {
-                    let keys = store.list_keys(&partitions, &prefix, after.as_deref(), limit)?;
-                    Ok(Response::Keys { keys })
-                })
-                .await
-            }
+            } => self.list(epoch, partitions, prefix, after, limit).await,
             Request::Changes {
                 caller,
                 cursor,

@@ -144,11 +144,13 @@ fn data_keys() -> OpenApiRouter<ApiState> {
     OpenApiRouter::default()
         .routes(routes!(data::list::list))
         .routes(routes!(data::read, data::write, data::delete))
+        .routes(routes!(data::renew::renew))
         .routes(routes!(data::replicas))
         .routes(routes!(data::records::records))
         .routes(routes!(data::batch::get))
         .routes(routes!(data::batch::put))
         .routes(routes!(data::batch::delete))
+        .routes(routes!(data::batch::renew))
 }
 
 /// `GET /api/v1/openapi.json`.

@@ -233,6 +233,8 @@ pub enum Request {
         after: Option<Key>,
         limit: u32,
     },
+    /// The receiver's wall clock. Only in a cluster that accepts deadlines.
+    Clock,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -376,6 +378,13 @@ pub enum Response {
         cursor: (u64, u64),
         /// Keys and fingerprints. `None` is a gap: the receiver does not know all changes after the caller's cursor.
         changed: Option<Vec<(Key, u64)>>,
+    },
+    Clock {
+        unix_ms: u64,
+    },
+    /// In place of [`Response::Keys`], if a value has a deadline.
+    KeysWithDeadlines {
+        keys: Vec<(Key, Option<u64>)>,
     },
 }
 

@@ -48,6 +48,8 @@ pub struct RecoveryReport {
 #[derive(Debug, Clone, Default)]
 pub struct StoreStats {
     pub keys: u64,
+    /// Keys with a value that has a deadline.
+    pub expiring_keys: u64,
     pub tombstones: u64,
     /// Tombstones removed by GC since the start.
     pub tombstones_forgotten: u64,

@@ -31,6 +31,7 @@ use super::{
     commit_log::LogOp,
     committer::flusher::Signal,
     damaged::Damaged,
+    deadlines::Deadlines,
     digest::Digests,
     dirty::{self, Dirty},
     filter::Filters,
@@ -56,6 +57,7 @@ pub(super) struct Core {
     pub filters: Filters,
     pub flusher: Signal,
     pub changes: ChangeBuffer,
+    pub deadlines: Deadlines,
     pub digests: Digests,
     pub hint_totals: HintTotals,
     pub watermarks: GcWatermarks,
@@ -71,6 +73,8 @@ pub(super) struct Core {
     pub log_bytes: AtomicU64,
     /// Keys with a value, by partition.
     keys_in: Vec<AtomicU64>,
+    /// Records with a deadline, by partition.
+    expiring_in: Vec<AtomicU64>,
     tombstones: AtomicU64,
     /// Tombstones by partition, so that GC can skip partitions without any.
     tombstones_in: Vec<AtomicU32>,
@@ -118,6 +122,7 @@ impl Core {
             filters: Filters::new(partition_count, config.cache_bytes / 4),
             flusher: Signal::default(),
             changes: ChangeBuffer::new(),
+            deadlines: Deadlines::new(partition_count, config.cache_bytes / 4),
             digests: Digests::new(partition_count),
             hint_totals: HintTotals::default(),
             watermarks: GcWatermarks::new(partition_count),
@@ -131,6 +136,7 @@ impl Core {
             log_records: AtomicU64::new(0),
             log_bytes: AtomicU64::new(0),
             keys_in: (0..partition_count).map(|_| AtomicU64::new(0)).collect(),
+            expiring_in: (0..partition_count).map(|_| AtomicU64::new(0)).collect(),
             tombstones: AtomicU64::new(0),
             tombstones_in: (0..partition_count).map(|_| AtomicU32::new(0)).collect(),
             forgotten: AtomicU64::new(0),
@@ -308,6 +314,11 @@ impl Core {
         self.keys_in.iter().map(|n| n.load(Ordering::Relaxed))
     }
 
+    pub fn expiring_in(&self, partition: PartitionId) -> u64 {
+        let count = self.expiring_in.get(usize::from(partition));
+        count.map_or(0, |n| n.load(Ordering::Relaxed))
+    }
+
     /// Upper bound of the tombstones in a partition.
     pub fn tombstones_in(&self, partition: PartitionId) -> u32 {
         let count = self.tombstones_in.get(usize::from(partition));
@@ -339,9 +350,16 @@ impl Core {
     }
 
     fn count(&self, key: &Key, old: Option<&Meta>, new: Option<&Meta>) {
+        self.note_change(key, old.map(Brief::from), new.map(Brief::from));
+    }
+
+    /// The table has changed the record of a key.
+    fn note_change(&self, key: &Key, old: Option<Brief>, new: Option<Brief>) {
         // the old record, perhaps damaged, is replaced
         self.note_sound(key);
-        self.tally(key.hash(), old.map(Brief::from), new.map(Brief::from));
+        self.tally(key.hash(), old, new);
+        let deadline = |brief: Option<Brief>| brief.and_then(Brief::deadline);
+        self.deadlines.change(key, deadline(old), deadline(new));
     }
 
     /// Updates digests and counters: a record changed from `old` to `new`.
@@ -352,8 +370,11 @@ impl Core {
             .change(partition, key_hash, fingerprint(old), fingerprint(new));
         for (brief, by) in [(old, u64::MAX), (new, 1)] {
             // adding u64::MAX subtracts one
+            if brief.and_then(Brief::deadline).is_some() {
+                self.expiring_in[usize::from(partition)].fetch_add(by, Ordering::Relaxed);
+            }
             let counter = match brief {
-                Some(brief) if brief.present => &self.keys_in[usize::from(partition)],
+                Some(brief) if brief.is_present() => &self.keys_in[usize::from(partition)],
                 Some(_) => {
                     if let Some(count) = self.tombstones_in.get(usize::from(partition)) {
                         count.fetch_add(by as u32, Ordering::Relaxed);
@@ -373,6 +394,9 @@ impl Core {
             boot: summary::boot(),
             partition_count: self.partition_count,
             keys_in: self.keys_in().collect(),
+            expiring_in: (0..self.partition_count)
+                .map(|p| self.expiring_in(p))
+                .collect(),
             tombstones: self.tombstones.load(Ordering::Relaxed),
             tombstones_in: (0..self.partition_count)
                 .map(|p| self.tombstones_in(p))
@@ -407,6 +431,7 @@ impl Core {
         let size = self.size.get(&self.dir, &self.table);
         StoreStats {
             keys: self.keys_in().fold(0, u64::wrapping_add),
+            expiring_keys: self.expiring_in.iter().map(get).fold(0, u64::wrapping_add),
             tombstones: get(&self.tombstones),
             tombstones_forgotten: get(&self.forgotten),
             data_bytes: get(&self.log_bytes) + size.table,

@@ -17,6 +17,7 @@ mod committer;
 mod compactor;
 mod core;
 mod damaged;
+mod deadlines;
 mod digest;
 mod dirty;
 mod filter;
@@ -81,6 +82,7 @@ pub use self::answers::{
     StoreStats, TombstonePage,
 };
 pub use self::change_buffer::{ChangeCursor, Changes};
+pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
 pub use self::space::guard::free_bytes;

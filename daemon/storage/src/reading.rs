@@ -182,7 +182,8 @@ impl Store {
         self.read(scan::scan_partition(core, partition, after, max_bytes))
     }
 
-    /// Keys with a value, in byte order, that start with `prefix` and come after `after`.
+    /// [`Self::list`] without the deadlines.
+    #[cfg(test)]
     pub fn list_keys(
         &self,
         partitions: &[PartitionId],
@@ -190,6 +191,18 @@ impl Store {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<Key>, StorageError> {
+        let listed = self.list(partitions, prefix, after, limit)?;
+        Ok(listed.into_iter().map(|(key, _)| key).collect())
+    }
+
+    /// Keys with a value and its deadline, in byte order, that start with `prefix` and come after `after`.
+    pub fn list(
+        &self,
+        partitions: &[PartitionId],
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<(Key, Option<u64>)>, StorageError> {
         let core = self.core()?;
         self.read(scan::list_keys(core, partitions, prefix, after, limit))
     }

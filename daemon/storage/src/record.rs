@@ -17,9 +17,13 @@ const FORMAT: u8 = 1;
 const PRESENT: u8 = 1;
 const HAS_BODY: u8 = 2;
 const VECTOR_IN_BODY: u8 = 4;
+const HAS_DEADLINES: u8 = 8;
+/// In place of the deadline of a winning sibling that has none.
+const NO_DEADLINE: u64 = u64::MAX;
 
 const CRC_AT: usize = 2;
 const FIXED: usize = 22;
+const DEADLINES: usize = 16;
 const BODY_REF: usize = 16;
 
 /// A record that encodes to more than this gets a body. A leaf of sled holds up to about 19
@@ -41,8 +45,10 @@ pub(super) struct BodyRef {
 pub(super) struct Meta {
     pub fingerprint: u64,
     pub hlc: Hlc,
-    /// The winning sibling holds a value.
-    pub present: bool,
+    /// Of the winning sibling.
+    pub presence: Presence,
+    /// The earliest of all siblings.
+    pub deadline: Option<u64>,
     pub body: Option<BodyRef>,
     /// Bytes of head and body together.
     pub stored_len: u64,
@@ -52,35 +58,79 @@ pub(super) struct Meta {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Brief {
     pub fingerprint: u64,
-    pub present: bool,
+    kind: Kind,
     /// The record is known to have no body. Not in the log.
     #[serde(skip)]
     pub is_inline: bool,
 }
 
+/// The first two are encoded as `false` and `true`, which is all that records without deadlines need.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum Kind {
+    Absent,
+    Present,
+    WithDeadline { is_present: bool, earliest: u64 },
+}
+
+impl Brief {
+    fn new(fingerprint: u64, presence: Presence, deadline: Option<u64>, is_inline: bool) -> Self {
+        let kind = match (presence.has_value(), deadline) {
+            (is_present, Some(earliest)) => Kind::WithDeadline {
+                is_present,
+                earliest,
+            },
+            (true, None) => Kind::Present,
+            (false, None) => Kind::Absent,
+        };
+        Self {
+            fingerprint,
+            kind,
+            is_inline,
+        }
+    }
+
+    /// Whether the winning sibling holds a value.
+    pub fn is_present(self) -> bool {
+        matches!(
+            self.kind,
+            Kind::Present
+                | Kind::WithDeadline {
+                    is_present: true,
+                    ..
+                }
+        )
+    }
+
+    /// The earliest of all siblings.
+    pub fn deadline(self) -> Option<u64> {
+        match self.kind {
+            Kind::WithDeadline { earliest, .. } => Some(earliest),
+            Kind::Absent | Kind::Present => None,
+        }
+    }
+}
+
 impl From<&Meta> for Brief {
     fn from(meta: &Meta) -> Self {
-        Self {
-            fingerprint: meta.fingerprint,
-            present: meta.present,
-            is_inline: meta.body.is_none(),
-        }
+        Self::new(
+            meta.fingerprint,
+            meta.presence,
+            meta.deadline,
+            meta.body.is_none(),
+        )
     }
 }
 
 impl From<&Record> for Brief {
     fn from(record: &Record) -> Self {
-        Self {
-            fingerprint: record.fingerprint(),
-            present: is_present(record),
-            is_inline: is_inline(record),
-        }
+        let (presence, deadline) = (record.presence(), record.earliest_deadline());
+        Self::new(record.fingerprint(), presence, deadline, is_inline(record))
     }
 }
 
-/// Whether the winning sibling holds a value.
-fn is_present(record: &Record) -> bool {
-    record.winner().is_some_and(|s| s.value.is_some())
+/// The bytes before the version vector, in a head with this earliest deadline.
+fn fixed_len(deadline: Option<u64>) -> usize {
+    FIXED + deadline.map_or(0, |_| DEADLINES)
 }
 
 /// An encoded record.
@@ -99,16 +149,24 @@ fn serialized_len(value: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default()).unwrap_or(0)
 }
 
-/// `format u8, flags u8, crc u32, fingerprint u64, hlc u64`, then for a small record
+/// `format u8, flags u8, crc u32, fingerprint u64, hlc u64`, then if a value expires
+/// `earliest deadline u64, deadline of the winner u64`, then for a small record
 /// `clock, siblings`, for a large one `[clock,] lsn u64, body length u32, body crc u32`.
 pub(super) fn encode(key: &[u8], record: &Record, lsn: u64) -> Result<Encoded, String> {
     let clock_len = serialized_len(&record.clock);
     let len = clock_len + serialized_len(&record.siblings);
-    let (fingerprint, hlc, present) = (record.fingerprint(), record.max_hlc(), is_present(record));
-    let mut head = Vec::with_capacity(FIXED + len.min(INLINE_MAX));
-    head.extend_from_slice(&[FORMAT, if present { PRESENT } else { 0 }, 0, 0, 0, 0]);
+    let (fingerprint, hlc) = (record.fingerprint(), record.max_hlc());
+    let (presence, deadline) = (record.presence(), record.earliest_deadline());
+    let mut head = Vec::with_capacity(fixed_len(deadline) + len.min(INLINE_MAX));
+    let flags = if presence.has_value() { PRESENT } else { 0 };
+    head.extend_from_slice(&[FORMAT, flags, 0, 0, 0, 0]);
     head.extend_from_slice(&fingerprint.to_le_bytes());
     head.extend_from_slice(&hlc.0.to_le_bytes());
+    if let Some(earliest) = deadline {
+        head[1] |= HAS_DEADLINES;
+        head.extend_from_slice(&earliest.to_le_bytes());
+        head.extend_from_slice(&presence.deadline().unwrap_or(NO_DEADLINE).to_le_bytes());
+    }
     let (mut body, mut body_ref) = (None, None);
     if len <= INLINE_MAX {
         head = append(append(head, &record.clock)?, &record.siblings)?;
@@ -134,7 +192,8 @@ pub(super) fn encode(key: &[u8], record: &Record, lsn: u64) -> Result<Encoded, S
     let meta = Meta {
         fingerprint,
         hlc,
-        present,
+        presence,
+        deadline,
         body: body_ref,
         stored_len: (head.len() + body.as_ref().map_or(0, Vec::len)) as u64,
     };
@@ -143,12 +202,16 @@ pub(super) fn encode(key: &[u8], record: &Record, lsn: u64) -> Result<Encoded, S
 
 /// The length that [`encode`] would produce, in bytes.
 pub(super) fn encoded_len(record: &Record) -> u64 {
-    (FIXED + serialized_len(&record.clock) + serialized_len(&record.siblings)) as u64
+    (fixed_len(record.earliest_deadline()) + variable_len(record)) as u64
+}
+
+fn variable_len(record: &Record) -> usize {
+    serialized_len(&record.clock) + serialized_len(&record.siblings)
 }
 
 /// Whether [`encode`] would produce no body.
 pub(super) fn is_inline(record: &Record) -> bool {
-    encoded_len(record) <= (FIXED + INLINE_MAX) as u64
+    variable_len(record) <= INLINE_MAX
 }
 
 fn checksum(key: &[u8], head: &[u8]) -> u32 {
@@ -195,10 +258,22 @@ pub(super) fn meta(key: &[u8], head: &[u8]) -> Result<Meta, String> {
             crc: u32_at(head, at + 12).ok_or_else(damaged)?,
         })
     };
+    let (deadline, of_winner) = if head[1] & HAS_DEADLINES == 0 {
+        (None, NO_DEADLINE)
+    } else {
+        let both = u64_at(head, FIXED).zip(u64_at(head, FIXED + 8));
+        let (earliest, of_winner) = both.ok_or_else(damaged)?;
+        (Some(earliest), of_winner)
+    };
     Ok(Meta {
         fingerprint: u64_at(head, 6).ok_or_else(damaged)?,
         hlc: Hlc(u64_at(head, 14).ok_or_else(damaged)?),
-        present: head[1] & PRESENT != 0,
+        presence: match of_winner {
+            _ if head[1] & PRESENT == 0 => Presence::Absent,
+            NO_DEADLINE => Presence::Present,
+            deadline => Presence::Until(deadline),
+        },
+        deadline,
         stored_len: head.len() as u64 + body.map_or(0, |b| u64::from(b.len)),
         body,
     })
@@ -210,7 +285,7 @@ fn undecodable(e: &postcard::Error) -> String {
 
 /// The record of a checked head; `body` is what its [`BodyRef`] points to.
 pub(super) fn decode(head: &[u8], meta: &Meta, body: Option<&[u8]>) -> Result<Record, String> {
-    let rest = head.get(FIXED..).unwrap_or_default();
+    let rest = head.get(fixed_len(meta.deadline)..).unwrap_or_default();
     let (clock, siblings): (VersionVector, &[u8]) = match (meta.body, body) {
         (None, _) => postcard::take_from_bytes(rest).map_err(|e| undecodable(&e))?,
         (Some(expected), Some(body)) => {
@@ -239,29 +314,25 @@ pub(super) fn version(head: &[u8], meta: &Meta) -> Result<Option<RecordVersion>,
     if head[1] & VECTOR_IN_BODY != 0 {
         return Ok(None);
     }
-    let rest = head.get(FIXED..).unwrap_or_default();
+    let rest = head.get(fixed_len(meta.deadline)..).unwrap_or_default();
     let (clock, _) = postcard::take_from_bytes(rest).map_err(|e| undecodable(&e))?;
     Ok(Some(RecordVersion {
         clock,
         hlc: meta.hlc,
         fingerprint: meta.fingerprint,
-        presence: if meta.present {
-            Presence::Present
-        } else {
-            Presence::Absent
-        },
+        presence: meta.presence,
     }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{record, tombstone, wide_clock};
+    use crate::testing::{expiring, record, tombstone, wide_clock};
 
     fn round_trip(record: &Record) {
         let encoded = encode(b"key", record, 7).expect("encodes");
         let total = encoded.head.len() + encoded.body.as_ref().map_or(0, Vec::len);
-        assert!(encoded.head.len() <= FIXED + INLINE_MAX);
+        assert!(encoded.head.len() <= fixed_len(record.earliest_deadline()) + INLINE_MAX);
         let meta = meta(b"key", &encoded.head).expect("sound");
         assert_eq!(meta.stored_len, total as u64);
         assert_eq!(meta, encoded.meta);
@@ -288,11 +359,23 @@ mod tests {
     fn records_of_all_shapes_survive() {
         for len in [0, 1, 4000, 4095, 4096, 4097, 48 * 1024, 1 << 20] {
             round_trip(&record("a", 1, 10, len));
+            let until = expiring(record("b", 1, 11, len), 500);
+            round_trip(&until);
+            round_trip(&until.merge(&record("a", 1, 12, 1)));
+            round_trip(&until.merge(&tombstone("a", 1, 12)));
         }
         round_trip(&Record::default());
         round_trip(&tombstone("a", 2, 11));
         round_trip(&record("a", 1, 5, 100).merge(&record("b", 1, 6, 9000)));
         round_trip(&wide_clock(500));
+    }
+
+    #[test]
+    fn a_brief_without_a_deadline_keeps_its_encoding() {
+        for (record, is_present) in [(record("a", 1, 1, 1), true), (tombstone("a", 1, 1), false)] {
+            let released = postcard::to_stdvec(&(record.fingerprint(), is_present));
+            assert_eq!(postcard::to_stdvec(&Brief::from(&record)), released);
+        }
     }
 
     #[test]

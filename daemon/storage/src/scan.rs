@@ -32,26 +32,30 @@ fn next_present(
 ) -> Result<Option<Row>, TableError> {
     for row in rows {
         let row = row?;
-        if row.meta.present {
+        if row.meta.presence.has_value() {
             return Ok(Some(row));
         }
     }
     Ok(None)
 }
 
-/// Keys with a value across partitions, in byte order: a merge of one ordered range per partition.
+/// Keys with a value and its deadline across partitions, in byte order: a merge of one ordered range per partition.
 pub(super) fn list_keys(
     core: &Core,
     partitions: &[PartitionId],
     prefix: &str,
     after: Option<&str>,
     limit: usize,
-) -> Result<Vec<Key>, TableError> {
+) -> Result<Vec<(Key, Option<u64>)>, TableError> {
     let partitions: BTreeSet<PartitionId> = partitions.iter().copied().collect();
     let prefixes: Vec<Vec<u8>> = partitions
         .iter()
         .map(|p| item_key(*p, prefix.as_bytes()))
         .collect();
+    let head = |row: &Row, range: usize| {
+        let key = key_part(row.key.as_ref()).to_vec();
+        Reverse((key, range, row.meta.presence.deadline()))
+    };
     let mut ranges = Vec::with_capacity(prefixes.len());
     let mut heads = BinaryHeap::with_capacity(prefixes.len());
     for (partition, item_prefix) in partitions.iter().zip(&prefixes) {
@@ -63,20 +67,21 @@ pub(super) fn list_keys(
         };
         let mut rows = core.table.records.range(from, item_prefix);
         if let Some(row) = next_present(&mut rows)? {
-            heads.push(Reverse((key_part(row.key.as_ref()).to_vec(), ranges.len())));
+            heads.push(head(&row, ranges.len()));
             ranges.push(rows);
         }
     }
     let mut keys = Vec::new();
     while keys.len() < limit {
-        let Some(Reverse((bytes, from))) = heads.pop() else {
+        let Some(Reverse((bytes, from, deadline))) = heads.pop() else {
             break;
         };
         let key = std::str::from_utf8(&bytes).ok();
         let key = key.and_then(|k| Key::new(k).ok());
-        keys.push(key.ok_or_else(|| TableError::Damaged("a stored key is invalid".to_owned()))?);
+        let key = key.ok_or_else(|| TableError::Damaged("a stored key is invalid".to_owned()))?;
+        keys.push((key, deadline));
         if let Some(row) = next_present(&mut ranges[from])? {
-            heads.push(Reverse((key_part(row.key.as_ref()).to_vec(), from)));
+            heads.push(head(&row, from));
         }
     }
     Ok(keys)
@@ -192,7 +197,7 @@ pub(super) fn tombstones(
         let row = row?;
         let stop = n + 1 >= rows;
         // the head says whether the winner is a tombstone, the record whether all siblings are
-        let is_candidate = !row.meta.present && row.meta.hlc <= until;
+        let is_candidate = !row.meta.presence.has_value() && row.meta.hlc <= until;
         if !is_candidate && !stop {
             continue;
         }

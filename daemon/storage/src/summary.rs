@@ -19,7 +19,7 @@ use super::hints::PendingHints;
 const NAME: &str = "summary";
 const MAGIC: &[u8; 7] = b"RINGSUM";
 /// Another one for any change of [`Summary`].
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 const HEADER: usize = 8 + 4;
 
 /// The digests and counters of a store at an LSN.
@@ -33,6 +33,8 @@ pub(super) struct Summary {
     pub tombstones: u64,
     /// By partition.
     pub keys_in: Vec<u64>,
+    /// By partition.
+    pub expiring_in: Vec<u64>,
     /// By partition.
     pub tombstones_in: Vec<u32>,
     /// Leaves of all partitions, in order.
@@ -99,6 +101,7 @@ mod tests {
             partition_count: 2,
             tombstones: 1,
             keys_in: vec![3, 0],
+            expiring_in: vec![2, 0],
             tombstones_in: vec![1, 0],
             leaves: vec![1, 0, u64::MAX],
             hints: [(node("n"), PendingHints::default())].into(),

@@ -117,3 +117,11 @@ pub fn wide_clock(actors: u64) -> Record {
         })
     })
 }
+
+/// The record with this deadline for all its values.
+pub fn expiring(mut record: Record, deadline: u64) -> Record {
+    for sibling in &mut record.siblings {
+        sibling.value = sibling.value.as_ref().map(|value| value.until(deadline));
+    }
+    record
+}

@@ -142,7 +142,7 @@ impl Handler for Dispatch {
     fn at_once(&self, caller: &Caller, epoch: Epoch, request: &Request) -> Option<Response> {
         if !matches!(
             request,
-            Request::ReadVersion { .. } | Request::ReadRecord { .. }
+            Request::ReadVersion { .. } | Request::ReadRecord { .. } | Request::Clock
         ) {
             return None;
         }

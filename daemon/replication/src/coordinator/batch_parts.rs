@@ -63,6 +63,7 @@ mod tests {
             condition: Condition::Always,
             consistency: Consistency::Quorum,
             timeout: std::time::Duration::ZERO,
+            time: None,
         };
         let parts = batch_parts(writes.iter().map(request).enumerate().collect());
         let indexes = |part: Vec<(usize, _)>| part.into_iter().map(|(at, _)| at).collect();

@@ -38,7 +38,7 @@ use super::{
 use crate::{replica::weight, replica_client::AskError};
 
 pub use self::{
-    locking::{WaitingWrites, finish_proposal, write, write_batch},
+    locking::{WaitingWrites, change_in_place, finish_proposal, write, write_batch},
     reading::{read, read_batch},
 };
 
@@ -322,6 +322,8 @@ impl OperationFailure {
                 ReplicationError::Precondition { clock, present }
             }
             Self::Contended => ReplicationError::TooBusy,
+            Self::MayBeDue { deadline } => ReplicationError::MayBeDue { deadline },
+            Self::NoDeadline => ReplicationError::NoDeadline,
             Self::NotAlone { clock } => ReplicationError::ConcurrentWrite { clock },
             Self::Siblings { clock, count } => ReplicationError::Siblings { clock, count },
         }

@@ -6,6 +6,8 @@
 //! 3. Otherwise the condition is evaluated, and the write is proposed to all replicas. Once a write quorum
 //!    has accepted it, it has won, and it is stored like any other write.
 //!
+//! An [expiry or a renewal](super::in_place) takes the place of the write in step 3.
+//!
 //! **One write for each version.** A stored record has only a round in which a write quorum accepted it, or a
 //! record that it covers. A ballot counts only if it is later than the round of the record that it builds on. So a
 //! proposal up to the round of a stored record has won or lost, wherever a copy of it is. This also holds after
@@ -24,11 +26,12 @@ use ringmaster_shared::{
     id::NodeId,
     proposal::{Proposal, WriteBallot},
     quorum::QuorumRequirement,
-    version::{Dot, Record, VersionVector},
+    version::{Dot, Presence, Record, VersionVector},
 };
 
 use super::{
     WriteRequest,
+    in_place::InPlace,
     round::{
         FailureKind, OperationFailure, Promise, Reach, ReplicaFailure, ReplicaRequest,
         ReplicaResponse, Round, RoundStep,
@@ -66,6 +69,10 @@ pub enum Fate {
 pub struct Election {
     /// `None`: only finishes what is open.
     request: Option<WriteRequest>,
+    /// With this, `request` has only a condition.
+    in_place: Option<InPlace>,
+    /// The change in place was proposed.
+    has_proposed: bool,
     own: Option<Own>,
     /// Promises must have the stored values, and not only the version.
     needs_values: bool,
@@ -76,6 +83,7 @@ pub struct Election {
 /// The record of this write, while a replica may have accepted it.
 #[derive(Debug, Clone)]
 struct Own {
+    /// With the round of its first proposal.
     record: Arc<Record>,
     dot: Dot,
     /// The round of its latest proposal.
@@ -110,6 +118,8 @@ enum Phase {
         record: Arc<Record>,
         /// For the first proposal of the write: the replicas that may accept it.
         first: Option<BTreeSet<NodeId>>,
+        /// The record is this election's change in place.
+        is_in_place: bool,
     },
 }
 
@@ -152,9 +162,29 @@ impl Election {
         Self {
             needs_values: request.as_ref().is_none_or(WriteRequest::needs_values),
             request,
+            in_place: None,
+            has_proposed: false,
             own: None,
             round_on_quorum: 0,
         }
+    }
+
+    pub fn in_place(request: WriteRequest, change: InPlace) -> Self {
+        Self {
+            in_place: Some(change),
+            needs_values: true,
+            ..Self::new(Some(request))
+        }
+    }
+
+    pub fn change_in_place(&self) -> Option<InPlace> {
+        self.in_place
+    }
+
+    /// Why the write or change is refused for a key that holds this, if it is.
+    pub fn refusal(&self, held: &Record, presence: Presence) -> Option<OperationFailure> {
+        let of_request = self.request.as_ref()?.refusal(held, presence);
+        of_request.or_else(|| self.in_place?.refusal(held, presence))
     }
 
     /// Begins a ballot of the coordinator `me`.
@@ -225,9 +255,23 @@ impl Election {
         self.own.is_some()
     }
 
+    /// Whether an error leaves the outcome unknown.
+    pub fn may_take_effect(&self) -> bool {
+        self.may_have_won() || self.has_proposed
+    }
+
     /// The record of the write, as it was first proposed.
     pub fn own_record(&self) -> Option<Arc<Record>> {
         self.own.as_ref().map(|own| own.record.clone())
+    }
+
+    /// The fencing number, once `stored` has won. A later proposal of a write may have the round of the next winner.
+    pub fn fence(&self, stored: &Record) -> u64 {
+        match &self.own {
+            Some(own) if broken("first-round") => own.round,
+            Some(own) => own.record.clock.decided(),
+            None => stored.clock.decided(),
+        }
     }
 
     fn is_in(&self, record: &Record) -> bool {
@@ -333,7 +377,11 @@ impl Ballot {
                 more.extend(held_back.take_if(|_| !self.responses.responders().is_empty()));
                 self.prepare(more)
             }
-            Phase::Propose { record, .. } if is_met => RoundStep::Done(if election.is_in(record) {
+            Phase::Propose {
+                record,
+                is_in_place,
+                ..
+            } if is_met => RoundStep::Done(if *is_in_place || election.is_in(record) {
                 Decision::Won(record.clone())
             } else {
                 Decision::Other(record.clone())
@@ -370,8 +418,7 @@ impl Ballot {
             let found = own.map_or(seen.base, |own| in_round((*own.record).clone(), own.round));
             return RoundStep::Done(Decision::Won(Arc::new(found)));
         }
-        let request = election.request.as_ref();
-        let refusal = request.and_then(|request| request.refusal(&seen.base, seen.present));
+        let refusal = election.refusal(&seen.base, seen.presence);
         let refusal = refusal.filter(|_| !election.may_have_won());
         if self.number.is_decided_in(stored) && !broken("decided-round") {
             let outbid = Decision::Outbid(WriteBallot::end_of(stored.decided()));
@@ -398,6 +445,9 @@ impl Ballot {
         if let Some(refusal) = refusal {
             return RoundStep::Failed(refusal);
         }
+        if let Some(change) = election.in_place {
+            return self.propose_in_place(election, change.apply(&seen.base));
+        }
         // Reads must not find the value from before the delete once this write is proposed, or a repetition
         // of it would be refused while it can still win. The tag of an `If-Match` comes from a quorum anyway.
         let on_quorum = election
@@ -414,12 +464,32 @@ impl Ballot {
         RoundStep::Stamp { seen: hlc }
     }
 
+    fn propose_in_place(
+        &mut self,
+        election: &mut Election,
+        changed: Option<Record>,
+    ) -> RoundStep<Decision> {
+        let Some(record) = changed else {
+            return RoundStep::Done(Decision::Idle);
+        };
+        election.has_proposed = true;
+        if broken("in-place-election") {
+            return RoundStep::Done(Decision::Won(Arc::new(record)));
+        }
+        let step = self.propose(election, record, false);
+        if let Phase::Propose { is_in_place, .. } = &mut self.phase {
+            *is_in_place = true;
+        }
+        step
+    }
+
     /// Continues after [`RoundStep::Stamp`].
     pub fn stamp(&mut self, election: &mut Election, dot: Dot, hlc: Hlc) -> RoundStep<Decision> {
         let (Phase::Stamping(seen), Some(request)) = (&self.phase, &election.request) else {
             return RoundStep::Wait;
         };
         let record = request.over(&seen.base, dot.clone(), hlc);
+        let record = in_round(record, self.number.round);
         election.own = Some(Own {
             record: Arc::new(record.clone()),
             dot,
@@ -455,7 +525,11 @@ impl Ballot {
         };
         let asks = to.clone().map(ask).collect();
         let first = is_first.then(|| to.collect());
-        self.phase = Phase::Propose { record, first };
+        self.phase = Phase::Propose {
+            record,
+            first,
+            is_in_place: false,
+        };
         RoundStep::Ask(asks)
     }
 

@@ -61,6 +61,18 @@ pub enum ReplicationError {
         "too many recent writes of this key through this node had an unknown outcome; nothing was stored: write through another node, or retry in a few minutes"
     )]
     TooManyUnknownOutcomes,
+    /// The coordinator expires the value and begins again. A client gets this only if that happens time after time.
+    #[error("values of the key expired during each attempt; nothing was stored: retry")]
+    MayBeDue { deadline: u64 },
+    #[error("the value has no deadline; to give it one, write it again with a ttl")]
+    NoDeadline,
+    #[error(
+        "the cluster accepts no ttl until all its members have run a version with deadlines for an hour; upgrade them, or write without a ttl"
+    )]
+    DeadlinesNotAccepted,
+    /// See `cluster_time`.
+    #[error("the time is not known, so nothing was changed: {0}")]
+    NoTime(String),
     #[error("{0}")]
     Storage(String),
 }

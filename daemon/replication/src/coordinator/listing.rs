@@ -1,7 +1,7 @@
 //! Lists keys, and shows what each replica holds of one key.
 //!
 //! A listing asks all reachable replicas for their lowest keys and merges the answers, once each
-//! partition has a read quorum. Where replicas disagree about a key, it is read with a quorum.
+//! partition has a read quorum. Where replicas disagree about a key, or it may be due, it is read with a quorum.
 //! - A key written before the listing began is found; a key deleted before is not.
 //! - Keys written or deleted during the listing may or may not appear. Pages are not one snapshot.
 //!
@@ -9,11 +9,7 @@
 
 mod walk;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 use jiff::Timestamp;
@@ -29,7 +25,7 @@ use ringmaster_shared::{
     key::Key,
     quorum::QuorumRequirement,
     topology::{Access, Topology},
-    version::{Record, RecordVersion},
+    version::{Presence, Record, RecordVersion},
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -40,7 +36,8 @@ use walk::{Step, Walk};
 
 /// The lowest keys of one node, and whether it may have more.
 struct Page {
-    keys: Vec<Key>,
+    /// With the deadlines of their values.
+    keys: Vec<(Key, Option<u64>)>,
     full: bool,
 }
 
@@ -49,8 +46,9 @@ type Pages = BTreeMap<NodeId, Page>;
 /// The complete part of the merged answers.
 #[derive(Debug, PartialEq, Eq)]
 struct Joined {
-    /// In byte order; `true` when all replicas that answered have the key.
+    /// In byte order; `true` when all replicas that answered have the key, with the same deadline.
     keys: Vec<(Key, bool)>,
+    deadlines: BTreeMap<Key, u64>,
     /// More keys may follow.
     more: bool,
 }
@@ -63,7 +61,7 @@ impl Inner {
     ) -> Result<Listing, ReplicationError> {
         let began = Instant::now();
         let deadline = began + timeout;
-        let mut walk = Walk::new(request);
+        let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
         loop {
             match walk.step() {
                 Step::Done => break,
@@ -76,15 +74,24 @@ impl Inner {
                         let replicas: Vec<_> = (0..topology.partition_count())
                             .map(|p| topology.requirement(p, Access::Read).replicas())
                             .collect();
-                        let joined = join(&pages, |key, node| {
+                        let mut joined = join(&pages, |key, node| {
                             replicas[usize::from(topology.partition_of(key))].contains(node)
                         });
+                        if !joined.deadlines.is_empty() {
+                            joined.dispute_due(self.estimate_time(deadline).await?);
+                            deadlines.append(&mut joined.deadlines);
+                        }
                         walk.listed(joined.keys, joined.more);
                     }
                 }
                 Step::Check(keys) => {
-                    let checks = keys.into_iter().map(|key| self.has_value(key, deadline));
-                    walk.checked(&try_join_all(checks).await?);
+                    let checks = keys.iter().map(|key| self.presence(key.clone(), deadline));
+                    let found = try_join_all(checks).await?;
+                    walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
+                    for (key, presence) in keys.into_iter().zip(found) {
+                        deadlines.remove(&key);
+                        deadlines.extend(presence.deadline().map(|at| (key, at)));
+                    }
                 }
             }
         }
@@ -97,6 +104,13 @@ impl Inner {
             });
         }
         let mut listing = walk.finish();
+        if listing.keys.iter().any(|key| deadlines.contains_key(key)) {
+            listing.deadlines = listing
+                .keys
+                .iter()
+                .map(|key| deadlines.remove(key))
+                .collect();
+        }
         if request.sizes {
             listing.sizes = self.sizes(&listing.keys, deadline).await?;
         }
@@ -132,7 +146,16 @@ impl Inner {
             after: after.map(str::to_owned),
             limit: limit as u32,
         };
-        let page = |answer| expect_response!(answer, Response::Keys { keys } => Page { full: keys.len() >= limit, keys });
+        let page = |answer| {
+            let keys = match answer {
+                Ok(Response::KeysWithDeadlines { keys }) => keys,
+                answer => {
+                    expect_response!(answer, Response::Keys { keys } => keys.into_iter().map(|key| (key, None)).collect())?
+                }
+            };
+            let full = keys.len() >= limit;
+            Ok(Page { keys, full })
+        };
         let pages = self.gather(
             &mut round,
             AwaitAll,
@@ -148,15 +171,15 @@ impl Inner {
         Ok(Some(pages.into_iter().collect()))
     }
 
-    /// Reads a disputed key with a quorum, which also repairs it.
-    async fn has_value(
+    /// Reads a disputed key with a quorum, which also repairs or expires it.
+    async fn presence(
         self: &Arc<Self>,
         key: Key,
         deadline: Instant,
-    ) -> Result<bool, ReplicationError> {
+    ) -> Result<Presence, ReplicationError> {
         let left = deadline.saturating_duration_since(Instant::now());
         let outcome = drive::read(self.clone(), key, Consistency::Quorum, left).await?;
-        Ok(outcome.record.winner().is_some_and(|s| s.value.is_some()))
+        Ok(outcome.record.presence())
     }
 
     /// The bytes of each key's newest value, in one round. A replica sends one page of records, so a size is unknown
@@ -243,7 +266,7 @@ impl Inner {
     }
 
     /// Unreachable ring members, with the reason.
-    fn off(&self, topology: &Topology) -> BTreeMap<NodeId, String> {
+    pub(super) fn off(&self, topology: &Topology) -> BTreeMap<NodeId, String> {
         let ids: Vec<NodeId> = topology.members.iter().map(|m| m.id.clone()).collect();
         reach::unreachable(
             &self.ctx.client.network.members(),
@@ -290,25 +313,39 @@ fn join(pages: &Pages, is_replica: impl Fn(&Key, &NodeId) -> bool) -> Joined {
         .values()
         .filter(|page| page.full)
         .filter_map(|page| page.keys.last())
-        .min()
-        .cloned();
-    let mut holders: BTreeMap<&Key, BTreeSet<&NodeId>> = BTreeMap::new();
+        .map(|(key, _)| key)
+        .min();
+    let mut holders: BTreeMap<&Key, BTreeMap<&NodeId, Option<u64>>> = BTreeMap::new();
     for (node, page) in pages {
-        for key in &page.keys {
-            if horizon.as_ref().is_none_or(|h| key <= h) {
-                holders.entry(key).or_default().insert(node);
+        for (key, deadline) in &page.keys {
+            if horizon.is_none_or(|h| key <= h) {
+                holders.entry(key).or_default().insert(node, *deadline);
             }
         }
     }
-    let more = horizon.is_some();
-    let keys = holders
-        .into_iter()
-        .map(|(key, have)| {
-            let mut replicas = pages.keys().filter(|node| is_replica(key, node));
-            (key.clone(), replicas.all(|node| have.contains(node)))
-        })
-        .collect();
-    Joined { keys, more }
+    let (mut keys, mut deadlines) = (Vec::with_capacity(holders.len()), BTreeMap::new());
+    for (key, have) in holders {
+        let deadline = have.values().copied().max().flatten();
+        let mut replicas = pages.keys().filter(|node| is_replica(key, node));
+        keys.push((
+            key.clone(),
+            replicas.all(|node| have.get(node) == Some(&deadline)),
+        ));
+        deadlines.extend(deadline.map(|at| (key.clone(), at)));
+    }
+    Joined {
+        keys,
+        deadlines,
+        more: horizon.is_some(),
+    }
+}
+
+impl Joined {
+    fn dispute_due(&mut self, now: u64) {
+        for (key, is_agreed) in &mut self.keys {
+            *is_agreed &= self.deadlines.get(key).is_none_or(|at| *at > now);
+        }
+    }
 }
 
 fn view(node_id: NodeId, said: Result<Option<RecordVersion>, String>) -> ReplicaView {
@@ -331,7 +368,10 @@ mod tests {
 
     fn page(keys: &[&str], full: bool) -> Page {
         Page {
-            keys: keys.iter().map(|k| Key::new(k).expect("valid")).collect(),
+            keys: keys
+                .iter()
+                .map(|k| (Key::new(k).expect("valid"), None))
+                .collect(),
             full,
         }
     }
@@ -353,6 +393,24 @@ mod tests {
             keys.map(|(k, sure)| (k.to_string(), sure)).collect(),
             joined.more,
         )
+    }
+
+    #[test]
+    fn a_key_is_read_if_its_deadline_differs_or_may_have_passed() {
+        let with = |deadlines: [Option<u64>; 4]| {
+            let mut page = page(&["a", "b", "c", "d"], false);
+            for (entry, deadline) in page.keys.iter_mut().zip(deadlines) {
+                entry.1 = deadline;
+            }
+            page
+        };
+        let x = with([Some(9), Some(10), Some(20), None]);
+        let y = with([Some(9), Some(10), Some(30), Some(20)]);
+        let pages = [("x", x), ("y", y)].map(|(node, page)| (crate::testing::id(node), page));
+        let mut joined = join(&pages.into(), |_, _| true);
+        joined.dispute_due(9);
+        let agreed: Vec<bool> = joined.keys.iter().map(|(_, agreed)| *agreed).collect();
+        assert_eq!(agreed, [false, true, false, false]);
     }
 
     #[test]

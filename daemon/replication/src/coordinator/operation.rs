@@ -4,10 +4,13 @@
 //! - A plain write is a [`WriteMachine`].
 //! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
+//! - A renewal runs as a conditional write does. An expiry needs no look, and ends with the record that a read returns.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
 //! - A replica that reports a full disk in the version query or with its promise does not count for the write.
 //!   So a write that too few replicas would take is stored on none.
+
+mod inputs;
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,16 +27,11 @@ use ringmaster_shared::{
 use super::{
     WriteRequest,
     election::{Ballot, Decision, Election, Fate},
+    in_place::InPlace,
     read::{ReadDone, ReadMachine},
-    round::{
-        FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaRequest,
-        ReplicaResponse, Round, RoundStep,
-    },
+    round::{OperationFailure, Reach, ReplicaRequest, Round, RoundStep},
     write::{AGAIN_MAX, Condition, Needs, WriteMachine, Written},
 };
-
-/// Why the replicas are missing for a write whose deadline passed between two attempts.
-const CONTENDED: &str = "busy with other writes of the key";
 
 pub type Requests = Vec<(NodeId, ReplicaRequest)>;
 
@@ -120,8 +118,8 @@ pub struct WriteOperation {
     attempts_left: u32,
 }
 
-/// The request under which the record of another write is stored.
-fn without_client(key: Key) -> WriteRequest {
+/// The request under which an expiry, or the record of another write, is stored.
+pub fn without_client(key: Key) -> WriteRequest {
     WriteRequest {
         key,
         value: None,
@@ -129,6 +127,7 @@ fn without_client(key: Key) -> WriteRequest {
         condition: Condition::Always,
         consistency: Consistency::Quorum,
         timeout: Duration::ZERO,
+        time: None,
     }
 }
 
@@ -155,6 +154,28 @@ impl WriteOperation {
             only_finishes: true,
             ..Self::new(without_client(key), replicas, me)
         }
+    }
+
+    /// Makes this change if the condition of `request` holds.
+    pub fn in_place(
+        request: WriteRequest,
+        change: InPlace,
+        replicas: Replicas,
+        me: NodeId,
+    ) -> Self {
+        let start = match change {
+            InPlace::Expiry { .. } => Start::Ballot,
+            InPlace::Renewal { .. } => Start::Beginning,
+        };
+        Self {
+            election: Some(Box::new(Election::in_place(request.clone(), change))),
+            phase: Phase::Before(start),
+            ..Self::new(request, replicas, me)
+        }
+    }
+
+    fn change_in_place(&self) -> Option<InPlace> {
+        self.election.as_ref()?.change_in_place()
     }
 
     /// Begins an attempt. If it holds a ballot, that is `least` or one of a later round.
@@ -310,9 +331,10 @@ impl WriteOperation {
             (RoundStep::Again, _) => Step::Attempt,
             (RoundStep::Done(_), Phase::StoreOther(_)) => self.next(Start::Beginning),
             (RoundStep::Done(mut written), _) => {
-                // the stored record may have later writes, which the client has not seen
-                if let Some(own) = self.election.as_ref().and_then(|e| e.own_record()) {
-                    written.record = own;
+                if let Some(election) = &self.election {
+                    written.fence = Some(election.fence(&written.record));
+                    // the stored record may have later writes, which the client has not seen
+                    written.record = election.own_record().unwrap_or(written.record);
                 }
                 Step::Done(Some(written))
             }
@@ -346,8 +368,16 @@ impl WriteOperation {
             Some(Fate::NotProposed) => Start::Ballot,
             None => Start::Beginning,
         };
-        let present = record.winner().is_some_and(|s| s.value.is_some());
-        match self.request.refusal(&record, present) {
+        if let Some(expiry @ InPlace::Expiry { .. }) = self.change_in_place()
+            && expiry.apply(&record).is_none()
+        {
+            return Step::Done(Some(Written::unchanged(record)));
+        }
+        let refusal = match &self.election {
+            Some(election) => election.refusal(&record, record.presence()),
+            None => self.request.refusal(&record, record.presence()),
+        };
+        match refusal {
             Some(refusal) => Step::Failed(refusal),
             // another write has superseded the reason
             None => self
@@ -359,177 +389,9 @@ impl WriteOperation {
     /// The failure of a step, with the outcome of the whole write.
     fn for_client(&self, failure: OperationFailure) -> OperationFailure {
         match &self.election {
-            Some(election) => failure.with_outcome(election.may_have_won()),
+            Some(election) => failure.with_outcome(election.may_take_effect()),
             None => failure,
         }
-    }
-
-    /// Whether a replica that answers so would refuse the record which this write is about to make.
-    fn foretells_refusal(&self, response: &ReplicaResponse) -> bool {
-        let ReplicaResponse::ReadOnly { takes_deletes, .. } = response else {
-            return false;
-        };
-        let precedes_record = match &self.phase {
-            Phase::Write(machine) => machine.record().is_none(),
-            Phase::Ballot(_) => true,
-            _ => false,
-        };
-        precedes_record && !(*takes_deletes && self.is_delete()) && !broken("read-only-query")
-    }
-
-    /// Whether it stores no value of its own.
-    pub fn is_delete(&self) -> bool {
-        self.request.value.is_none()
-    }
-
-    pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {
-        if self.foretells_refusal(&response) {
-            let (kind, why) = (FailureKind::ReadOnly, READ_ONLY.to_owned());
-            let unreachable = &mut self.replicas.reach.unreachable;
-            unreachable.insert(replica.clone(), why.clone());
-            return self.on_failure(replica, ReplicaFailure { kind, why });
-        }
-        let response = response.without_read_only();
-        match (&mut self.phase, &mut self.election) {
-            (Phase::Look(_), _) => match response {
-                ReplicaResponse::Version(version) => self.after_look(&version.unwrap_or_default()),
-                _ => Step::Wait,
-            },
-            (Phase::Ballot(ballot), Some(election)) => {
-                let step = ballot.on_response(election, replica, response);
-                self.after_ballot(step)
-            }
-            (Phase::Read(machine), _) => {
-                let step = machine.on_response(replica, response);
-                self.after_read(step)
-            }
-            (Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
-                let step = machine.on_response(replica, response);
-                self.after_write(step)
-            }
-            (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
-        }
-    }
-
-    pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> Step {
-        match (&mut self.phase, &mut self.election) {
-            (Phase::Look(round), _) => {
-                round.failed(replica, failure.why);
-                let more = round.ask_for_failed();
-                self.look_at(more)
-            }
-            (Phase::Ballot(ballot), Some(election)) => {
-                let step = ballot.on_failure(election, replica, failure);
-                self.after_ballot(step)
-            }
-            // the record to write back may have been deleted since it was read
-            (Phase::Read(_), _) if failure.kind == FailureKind::Stale && self.attempts_left > 0 => {
-                self.attempts_left -= 1;
-                self.next(Start::Read)
-            }
-            (Phase::Read(machine), _) => {
-                let step = machine.on_failure(replica, failure);
-                self.after_read(step)
-            }
-            (Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
-                let step = machine.on_failure(replica, failure);
-                self.after_write(step)
-            }
-            (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
-        }
-    }
-
-    /// A replica does not answer a read within a batch. The write ends, and its caller repeats it alone.
-    pub fn on_skipped(&self) -> Step {
-        match &self.phase {
-            // its record is stored, and the other replicas were asked too
-            Phase::Write(machine) if machine.is_in_final_query() && !broken("skipped-query") => {
-                Step::Wait
-            }
-            _ => Step::Done(None),
-        }
-    }
-
-    /// The hedge delay has passed.
-    pub fn on_late(&mut self) -> Step {
-        match &mut self.phase {
-            Phase::Look(round) => {
-                let more = round.ask_for_late();
-                self.look_at(more)
-            }
-            Phase::Ballot(ballot) => {
-                let step = ballot.on_late();
-                self.after_ballot(step)
-            }
-            Phase::Read(machine) => {
-                let step = machine.on_late();
-                self.after_read(step)
-            }
-            Phase::Write(machine) => {
-                let step = machine.on_late();
-                self.after_write(step)
-            }
-            _ => Step::Wait,
-        }
-    }
-
-    /// Whether [`Self::on_late`] would do anything.
-    pub fn can_hedge(&self) -> bool {
-        match &self.phase {
-            Phase::Look(round) => round.has_reserve(),
-            Phase::Ballot(ballot) => ballot.can_hedge(),
-            Phase::Read(machine) => machine.can_hedge(),
-            Phase::Write(machine) => machine.can_hedge(),
-            _ => false,
-        }
-    }
-
-    /// Continues under a changed topology. `refuser` reported it and did nothing. The driver must drop
-    /// the pending requests.
-    pub fn on_topology_change(&mut self, refuser: Option<&NodeId>, replicas: Replicas) -> Step {
-        self.replicas = replicas;
-        let needs_election = self.needs_election();
-        let Replicas { needs, reach, .. } = &self.replicas;
-        match &mut self.phase {
-            Phase::Write(machine) if needs_election && machine.record().is_none() => {
-                self.next(Start::Beginning)
-            }
-            Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
-                if needs_election {
-                    machine.supersede();
-                }
-                let step = machine.on_topology_change(refuser, needs.clone(), reach);
-                self.after_write(step)
-            }
-            Phase::Read(_) => self.next(Start::Read),
-            Phase::Before(_) | Phase::Look(_) | Phase::Ballot(_) => self.next(Start::Beginning),
-        }
-    }
-
-    /// Takes note of replicas that cannot be asked, for the next attempt.
-    pub fn avoid(&mut self, reach: &Reach) {
-        self.replicas
-            .reach
-            .unreachable
-            .clone_from(&reach.unreachable);
-    }
-
-    pub fn on_deadline(&self) -> OperationFailure {
-        let failure = match &self.phase {
-            Phase::Look(round) => round.unanswered(false),
-            Phase::Ballot(ballot) => ballot.on_deadline(),
-            Phase::Read(machine) => machine.on_deadline(),
-            Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
-                machine.on_deadline()
-            }
-            Phase::Before(_) => {
-                let need = &self.replicas.needs.write;
-                let busy = |id| (id, CONTENDED.to_owned());
-                let reach = need.replicas().into_iter().map(busy).collect();
-                Round::choose(need.clone(), &reach).unanswered(false)
-            }
-        };
-        self.for_client(failure)
     }
 
     /// Whether the next dot must not cover dots that the write has not seen: it has a context or a condition.

@@ -160,12 +160,19 @@ pub enum OperationFailure {
     Siblings { clock: VersionVector, count: usize },
     /// Other writes changed the key during each attempt; nothing was stored.
     Contended,
+    /// The condition meets a value whose deadline may have passed; nothing was stored.
+    MayBeDue { deadline: u64 },
+    /// The value to renew never expires.
+    NoDeadline,
 }
 
 impl OperationFailure {
     /// Whether the write is refused for what the key holds.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Precondition { .. } | Self::Siblings { .. })
+        matches!(
+            self,
+            Self::Precondition { .. } | Self::Siblings { .. } | Self::NoDeadline
+        )
     }
 
     /// The same failure, of an operation that may or may not have written.

@@ -132,6 +132,7 @@ mod tests {
             condition: Condition::Always,
             consistency: Consistency::Quorum,
             timeout: Duration::from_secs(5),
+            time: None,
         })
     }
 

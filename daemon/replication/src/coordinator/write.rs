@@ -13,14 +13,14 @@
 //! **Conditional writes** (`Exactly`, `Absent`) win an election before they come here: see `election`.
 //! In a batch, and while nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
-use std::sync::Arc;
+use std::{cmp::Ordering, sync::Arc};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
     quorum::QuorumRequirement,
-    version::{Dot, Record, RecordVersion},
+    version::{Dot, Presence, Record, RecordVersion},
 };
 
 mod condition;
@@ -52,6 +52,21 @@ pub struct Written {
     pub successful: Vec<NodeId>,
     pub failed: Vec<NodeId>,
     pub quorum_achieved: bool,
+    /// After an election: the round in which the record was first proposed.
+    pub fence: Option<u64>,
+}
+
+impl Written {
+    /// The result of an expiry that found nothing due in this record, which a quorum has.
+    pub fn unchanged(record: Arc<Record>) -> Self {
+        Self {
+            record,
+            successful: Vec::new(),
+            failed: Vec::new(),
+            quorum_achieved: true,
+            fence: None,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -94,27 +109,29 @@ pub struct WriteMachine {
 pub(super) struct Seen {
     pub base: Record,
     pub hlc: Hlc,
-    /// Whether the sibling with the timestamp `hlc` has a value.
-    pub present: bool,
+    /// Of the sibling with the timestamp `hlc`.
+    pub presence: Presence,
 }
 
 impl Seen {
     pub fn version(&mut self, version: &RecordVersion) {
+        // an expiry or a renewal keeps the timestamp
+        let is_later = match version.hlc.cmp(&self.hlc) {
+            Ordering::Equal if version.clock.dominates(&self.base.clock) => true,
+            Ordering::Equal if self.base.clock.dominates(&version.clock) => false,
+            Ordering::Equal => version.presence > self.presence,
+            order => order.is_gt(),
+        };
+        if is_later {
+            (self.hlc, self.presence) = (version.hlc, version.presence);
+        }
         self.base.clock.join(&version.clock);
-        self.latest(version.hlc, version.presence.has_value());
     }
 
     pub fn record(&mut self, record: &Record) {
-        let present = record.winner().is_some_and(|s| s.value.is_some());
-        self.latest(record.max_hlc(), present);
         self.base = self.base.merge(record);
-    }
-
-    fn latest(&mut self, hlc: Hlc, present: bool) {
-        if hlc >= self.hlc {
-            self.present = present;
-            self.hlc = hlc;
-        }
+        self.hlc = self.hlc.max(record.max_hlc());
+        self.presence = self.base.presence();
     }
 }
 
@@ -311,7 +328,7 @@ impl WriteMachine {
 
     /// The version query is complete: continues unless the write is refused.
     fn decide(&mut self) -> RoundStep<Written> {
-        let refusal = self.request.refusal(&self.seen.base, self.seen.present);
+        let refusal = self.request.refusal(&self.seen.base, self.seen.presence);
         if let Some(unmet) = refusal {
             return RoundStep::Failed(unmet);
         }
@@ -331,6 +348,7 @@ impl WriteMachine {
             successful: in_order(&self.needs.write, |id| answered.contains(id)),
             failed: self.round.missing().keys().cloned().collect(),
             quorum_achieved: self.quorum.is_met_by(answered),
+            fence: None,
         })
     }
 

@@ -515,6 +515,7 @@ pub fn plain(k: &str, value: Option<Value>) -> WriteRequest {
         condition: Condition::Always,
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(10),
+        time: None,
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use ringd_base::failpoints::broken;
-use ringmaster_shared::version::Record;
+use ringmaster_shared::version::{Record, Value};
 
 use super::{
     Content, Digest, KeyState, Place, Subject,
@@ -26,6 +26,7 @@ const STATE_BYTES: usize = 280;
 /// The result of a quorum read.
 pub struct Found {
     fingerprint: u64,
+    version: u64,
     has_value: bool,
     /// No replica of the quorum had a record.
     is_empty: bool,
@@ -36,6 +37,7 @@ impl Found {
     pub fn new(record: &Record, content: Content) -> Self {
         Self {
             fingerprint: record.fingerprint(),
+            version: version_of(record),
             has_value: record.winner().is_some_and(|s| s.value.is_some()),
             is_empty: record.siblings.is_empty(),
             content,
@@ -43,8 +45,21 @@ impl Found {
     }
 }
 
+/// A fingerprint of what watchers see. A renewal changes only a deadline and the round, and so is no event.
+fn version_of(record: &Record) -> u64 {
+    let mut seen = record.clone();
+    seen.clock = seen.clock.without_decision();
+    for value in seen.siblings.iter_mut().filter_map(|s| s.value.as_mut()) {
+        *value = Value::Raw(value.bytes().clone());
+    }
+    seen.fingerprint()
+}
+
 struct Entry {
+    /// To compare with the reports of replicas.
     fingerprint: u64,
+    /// See [`version_of`].
+    version: u64,
     has_value: bool,
     /// Its position in the order of changes.
     number: u64,
@@ -148,23 +163,20 @@ impl Contents {
     pub fn replace(&mut self, place: Place, found: Found) {
         let old = self.entries.get_mut(&place);
         // without state, a client may hold a value that was written, deleted and collected between two empty reads
-        let is_same = old
-            .as_ref()
-            .is_some_and(|old| old.fingerprint == found.fingerprint);
-        if is_same && (self.has_state || !found.is_empty) {
-            return self.refresh(&place, found.content);
-        }
+        let is_same = old.as_ref().is_some_and(|old| old.version == found.version)
+            && (self.has_state || !found.is_empty);
         let was_present = old.as_ref().is_some_and(|old| old.has_value);
         let is_change = found.has_value || was_present || self.is_key || !self.has_state;
-        if let (Some(old), false) = (old, is_change) {
-            old.fingerprint = found.fingerprint;
-            return;
+        if let Some(old) = old.filter(|_| is_same || !is_change) {
+            (old.fingerprint, old.version) = (found.fingerprint, found.version);
+            return self.refresh(&place, found.content);
         }
         self.remove(&place);
         self.last_number += 1;
         let (number, has_value) = (self.last_number, found.has_value);
         let entry = Entry {
             fingerprint: found.fingerprint,
+            version: found.version,
             has_value,
             number,
             _charge: self.meter.charge(ENTRY_BYTES + place.1.as_str().len()),
@@ -182,7 +194,7 @@ impl Contents {
         self.evict();
     }
 
-    /// The answer to a blocking read names the replicas of the latest read.
+    /// The answer to a blocking read has the deadline and names the replicas of the latest read.
     fn refresh(&mut self, place: &Place, content: Content) {
         if let (Content::Read(_), Some(entry)) = (&content, self.entries.get(place)) {
             let state = self.shared(content);
@@ -237,7 +249,7 @@ impl Contents {
 
 fn summand((_, key): &Place, entry: &Entry) -> Digest {
     if entry.has_value {
-        Digest::from(key.hash() | 1) * Digest::from(entry.fingerprint)
+        Digest::from(key.hash() | 1) * Digest::from(entry.version)
     } else {
         0
     }

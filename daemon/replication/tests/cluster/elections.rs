@@ -60,6 +60,7 @@ fn write(
         condition,
         consistency: Consistency::Quorum,
         timeout,
+        time: None,
     };
     let coordinator = lab.node(at).coordinator.clone();
     tokio::spawn(async move { coordinator.write(request).await })

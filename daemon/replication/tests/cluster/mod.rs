@@ -5,6 +5,7 @@ mod batches;
 mod bulk_reads;
 mod damage;
 mod elections;
+mod expiry;
 mod repairing;
 pub(super) mod ring_changes;
 mod serving;

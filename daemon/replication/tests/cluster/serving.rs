@@ -132,6 +132,7 @@ async fn a_timeout_says_whether_the_write_may_have_been_stored() {
             condition: Condition::Always,
             consistency: Consistency::Quorum,
             timeout: Duration::from_millis(800),
+            time: None,
         };
         let error = lab.node("a").coordinator.write(request).await;
         let Err(ReplicationError::Deadline {
@@ -157,6 +158,7 @@ async fn creating_an_existing_key_is_refused() {
         condition: Condition::Absent,
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(10),
+        time: None,
     };
     let at = |name| &lab.node(name).coordinator;
     at("a").write(create(1)).await.expect("created");
@@ -191,6 +193,7 @@ async fn later_reads_return_the_version_that_a_refusal_showed() {
             condition,
             consistency: Consistency::Quorum,
             timeout: Duration::from_secs(10),
+            time: None,
         };
         let refused = lab.node("b").coordinator.write(request).await;
         let Err(ReplicationError::Precondition {
@@ -340,6 +343,7 @@ async fn a_write_is_in_flight_until_it_ends_even_if_its_client_disconnected() {
         condition: Condition::Always,
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(5),
+        time: None,
     };
     let coordinator = &lab.node("a").coordinator;
     let mut write = Box::pin(coordinator.write(request));
@@ -437,6 +441,7 @@ async fn a_retry_with_a_context_keeps_a_write_of_unknown_outcome() {
         condition,
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(if n == 2 { 1 } else { 30 }),
+        time: None,
     };
     let write = |n, context, condition| d.coordinator.write(request(n, context, condition));
     let lost = write(2, None, Condition::Always).await;

@@ -118,7 +118,7 @@ impl Replica {
                 match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
                     Ok(()) if is_stale => return stale,
-                    Ok(()) if self.is_read_only && !proposal.record.is_deleted() => {
+                    Ok(()) if self.is_read_only && self.proposes_value(&proposal.record) => {
                         return read_only;
                     }
                     Ok(()) => {
@@ -145,8 +145,27 @@ impl Replica {
         values.any(|value| !self.stored.siblings.contains(value))
     }
 
+    fn proposes_value(&self, record: &Record) -> bool {
+        !record.is_deleted() && (record.siblings.len() == 1 || self.gains_value(record))
+    }
+
     fn merge(&mut self, record: &Record) {
-        self.stored = self.stored.merge(record);
+        let mut merged = self.stored.merge(record);
+        for sibling in merged
+            .siblings
+            .iter_mut()
+            .filter(|_| broken("in-place-merge"))
+        {
+            if let Some(own) = self
+                .stored
+                .siblings
+                .iter()
+                .find(|own| own.dot == sibling.dot)
+            {
+                sibling.clone_from(own);
+            }
+        }
+        self.stored = merged;
         let clock = &self.stored.clock;
         self.proposal.take_if(|open| open.is_decided_in(clock));
     }

@@ -431,5 +431,6 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         consistency: Consistency::Quorum,
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
+        time: None,
     }
 }

@@ -3,8 +3,10 @@
 pub mod batch;
 mod conditions;
 pub mod key;
+mod lifetime;
 pub mod list;
 pub mod records;
+pub mod renew;
 mod service;
 mod value;
 pub mod wait;
@@ -17,6 +19,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Uri, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use jiff::Timestamp;
 use ringd_node::SharedNode;
 use ringd_replication::coordinator::{Condition, ReadOutcome, WriteRequest};
 use ringmaster_shared::{
@@ -30,7 +33,11 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::{conditions::Form, service::DataService};
+use self::{
+    conditions::Form,
+    lifetime::{Deadlines, Lifetime, TimeLeft, given_once},
+    service::DataService,
+};
 use super::{
     accept,
     body::{self, Media},
@@ -58,6 +65,15 @@ pub struct ReadOptions {
     wait: Option<u64>,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WriteOptions {
+    #[serde(default)]
+    consistency: Consistency,
+    ttl: Option<f64>,
+    expires_at: Option<Timestamp>,
+}
+
 /// Reads one key.
 #[utoipa::path(get, path = "/api/v1/data/{key}", tag = "data", security(("token" = ["read"])),
     params(("key" = String, Path, description = "Percent-encoded; a '/' is %2F"),
@@ -71,8 +87,11 @@ pub struct ReadOptions {
             headers(("etag" = String, description = "Identifies the version and the form"),
                     ("x-ring-context" = String, description = "The context, with raw bytes"),
                     ("x-ring-siblings" = String, description = "With raw bytes: how many siblings there are, if several"),
+                    ("x-ring-ttl" = String, description = "With raw bytes that expire: the seconds that are left"),
+                    ("x-ring-expires-at" = String, description = "With raw bytes that expire: the deadline"),
                     ("vary" = String), ("cache-control" = String))),
-        (status = 304, description = "The version is one of those in If-None-Match", headers(("etag" = String))),
+        (status = 304, description = "The version is one of those in If-None-Match",
+            headers(("etag" = String), ("x-ring-ttl" = String), ("x-ring-expires-at" = String))),
         (status = 404, description = "No such key"),
         (status = 412, description = "The version is none of those in If-Match")))]
 pub async fn read(
@@ -114,13 +133,18 @@ fn read_answer(
         return Err(another_version(&token));
     }
     if conditions::is_known(headers, &token, form)? {
-        return Ok(conditions::not_modified(&token, siblings, form));
+        let answer = conditions::not_modified(&token, siblings, form);
+        return Ok(TimeLeft::in_headers(service.time_left(head), answer));
     }
     let answer = if let Some(bytes) = raw {
         let kind = HeaderValue::from_static("application/octet-stream");
-        ([(header::CONTENT_TYPE, kind)], bytes.clone()).into_response()
+        let answer = ([(header::CONTENT_TYPE, kind)], bytes.clone()).into_response();
+        TimeLeft::in_headers(service.time_left(head), answer)
     } else {
-        value::read_answer(key, token.clone(), outcome, head)?.response()?
+        value::read_answer(key, token.clone(), outcome, head, |value| {
+            service.time_left(value)
+        })?
+        .response()?
     };
     Ok(conditions::mark_read(answer, &token, siblings, form))
 }
@@ -152,7 +176,8 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
         key,
         read_result: value::read_result(outcome),
         context: service.token(key, &outcome.record.clock),
-        siblings: has_values.then(|| value::siblings(&outcome.record)),
+        siblings: has_values
+            .then(|| value::siblings(&outcome.record, |value| service.time_left(value))),
     })
 }
 
@@ -161,18 +186,20 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
     request_body(content((PutRequest = "application/json"), (inline(RawBytes) = "application/octet-stream"))),
     params(("key" = String, Path, description = "Percent-encoded; a '/' is %2F"),
            ("consistency" = Option<Consistency>, Query, description = "quorum by default"),
+           ("ttl" = Option<f64>, Query, description = "Seconds after which the value expires, unless they are in the body"),
+           ("expires_at" = Option<String>, Query, format = DateTime, description = "Instead of ttl: the deadline that a read returned"),
            ("If-Match" = Option<String>, Header, description = "An ETag: writes only if the key still has exactly this version; *: only if it has a value"),
            ("If-None-Match" = Option<String>, Header, description = "*: writes only if the key is absent"),
            ("X-Ring-Context" = Option<String>, Header, description = "The context of raw bytes")),
     responses(
         (status = 200, description = "Stored by a quorum", body = WriteResponse,
             headers(("etag" = String, description = "The context of the answer, as a tag"))),
-        (status = 409, description = "Stored as a sibling of a concurrent write, or too many siblings"),
+        (status = 409, description = "Stored as a sibling of a concurrent write, too many siblings, or the cluster accepts no ttl yet"),
         (status = 412, description = "The condition is not met; this request stored nothing")))]
 pub async fn write(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    Query(level): Query<Level>,
+    Query(options): Query<WriteOptions>,
     request: Request,
 ) -> ApiResult<Response> {
     let (Parts { uri, headers, .. }, body) = request.into_parts();
@@ -194,11 +221,19 @@ pub async fn write(
         Media::Raw => value::Put {
             value: Value::Raw(held.bytes.clone()),
             context: None,
+            lifetime: None,
         },
     };
     let in_body = put.context.as_deref();
-    let change = Some(put.value.clone());
-    let order = order(&service, key, change, &headers, in_body, level.consistency)?;
+    let mut order = order(&service, key, &headers, in_body, options.consistency)?;
+    let in_query = Lifetime::parse(options.ttl, options.expires_at)?;
+    order.value = Some(match given_once(put.lifetime, in_query)? {
+        // boxed: its state would enlarge the future of every write
+        Some(lifetime) => put
+            .value
+            .until(Box::pin(Deadlines::new(&service).of(lifetime)).await?),
+        None => put.value,
+    });
     let answer = carry_out(&service, order).await?;
     held.answer(answer).await
 }
@@ -226,7 +261,7 @@ pub async fn delete(
     let delete: DeleteRequest = api.bodies.optional_json(&headers, body).await?;
     let service = DataService::open(&node)?;
     let in_body = delete.context.as_deref();
-    let order = order(&service, key, None, &headers, in_body, level.consistency)?;
+    let order = order(&service, key, &headers, in_body, level.consistency)?;
     if order.condition == Condition::Absent {
         return Err(ApiError::bad_request(
             "If-None-Match makes no sense for a delete: there would be nothing to delete",
@@ -235,11 +270,10 @@ pub async fn delete(
     carry_out(&service, order).await
 }
 
-/// A write, with the condition and the context from its headers.
+/// A write without its value, with the condition and the context from its headers.
 fn order(
     service: &DataService,
     key: Key,
-    value: Option<Value>,
     headers: &HeaderMap,
     in_body: Option<&str>,
     consistency: Consistency,
@@ -247,11 +281,12 @@ fn order(
     let (condition, context) = conditions::of_write(service, &key, headers, in_body)?;
     Ok(WriteRequest {
         key,
-        value,
+        value: None,
         context,
         condition,
         consistency,
         timeout: service.timeout(),
+        time: None,
     })
 }
 
@@ -259,7 +294,9 @@ async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<
     let (key, value) = (order.key.clone(), order.value.clone());
     let outcome = service.write(order).await?;
     let token = service.token(&key, &outcome.context);
-    let answer = value::write_answer(&key, token.clone(), &outcome, value.as_ref())?.response()?;
+    let left = value.as_ref().and_then(|value| service.time_left(value));
+    let answer =
+        value::write_answer(&key, token.clone(), &outcome, value.as_ref(), left)?.response()?;
     // the ETag that a read in the same form returns
     let form = match value {
         Some(value) if value.is_raw() => Form::Raw,

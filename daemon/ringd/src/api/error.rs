@@ -11,6 +11,7 @@ use axum::{
 use ringd_base::lifecycle::LifecycleState;
 use ringd_node::{Node, stage::Running};
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
+use ringmaster_shared::api::expiry::{REASON_DEADLINES_NOT_ACCEPTED, REASON_NO_DEADLINE};
 use ringmaster_shared::error::ErrorCode;
 use serde::Serialize;
 use serde_json::{
@@ -225,15 +226,20 @@ impl From<ReplicationError> for ApiError {
 /// The error code, and after how many seconds to retry.
 fn meaning(error: &ReplicationError) -> (ErrorCode, Option<u32>) {
     match error {
-        ReplicationError::QuorumNotMet { .. } => (ErrorCode::QuorumNotMet, Some(1)),
+        ReplicationError::QuorumNotMet { .. } | ReplicationError::NoTime(_) => {
+            (ErrorCode::QuorumNotMet, Some(1))
+        }
         ReplicationError::ReadOnly { .. } => (ErrorCode::ReadOnly, Some(30)),
         ReplicationError::Deadline { .. } => (ErrorCode::DeadlineExceeded, None),
         ReplicationError::Precondition { .. } => (ErrorCode::PreconditionFailed, None),
-        ReplicationError::ConcurrentWrite { .. } | ReplicationError::Siblings { .. } => {
-            (ErrorCode::Conflict, None)
-        }
+        ReplicationError::ConcurrentWrite { .. }
+        | ReplicationError::Siblings { .. }
+        | ReplicationError::NoDeadline
+        | ReplicationError::DeadlinesNotAccepted => (ErrorCode::Conflict, None),
         ReplicationError::NotServing(_) => (ErrorCode::NotServing, Some(1)),
-        ReplicationError::TooBusy => (ErrorCode::TooBusy, Some(1)),
+        ReplicationError::TooBusy | ReplicationError::MayBeDue { .. } => {
+            (ErrorCode::TooBusy, Some(1))
+        }
         ReplicationError::TooManyUnknownOutcomes => (ErrorCode::TooBusy, Some(120)),
         ReplicationError::Storage(_) => (ErrorCode::StorageUnavailable, Some(5)),
     }
@@ -272,7 +278,13 @@ fn details(error: ReplicationError) -> Value {
         ReplicationError::Siblings { count, .. } => {
             json!({"outcome": "none", "siblings": count, "limit": SIBLINGS_MAX, "limit_bytes": SIBLING_BYTES_MAX})
         }
+        ReplicationError::NoDeadline => json!({"outcome": "none", "reason": REASON_NO_DEADLINE}),
+        ReplicationError::DeadlinesNotAccepted => {
+            json!({"outcome": "none", "reason": REASON_DEADLINES_NOT_ACCEPTED})
+        }
         ReplicationError::NotServing(_)
+        | ReplicationError::NoTime(_)
+        | ReplicationError::MayBeDue { .. }
         | ReplicationError::TooBusy
         | ReplicationError::TooManyUnknownOutcomes
         | ReplicationError::Storage(_) => json!({}),

@@ -79,11 +79,13 @@ pub async fn metrics(
 ) -> Response {
     let running = node.running();
     let repair = running.as_ref().map(|r| r.coordinator.repair_status());
+    let expiries = running.as_ref().map(|r| r.coordinator.expiry_stats());
     let scrape = Scrape {
         metrics: node.metrics.clone(),
         status: node.views().status,
         store: node.store_stats(),
         repair: repair.unwrap_or_default(),
+        expiries: expiries.unwrap_or_default(),
         gossip: running.map(|r| r.gossip.status()),
         pressure: node.admission.pressure(),
         watches: api.watches.get().map(Watches::stats).unwrap_or_default(),

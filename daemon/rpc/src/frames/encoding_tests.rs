@@ -243,6 +243,7 @@ fn requests() -> Vec<Request> {
             after: Some(key("k")),
             limit: 2,
         },
+        Request::Clock,
     ]
 }
 
@@ -427,6 +428,9 @@ fn responses() -> Vec<Response> {
         cursor: (1, 2),
         changed: Some(vec![(key("k"), 3)]),
     });
+    all.push(Response::Clock { unix_ms: 1 });
+    let keys = vec![(key("k"), Some(2))];
+    all.push(Response::KeysWithDeadlines { keys });
     all
 }
 

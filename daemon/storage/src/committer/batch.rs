@@ -234,11 +234,11 @@ impl Batch {
         }
     }
 
-    /// Whether all values of `record` are stored already. A delete with a context keeps the siblings that it has not seen.
+    /// Whether all values of `record` are stored already. An expiry, or a delete with a context, keeps other siblings.
     fn adds_no_value(&self, key: &Key, place: Option<Place>, record: &Record) -> bool {
         let has_all_values = |current: Record| {
             let mut values = record.siblings.iter().filter(|s| s.value.is_some());
-            values.all(|value| current.siblings.iter().any(|s| s.dot == value.dot))
+            values.all(|value| current.siblings.contains(value))
         };
         // a single value is a plain write, which is refused without a read
         let keeps_siblings = record.siblings.len() > 1;
@@ -309,7 +309,8 @@ impl Batch {
         if watermark > Hlc::default() && issued <= watermark {
             return Err(StorageError::Stale { watermark });
         }
-        self.may_store(|| proposal.record.is_deleted())?;
+        let place = self.records.get(&key).copied();
+        self.may_store(|| self.adds_no_value(&key, place, &proposal.record))?;
         self.ops.push(LogOp::Propose { key, proposal });
         Ok(())
     }

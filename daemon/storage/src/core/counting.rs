@@ -51,6 +51,7 @@ impl Core {
         let fits = !changes.unknown
             && summary.partition_count == self.partition_count
             && summary.keys_in.len() == self.keys_in.len()
+            && summary.expiring_in.len() == self.expiring_in.len()
             && summary.tombstones_in.len() == self.tombstones_in.len();
         if !fits || !self.digests.restore(&summary.leaves) {
             return Ok(false);
@@ -59,7 +60,8 @@ impl Core {
         for (count, value) in self.tombstones_in.iter().zip(&summary.tombstones_in) {
             count.store(*value, Ordering::Relaxed);
         }
-        for (count, value) in self.keys_in.iter().zip(&summary.keys_in) {
+        let keys = self.keys_in.iter().zip(&summary.keys_in);
+        for (count, value) in keys.chain(self.expiring_in.iter().zip(&summary.expiring_in)) {
             count.store(*value, Ordering::Relaxed);
         }
         self.tombstones.store(summary.tombstones, Ordering::Relaxed);
@@ -88,7 +90,7 @@ impl Core {
     /// Rebuilds digests and counters, and removes bodies that a kill left orphaned.
     pub fn recount(&self) -> Result<(), TableError> {
         self.digests.clear();
-        for count in &self.keys_in {
+        for count in self.keys_in.iter().chain(&self.expiring_in) {
             count.store(0, Ordering::Relaxed);
         }
         self.tombstones.store(0, Ordering::Relaxed);

@@ -126,8 +126,7 @@ impl Core {
         };
         self.remove_if_decided(key, &record.clock)?;
         // last, because the entry is applied again if one of its writes finds the disk full
-        self.note_sound(key);
-        self.tally(key.hash(), old, Some(Brief::from(&new)));
+        self.note_change(key, old, Some(Brief::from(&new)));
         Ok(())
     }
 

@@ -7,6 +7,7 @@ mod commit_order;
 mod compaction;
 mod crash;
 mod damage;
+mod deadlines;
 pub(super) mod disk_full;
 mod foreign_files;
 mod forgetting;

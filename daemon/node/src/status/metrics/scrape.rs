@@ -12,7 +12,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 use ringd_replication::{
-    coordinator::RepairStatus,
+    coordinator::{ExpiryStats, RepairStatus},
     watch::{ScanReason, WatchStats},
 };
 use ringd_storage::StoreStats;
@@ -38,6 +38,7 @@ pub struct Scrape {
     pub status: StatusResponse,
     pub store: StoreStats,
     pub repair: RepairStatus,
+    pub expiries: ExpiryStats,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipStatus>,
     pub pressure: Pressure,
@@ -58,7 +59,8 @@ impl Collector for Scrape {
         let gossip = self.gossip.as_ref().unwrap_or(&silent);
         self.http(rows)?;
         self.state(rows, gossip)?;
-        self.expiry(rows)?;
+        self.credentials(rows)?;
+        self.expiries(rows)?;
         self.sums(rows)?;
         self.watches(rows)?;
         gossip::encode(
@@ -175,7 +177,26 @@ impl Scrape {
     }
 
     #[rustfmt::skip]
-    fn expiry(&self, rows: &mut Rows) -> fmt::Result {
+    fn expiries(&self, rows: &mut Rows) -> fmt::Result {
+        let stats = &self.expiries;
+        rows.gauges(&[("storage_expiring_keys", "Keys with a deadline on this node", self.store.expiring_keys)])?;
+        rows.metric("expired", "Keys that this node has expired", None, &Counters(vec![
+            ([("by", "sweep")], stats.expired_by_sweep),
+            ([("by", "request")], stats.expired_by_request),
+        ]))?;
+        rows.metric("renewals", "Renewals that this node has coordinated", None, &Counters(vec![
+            ([("result", "renewed")], stats.renewed),
+            ([("result", "refused")], stats.renewals_refused),
+            ([("result", "failed")], stats.renewals_failed),
+        ]))?;
+        let lag = ConstGauge::new(stats.lag.as_secs_f64());
+        rows.metric("expiry_lag", "For how long the oldest due value on this node has been due", Some(&Unit::Seconds), &lag)?;
+        let offset = ConstGauge::new(stats.clock_offset_ms as f64 / 1000.0);
+        rows.metric("clock_offset", "How far this node's clock was ahead of others when it last asked for a deadline", Some(&Unit::Seconds), &offset)
+    }
+
+    #[rustfmt::skip]
+    fn credentials(&self, rows: &mut Rows) -> fmt::Result {
         let Some(access) = &self.status.access else {
             return Ok(());
         };
@@ -246,6 +267,7 @@ mod tests {
             status: views.status,
             store: StoreStats::default(),
             repair: RepairStatus::default(),
+            expiries: ExpiryStats::default(),
             gossip: None,
             pressure: Pressure::default(),
             watches: WatchStats::default(),

@@ -20,8 +20,11 @@ use super::{
 };
 use crate::{
     coordinator::{
-        Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, WriteResult,
+        Condition, Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
+        WriteResult,
+        in_place::InPlace,
         interrupted,
+        operation::WriteOperation,
         shared_round::{OpenRounds, Role, earlier_context},
     },
     key_locks::KeyGuard,
@@ -137,6 +140,11 @@ async fn run_round(
     let deadline = last.caller.began + last.request.timeout;
     let supersede = |next| std::mem::replace(&mut last, next).caller;
     let superseded: Vec<Caller> = followers.into_iter().map(supersede).collect();
+    let mut again = None;
+    if last.request.condition != Condition::Always {
+        last.request.time = inner.remembered_time();
+        again = Some((Arc::clone(&inner), last.request.clone()));
+    }
     let locked = Locked {
         request: last.request,
         lock,
@@ -149,6 +157,20 @@ async fn run_round(
         Err(error) => Some(Err(error.clone())),
     };
     let mut result = result.unwrap_or(Err(ReplicationError::TooBusy));
+    if let (Err(ReplicationError::MayBeDue { .. }), Some((inner, request))) = (&result, again) {
+        let attempt = |time| {
+            write_alone(
+                &inner,
+                WriteRequest {
+                    time,
+                    ..request.clone()
+                },
+                deadline,
+            )
+        };
+        // rare, so boxed: its state would enlarge the future of every write
+        result = Box::pin(inner.repeat_while_due(&request.key, result, deadline, attempt)).await;
+    }
     for (places, caller) in (1..).zip(superseded.into_iter().rev()) {
         let earlier = result.clone().map(|last| WriteOutcome {
             context: earlier_context(&last.record, places),
@@ -164,6 +186,40 @@ async fn run_round(
     if let Ok(writes) = writes {
         writes.tail().await;
     }
+}
+
+async fn write_alone(inner: &Arc<Inner>, request: WriteRequest, deadline: Instant) -> WriteResult {
+    let lock = lock_until(inner, &request.key, deadline).await?;
+    let locked = Locked {
+        request,
+        lock,
+        dots: 1,
+    };
+    run_alone(Writes::new(Arc::clone(inner), vec![locked], deadline)?).await
+}
+
+async fn run_alone(mut writes: Writes) -> WriteResult {
+    let result = writes.run().await.pop().flatten();
+    tokio::spawn(writes.tail());
+    result.unwrap_or(Err(ReplicationError::TooBusy))
+}
+
+/// Runs an expiry or a renewal, which continues when the caller stops waiting.
+pub async fn change_in_place(
+    inner: &Arc<Inner>,
+    request: WriteRequest,
+    change: InPlace,
+    deadline: Instant,
+) -> WriteResult {
+    let (began, key) = (Instant::now(), request.key.clone());
+    let lock = lock_until(inner, &key, deadline).await?;
+    let waited = began.elapsed();
+    let operation = |replicas, me| WriteOperation::in_place(request, change, replicas, me);
+    let writes = Writes::without_dot(Arc::clone(inner), (key, lock), deadline, operation)?;
+    let outcome = tokio::spawn(run_alone(writes))
+        .await
+        .map_err(|_| interrupted())??;
+    Ok(WriteOutcome { waited, ..outcome })
 }
 
 /// Writes each key, and returns the results in their order. The keys differ, and the timeouts are equal.
@@ -184,7 +240,7 @@ pub async fn write_batch(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec
     results.into_iter().flatten().collect()
 }
 
-/// `None` for the requests that were left out, or skipped by a replica.
+/// `None` for the requests that were left out, skipped by a replica, or have met a value that may be due.
 async fn write_free_keys(
     inner: &Arc<Inner>,
     requests: &[WriteRequest],
@@ -193,6 +249,7 @@ async fn write_free_keys(
     let Some(first) = requests.first() else {
         return results;
     };
+    let time = inner.remembered_time();
     let lock = |(at, request): (usize, &WriteRequest)| {
         let is_alike = request.value.is_some() == first.value.is_some();
         if !is_alike || request.condition.needs_election() {
@@ -200,7 +257,10 @@ async fn write_free_keys(
         }
         let locked = Locked {
             lock: inner.ctx.replica.own_writes.try_lock(&request.key)?,
-            request: request.clone(),
+            request: WriteRequest {
+                time,
+                ..request.clone()
+            },
             dots: 1,
         };
         Some((at, locked))
@@ -212,7 +272,7 @@ async fn write_free_keys(
         return results;
     };
     for (at, result) in places.into_iter().zip(writes.run().await) {
-        results[at] = result;
+        results[at] = result.filter(|r| !matches!(r, Err(ReplicationError::MayBeDue { .. })));
     }
     tokio::spawn(writes.tail());
     results
@@ -225,6 +285,8 @@ pub async fn finish_proposal(
     timeout: Duration,
 ) -> Result<(), ReplicationError> {
     let lock = lock_until(&inner, &key, Instant::now() + timeout).await?;
-    let mut writes = Writes::finishing(inner, key, lock, Instant::now() + timeout)?;
+    let begin = |replicas, me| WriteOperation::finishing(key.clone(), replicas, me);
+    let mut writes =
+        Writes::without_dot(inner, (key.clone(), lock), Instant::now() + timeout, begin)?;
     writes.run().await.pop().flatten().transpose().map(drop)
 }

@@ -68,10 +68,25 @@ pub async fn read_batch(
         reads.drive.exchange(can_hedge).await;
         reads.take_inputs();
     }
-    let results = std::mem::take(&mut reads.results);
-    reads.drive.cancel_dropped();
+    let mut results = std::mem::take(&mut reads.results);
+    let drive = &mut reads.drive;
+    drive.cancel_dropped();
+    let has_deadline = |done: &ReadOutcome| done.record.earliest_deadline().is_some();
+    let expiring = results
+        .iter()
+        .flatten()
+        .flatten()
+        .any(has_deadline)
+        .then(|| {
+            let keys: Vec<Key> = drive.batch.keys().cloned().collect();
+            (Arc::clone(&drive.inner), keys, drive.deadline)
+        });
     if !reads.drive.calls.is_empty() || reads.drive.batch.has_messages() {
         tokio::spawn(reads.tail());
+    }
+    if let Some((inner, keys, deadline)) = expiring {
+        // boxed: its state would enlarge the future of every read
+        Box::pin(inner.remove_due(keys, &mut results, consistency, deadline)).await;
     }
     Ok(results)
 }

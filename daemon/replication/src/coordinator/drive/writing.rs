@@ -10,6 +10,7 @@ use rand::Rng;
 use ringd_base::{backoff::Backoff, identity::IdentityError};
 use ringmaster_shared::{
     clock::Hlc,
+    id::NodeId,
     key::Key,
     proposal::WriteBallot,
     version::{Dot, Record, VersionVector},
@@ -87,19 +88,19 @@ impl Writes {
         Ok(Self::of(drive, writes))
     }
 
-    /// Finishes the open proposal of a key, and repairs this node's copy.
-    pub fn finishing(
+    /// An election without a record of its own: the operation that `begin` makes of the replicas and this node's ID.
+    pub fn without_dot(
         inner: Arc<Inner>,
-        key: Key,
-        lock: KeyGuard,
+        (key, lock): (Key, KeyGuard),
         deadline: Instant,
+        begin: impl FnOnce(Replicas, NodeId) -> WriteOperation,
     ) -> Result<Self, ReplicationError> {
         let me = inner.ctx.me().clone();
-        let drive = Drive::new(inner, [key.clone()], deadline)?;
+        let drive = Drive::new(inner, [key], deadline)?;
         let write = Write {
-            operation: WriteOperation::finishing(key, drive.replicas(0), me),
+            operation: begin(drive.replicas(0), me),
             context: None,
-            dots: 1,
+            dots: 0,
             lock: Some(lock),
         };
         Ok(Self::of(drive, vec![write]))
@@ -370,6 +371,7 @@ impl Drive {
             context: written.record.context_for_writer(write.context.as_ref()),
             record: written.record,
             waited: Duration::ZERO,
+            fence: written.fence,
         }
     }
 }

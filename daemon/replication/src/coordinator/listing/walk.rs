@@ -41,6 +41,8 @@ pub struct Listing {
     pub keys: Vec<Key>,
     /// On request, one for each key.
     pub sizes: Vec<Option<u64>>,
+    /// One for each key, if any of them has one.
+    pub deadlines: Vec<Option<u64>>,
     /// In byte order.
     pub folders: Vec<Folder>,
     /// The start of the next page, if there may be one. A page can be short or empty without being the last.

@@ -142,6 +142,7 @@ fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
         consistency: Consistency::Quorum,
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
+        time: None,
     };
     // its query asks b and c
     let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));

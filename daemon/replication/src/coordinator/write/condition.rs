@@ -1,7 +1,8 @@
 //! Why a write may be refused: the client's condition, and the limit on siblings of one key.
 
+use ringd_base::failpoints::broken;
 use ringd_rpc::frames::FRAME_BYTES_MAX;
-use ringmaster_shared::version::{Record, Value, VersionVector};
+use ringmaster_shared::version::{Presence, Record, Value, VersionVector};
 
 use super::super::{WriteRequest, round::OperationFailure};
 
@@ -48,10 +49,16 @@ impl Condition {
 }
 
 impl WriteRequest {
-    /// Why this write is refused for a key that holds `held`, if it is. `present`: whether a read
-    /// of the key returns a value.
-    pub fn refusal(&self, held: &Record, present: bool) -> Option<OperationFailure> {
-        let clock = &held.clock;
+    /// Why this write is refused for a key that holds `held`, if it is. `held` may lack its siblings.
+    pub fn refusal(&self, held: &Record, presence: Presence) -> Option<OperationFailure> {
+        if let Some(deadline) = presence.deadline()
+            && self.condition != Condition::Always
+            && self.time.is_none_or(|now| deadline <= now)
+            && !broken("conditions-look")
+        {
+            return Some(OperationFailure::MayBeDue { deadline });
+        }
+        let (clock, present) = (&held.clock, presence.has_value());
         if !self.condition.holds(clock, present) {
             let clock = clock.clone();
             return Some(OperationFailure::Precondition { clock, present });

@@ -24,6 +24,7 @@ fn intent() -> WriteRequest {
         consistency: Consistency::Quorum,
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
+        time: None,
     }
 }
 

@@ -10,12 +10,13 @@ use ringmaster_shared::{
 use super::{
     super::replica::{Answer, Refusal, index_of, needs, node_id},
     scenario::{Known, Op, Program, When},
-    verdict::{Call, Outcome, Requires, WriteId},
+    verdict::{Call, Outcome, Report, Requires, Times, WriteId},
 };
 use crate::{
     coordinator::{
         WriteRequest,
-        operation::{Replicas, Requests, Step, WriteOperation},
+        in_place::{AfterRead, InPlace},
+        operation::{Replicas, Requests, Step, WriteOperation, without_client},
         read::{ReadDone, ReadMachine},
         round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
         shared_round::earlier_context,
@@ -65,8 +66,7 @@ pub struct Output {
     /// Responses to earlier requests are not awaited any more.
     pub drops_pending: bool,
     pub requests: Vec<(usize, ReplicaRequest)>,
-    pub called: Vec<(WriteId, Call)>,
-    pub returned: Vec<(WriteId, Outcome)>,
+    pub reports: Vec<(WriteId, Report)>,
 }
 
 #[derive(Debug, Clone)]
@@ -80,6 +80,8 @@ pub struct Client {
     /// Operations that have ended.
     ended: usize,
     running: Option<Running>,
+    /// The running operation is the expiry of a value that the client's request has met.
+    is_expiring: bool,
     /// What the last answer showed.
     last: Record,
     ballots: u8,
@@ -104,6 +106,7 @@ impl Client {
         Self {
             ended: 0,
             running: None,
+            is_expiring: false,
             last: initial.clone(),
             ballots: 0,
             dots: 0,
@@ -200,36 +203,73 @@ impl Turn<'_> {
         }
     }
 
+    fn op(&self) -> Op {
+        self.program.ops[self.client.ended]
+    }
+
+    fn call(&mut self, call: Call) {
+        let (now, deadline) = (self.program.time, self.program.deadline);
+        let called = Report::Called(call, Times { now, deadline });
+        self.output.reports.push((self.id(), called));
+    }
+
     fn start(&mut self) {
         self.client.issued = self.now;
-        let (id, me) = (self.id(), node_id(self.program.node));
-        let op = self.program.ops[self.client.ended];
-        let operation = match op {
+        match self.op() {
             Op::Read => {
-                self.output.called.push((id, Call::Read));
+                self.call(Call::Read);
                 let (machine, step) =
                     ReadMachine::start(Consistency::Quorum, needs(), &Reach::default());
                 return self.read(Box::new(machine), step);
             }
             Op::Superseded => {
                 let (requires, deletes) = (Requires::Nothing, false);
-                self.output
-                    .called
-                    .push((id, Call::Write { requires, deletes }));
+                self.call(Call::Write { requires, deletes });
                 self.client.ended += 1;
                 return self.start();
             }
-            Op::Finish => WriteOperation::finishing(key("k"), replicas(), me),
-            Op::Put(_) | Op::Delete(_) | Op::Add(..) => {
-                let (request, requires) = self.request(op);
-                let deletes = request.value.is_none();
-                self.output
-                    .called
-                    .push((id, Call::Write { requires, deletes }));
-                WriteOperation::new(request, replicas(), me)
+            Op::Finish => {}
+            Op::Sweep => self.call(Call::Sweep),
+            op @ Op::Renew(_, deadline) => {
+                let requires = self.request(op).1;
+                self.call(Call::Renew { requires, deadline });
             }
+            op @ (Op::Put(_) | Op::Delete(_) | Op::Add(..)) => {
+                let (requires, deletes) = (self.request(op).1, matches!(op, Op::Delete(_)));
+                self.call(Call::Write { requires, deletes });
+            }
+        }
+        self.begin_operation();
+    }
+
+    fn begin_operation(&mut self) {
+        let (op, me) = (self.op(), node_id(self.program.node));
+        let (request, now) = (self.request(op).0, self.program.time);
+        let operation = match op {
+            _ if op == Op::Sweep || self.client.is_expiring => WriteOperation::in_place(
+                without_client(key("k")),
+                InPlace::Expiry { now },
+                replicas(),
+                me,
+            ),
+            Op::Finish => WriteOperation::finishing(key("k"), replicas(), me),
+            Op::Renew(_, deadline) => {
+                WriteOperation::in_place(request, InPlace::Renewal { deadline }, replicas(), me)
+            }
+            _ => WriteOperation::new(request, replicas(), me),
         };
         self.write(Box::new(operation), Step::Attempt);
+    }
+
+    fn expire(&mut self) {
+        self.client.is_expiring = true;
+        self.begin_operation();
+    }
+
+    fn found(&mut self, record: Record) {
+        let outcome = Outcome::Found(visible(&record));
+        self.client.last = record;
+        self.end(outcome);
     }
 
     fn shares_round(&self) -> bool {
@@ -253,22 +293,30 @@ impl Turn<'_> {
 
     fn request(&self, op: Op) -> (WriteRequest, Requires) {
         let own = 1 << self.id();
+        let value = self
+            .program
+            .deadline
+            .map_or(number(own), |at| number(own).until(at));
         let context =
             |known| -> VersionVector { self.known(known).clock.clone().without_decision() };
         let mut request = WriteRequest {
             key: key("k"),
-            value: (!matches!(op, Op::Delete(_))).then(|| number(own)),
+            value: (!matches!(op, Op::Delete(_) | Op::Renew(..))).then_some(value),
             context: None,
             condition: Condition::Always,
             consistency: Consistency::Quorum,
             timeout: std::time::Duration::ZERO,
+            time: Some(self.program.time),
         };
         let mut requires = Requires::Nothing;
         match op {
             Op::Put(When::Absent) | Op::Delete(When::Absent) => {
                 (request.condition, requires) = (Condition::Absent, Requires::Absent);
             }
-            Op::Put(When::Matches(known)) | Op::Delete(When::Matches(known)) => {
+            Op::Renew(When::Always, _) => request.condition = Condition::Present,
+            Op::Put(When::Matches(known))
+            | Op::Delete(When::Matches(known))
+            | Op::Renew(When::Matches(known), _) => {
                 let version = self.known(known).winner().map(|s| write_of(&s.dot));
                 request.condition = Condition::Exactly(context(known));
                 requires = Requires::Version(version);
@@ -295,14 +343,19 @@ impl Turn<'_> {
 
     fn end(&mut self, outcome: Outcome) {
         self.drop_pending();
-        if self.program.ops[self.client.ended] != Op::Finish {
-            self.output.returned.push((self.id(), outcome));
+        if !matches!(self.op(), Op::Finish | Op::Sweep) {
+            self.output
+                .reports
+                .push((self.id(), Report::Returned(outcome)));
         }
         if self.shares_round() {
-            self.output.returned.push((self.id() - 1, outcome));
+            self.output
+                .reports
+                .push((self.id() - 1, Report::Returned(outcome)));
         }
         let client = &mut *self.client;
         client.ended += 1;
+        client.is_expiring = false;
         (client.ballots, client.dots, client.issued) = (0, 0, 0);
         if client.ended == self.program.ops.len() {
             // nothing depends on the rest any more, so states that differ in it are one
@@ -317,8 +370,11 @@ impl Turn<'_> {
     fn read(&mut self, mut machine: Box<ReadMachine>, step: RoundStep<ReadDone>) {
         match step {
             RoundStep::Done(done) => {
-                self.client.last = (*done.record).clone();
-                return self.end(Outcome::Found(visible(&done.record)));
+                return match AfterRead::of(&done.record, Consistency::Quorum, self.program.time) {
+                    AfterRead::Answer => self.found((*done.record).clone()),
+                    AfterRead::Hide(record) => self.found(record),
+                    AfterRead::Expire => self.expire(),
+                };
             }
             RoundStep::Failed(_) => {
                 let Some((second, step)) = machine.among_read_only(needs(), &Reach::default())
@@ -357,8 +413,20 @@ impl Turn<'_> {
                 }
                 Step::Stamp { seen } => self.stamp(&mut operation, seen),
                 Step::Attempt | Step::BackOff => self.attempt(&mut operation),
+                Step::Done(Some(expired)) if self.op() == Op::Read => {
+                    return self.found((*expired.record).clone());
+                }
+                Step::Done(_) if self.client.is_expiring => {
+                    self.client.is_expiring = false;
+                    return self.begin_operation();
+                }
+                Step::Failed(_) if self.client.is_expiring => return self.end(Outcome::NoEffect),
+                Step::Failed(OperationFailure::MayBeDue { .. }) => return self.expire(),
                 Step::Done(written) => {
                     if let Some(written) = written {
+                        if let Some(fence) = written.fence.filter(|_| self.program.reports_fences) {
+                            self.output.reports.push((self.id(), Report::Fence(fence)));
+                        }
                         self.client.last = if self.shares_round() {
                             self.superseded_version(&written.record)
                         } else {
@@ -431,7 +499,7 @@ impl Turn<'_> {
 
 pub fn outcome_of(failure: &OperationFailure) -> Outcome {
     match failure {
-        OperationFailure::Precondition { .. } => Outcome::Refused,
+        OperationFailure::Precondition { .. } | OperationFailure::NoDeadline => Outcome::Refused,
         OperationFailure::Unanswered {
             may_have_written: true,
             ..

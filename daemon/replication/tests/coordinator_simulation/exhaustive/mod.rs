@@ -8,6 +8,7 @@
 
 mod batches;
 mod client;
+mod expiry;
 mod scenario;
 mod search;
 mod steps;
@@ -48,7 +49,7 @@ fn holds(scenario: Scenario) {
         for (id, op) in (program.first_id..).zip(program.ops) {
             let is_acknowledged = searched.outcomes.contains(&(id, Outcome::Acknowledged));
             assert!(
-                is_acknowledged || matches!(op, Read | Finish | Add(_, One)),
+                is_acknowledged || matches!(op, Read | Finish | Op::Sweep | Add(_, One)),
                 "{op:?} never succeeds"
             );
         }

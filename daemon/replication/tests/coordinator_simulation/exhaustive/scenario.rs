@@ -36,6 +36,10 @@ pub enum Op {
     Superseded,
     /// What a replica does about an old proposal.
     Finish,
+    /// Moves the deadline to this time.
+    Renew(When, u64),
+    /// What a replica does about a value that is due.
+    Sweep,
 }
 
 /// The operations of one client, one after the other, through a coordinator of its own.
@@ -49,6 +53,11 @@ pub struct Program {
     /// What the coordinator's clock makes it bid at least.
     pub least_round: u64,
     pub tie: u64,
+    /// What two clocks tell its coordinator. A client with an earlier time is one that was paused.
+    pub time: u64,
+    /// Of the values that it writes.
+    pub deadline: Option<u64>,
+    pub reports_fences: bool,
     pub initial: Record,
 }
 
@@ -110,6 +119,9 @@ impl Scenario {
             ballots,
             least_round: 1,
             tie: self.programs.len() as u64,
+            time: 0,
+            deadline: None,
+            reports_fences: self.promise == Promise::Fenced,
             initial: self.initial.clone(),
         });
         self
@@ -122,6 +134,18 @@ impl Scenario {
     /// The clock of the last client's coordinator is so many rounds ahead.
     pub fn ahead(mut self, rounds: u64) -> Self {
         self.last().least_round += rounds;
+        self
+    }
+
+    /// The last client's coordinator finds this time.
+    pub fn at(mut self, time: u64) -> Self {
+        self.last().time = time;
+        self
+    }
+
+    /// The last client's values have this deadline.
+    pub fn writing_until(mut self, deadline: u64) -> Self {
+        self.last().deadline = Some(deadline);
         self
     }
 

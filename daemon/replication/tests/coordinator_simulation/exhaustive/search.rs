@@ -146,11 +146,8 @@ impl Search {
         state.turn = goes_on.then_some(client);
         let message = |&(to, sent): &(u8, Id)| Message { to, sent, client };
         state.messages.extend(step.requests.iter().map(message));
-        for &(id, call) in &step.called {
-            state.history = self.steps.record(state.history, id, Ok(call));
-        }
-        for &(id, outcome) in &step.returned {
-            state.history = self.steps.record(state.history, id, Err(outcome));
+        for &(id, report) in &step.reports {
+            state.history = self.steps.record(state.history, id, report);
         }
         state
     }

@@ -9,7 +9,7 @@ use super::{
     super::replica::{Answer, REPLICAS, Replica},
     client::{Client, Input},
     scenario::Program,
-    verdict::{Call, History, Outcome, WriteId},
+    verdict::{History, Outcome, Report, WriteId},
 };
 use crate::coordinator::round::ReplicaRequest;
 
@@ -72,8 +72,7 @@ pub struct ClientStep {
     pub drops_pending: bool,
     /// To which replica, and what.
     pub requests: Vec<(u8, Id)>,
-    pub called: Vec<(WriteId, Call)>,
-    pub returned: Vec<(WriteId, Outcome)>,
+    pub reports: Vec<(WriteId, Report)>,
 }
 
 #[derive(Default)]
@@ -93,7 +92,7 @@ pub struct Steps {
     of_replicas: FxHashMap<(Id, Id), (Id, Id)>,
     /// By the requests, then by the replica.
     reachable: FxHashMap<Vec<Id>, FxHashMap<Id, Rc<[Id]>>>,
-    of_histories: FxHashMap<(Id, WriteId, Result<Call, Outcome>), Id>,
+    of_histories: FxHashMap<(Id, WriteId, Report), Id>,
     verdicts: FxHashMap<(Id, Id, Id), Option<&'static str>>,
 }
 
@@ -178,14 +177,17 @@ impl Steps {
             requests: output.requests.into_iter().map(number).collect(),
             next: self.clients.id((program, client)),
             drops_pending: output.drops_pending,
-            called: output.called,
-            returned: output.returned,
+            reports: output.reports,
         });
         // numbers grow, so a chain of origins ends
         if step.next > id {
             self.origins.entry(step.next).or_insert(turn);
         }
-        self.outcomes.extend(&step.returned);
+        for (id, report) in &step.reports {
+            if let Report::Returned(outcome) = report {
+                self.outcomes.insert((*id, *outcome));
+            }
+        }
         self.of_clients.insert(turn, step.clone());
         step
     }
@@ -207,14 +209,11 @@ impl Steps {
         after
     }
 
-    pub fn record(&mut self, history: Id, id: WriteId, event: Result<Call, Outcome>) -> Id {
+    pub fn record(&mut self, history: Id, id: WriteId, event: Report) -> Id {
         let entry = self.of_histories.entry((history, id, event));
         *entry.or_insert_with(|| {
             let mut history = self.histories.get(history).clone();
-            match event {
-                Ok(call) => history.call(id, call),
-                Err(outcome) => history.returned(id, outcome),
-            }
+            history.take(id, event);
             self.histories.id(history)
         })
     }

@@ -18,6 +18,8 @@ pub enum Promise {
     Register,
     /// The same, but a conditional write is a check and a later write, with no other check in between.
     Mixed,
+    /// As `Register`, and the fencing numbers grow from each winner to the next.
+    Fenced,
     /// Every acknowledged element stays in the set.
     Set,
 }
@@ -32,8 +34,38 @@ pub enum Requires {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Call {
     Read,
-    Write { requires: Requires, deletes: bool },
+    Write {
+        requires: Requires,
+        deletes: bool,
+    },
+    Renew {
+        requires: Requires,
+        deadline: u64,
+    },
+    /// It has no answer, and only lets values expire.
+    Sweep,
 }
+
+/// The times of an operation.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct Times {
+    /// It must not find a value that is due by this.
+    pub now: u64,
+    /// Of the value that it writes.
+    pub deadline: Option<u64>,
+}
+
+/// What a history learns about an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Report {
+    Called(Call, Times),
+    /// Just before it is acknowledged.
+    Fence(u64),
+    Returned(Outcome),
+}
+
+/// The version after an expiry, which no client of a scenario names.
+const EXPIRED: WriteId = WriteId::MAX;
 
 impl Call {
     fn condition(self) -> Option<Requires> {
@@ -60,6 +92,8 @@ enum Progress {
     Called,
     /// Its condition held; it has not written yet.
     Checked,
+    /// A renewal has taken effect, and is repeated because its coordinator does not know that.
+    Repeating,
     Ended(Outcome),
 }
 
@@ -68,14 +102,31 @@ enum Progress {
 struct Linearization {
     version: Option<WriteId>,
     value: Option<WriteId>,
+    deadline: Option<u64>,
+    /// For [`Promise::Fenced`]: the writes and renewals that have taken effect.
+    winners: Vec<WriteId>,
     /// The operations that have not returned, and those with an unknown outcome.
     open: BTreeMap<WriteId, Progress>,
+}
+
+impl Linearization {
+    fn fits(&self, requires: Requires) -> bool {
+        match requires {
+            Requires::Nothing => true,
+            Requires::Absent => self.value.is_none(),
+            Requires::Version(version) => self.version == version,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
 pub struct History {
     promise: Promise,
     calls: BTreeMap<WriteId, Call>,
+    times: BTreeMap<WriteId, Times>,
+    /// The latest time that any operation has found. No value may expire before its deadline has come by this.
+    now: u64,
+    fences: BTreeMap<WriteId, u64>,
     possible: BTreeSet<Linearization>,
     /// Conditional writes that have ended with an unknown outcome, and may still take effect.
     unknown: BTreeSet<WriteId>,
@@ -91,11 +142,16 @@ impl History {
         let first = Linearization {
             version: visible(initial),
             value: visible(initial),
+            deadline: initial.presence().deadline(),
+            winners: Vec::new(),
             open: BTreeMap::new(),
         };
         Self {
             promise,
             calls: BTreeMap::new(),
+            times: BTreeMap::new(),
+            now: 0,
+            fences: BTreeMap::new(),
             possible: [first].into(),
             unknown: BTreeSet::new(),
             unknown_before: BTreeMap::new(),
@@ -104,37 +160,88 @@ impl History {
         }
     }
 
+    pub fn take(&mut self, id: WriteId, report: Report) {
+        match report {
+            Report::Called(call, times) => self.call_at(id, call, times),
+            Report::Fence(fence) => drop(self.fences.insert(id, fence)),
+            Report::Returned(outcome) => self.returned(id, outcome),
+        }
+    }
+
     pub fn call(&mut self, id: WriteId, call: Call) {
+        self.call_at(id, call, Times::default());
+    }
+
+    fn call_at(&mut self, id: WriteId, call: Call, times: Times) {
         if self.promise == Promise::Set {
             return;
         }
-        self.calls.insert(id, call);
+        self.now = self.now.max(times.now);
+        let mut left: Vec<_> = std::mem::take(&mut self.possible).into_iter().collect();
+        if call != Call::Sweep {
+            self.calls.insert(id, call);
+            self.times.insert(id, times);
+            for order in &mut left {
+                order.open.insert(id, Progress::Called);
+            }
+        }
         if call.condition().is_some() {
             self.unknown_before.insert(id, self.unknown.clone());
         }
-        let mut left: Vec<_> = std::mem::take(&mut self.possible).into_iter().collect();
-        for order in &mut left {
-            order.open.insert(id, Progress::Called);
-        }
         while let Some(order) = left.pop() {
             if self.possible.insert(order.clone()) {
-                left.extend(order.open.keys().filter_map(|id| self.advance(&order, *id)));
+                for id in order.open.keys() {
+                    left.extend(self.advance(&order, *id));
+                    left.extend(self.renew_unnoticed(&order, *id));
+                }
+                left.extend(self.expire(&order));
             }
         }
     }
 
+    fn expire(&self, order: &Linearization) -> Option<Linearization> {
+        order.deadline.filter(|deadline| *deadline <= self.now)?;
+        Some(Linearization {
+            version: Some(EXPIRED),
+            value: None,
+            deadline: None,
+            ..order.clone()
+        })
+    }
+
+    /// The order in which another coordinator has finished this renewal.
+    fn renew_unnoticed(&self, order: &Linearization, id: WriteId) -> Option<Linearization> {
+        let is_renewal = matches!(self.calls[&id], Call::Renew { .. });
+        let mut next = self.advance(order, id).filter(|_| is_renewal)?;
+        let progress = next.open.insert(id, Progress::Repeating);
+        next.winners.clone_from(&order.winners);
+        (progress == Some(Progress::Ended(Outcome::Acknowledged))).then_some(next)
+    }
+
     /// The order in which this operation takes the next step.
     fn advance(&self, order: &Linearization, id: WriteId) -> Option<Linearization> {
-        let mut next = order.clone();
-        let progress = match (self.calls[&id], order.open[&id]) {
-            (_, Progress::Ended(_)) => return None,
+        let (mut next, call, times) = (order.clone(), self.calls[&id], self.times[&id]);
+        let is_due = order.deadline.is_some_and(|deadline| deadline <= times.now);
+        let looks = !matches!(
+            call,
+            Call::Write {
+                requires: Requires::Nothing,
+                ..
+            }
+        );
+        let progress = match (call, order.open[&id]) {
+            (Call::Sweep, _) | (_, Progress::Ended(_)) => return None,
+            (_, Progress::Called | Progress::Repeating) if looks && is_due => return None,
             (Call::Read, _) => Progress::Ended(Outcome::Found(order.value)),
+            (Call::Renew { requires, deadline }, _)
+                if order.fits(requires) && order.deadline.is_some() =>
+            {
+                next.deadline = order.deadline.max(Some(deadline));
+                Progress::Ended(Outcome::Acknowledged)
+            }
+            (Call::Renew { .. }, _) => Progress::Ended(Outcome::Refused),
             (Call::Write { requires, deletes }, progress) => {
-                let holds = match requires {
-                    Requires::Nothing => true,
-                    Requires::Absent => order.value.is_none(),
-                    Requires::Version(version) => order.version == version,
-                };
+                let holds = order.fits(requires);
                 let checks_first = self.promise == Promise::Mixed && requires != Requires::Nothing;
                 if progress == Progress::Called && !holds {
                     Progress::Ended(Outcome::Refused)
@@ -143,10 +250,14 @@ impl History {
                     is_alone.then_some(Progress::Checked)?
                 } else {
                     (next.version, next.value) = (Some(id), (!deletes).then_some(id));
+                    next.deadline = times.deadline.filter(|_| !deletes);
                     Progress::Ended(Outcome::Acknowledged)
                 }
             }
         };
+        if self.promise == Promise::Fenced && progress == Progress::Ended(Outcome::Acknowledged) {
+            next.winners.push(id);
+        }
         next.open.insert(id, progress);
         Some(next)
     }
@@ -177,6 +288,7 @@ impl History {
     /// Keeps the orders in which the operation has come as far as `fits` says, and lets it take no further step.
     fn close(&mut self, id: WriteId, fits: impl Fn(Progress) -> bool) {
         self.calls.remove(&id);
+        self.times.remove(&id);
         let closed =
             |mut order: Linearization| order.open.remove(&id).is_none_or(&fits).then_some(order);
         let before = std::mem::take(&mut self.possible);
@@ -200,8 +312,18 @@ impl History {
         if self.promise == Promise::Register && values.count() > 1 {
             return Some("two conditional writes have replaced one version");
         }
-        let found = visible(record);
-        let is_allowed = self.possible.iter().any(|order| order.value == found);
+        let fences_grow = |order: &Linearization| {
+            let fences = order.winners.iter().filter_map(|id| self.fences.get(id));
+            fences.is_sorted_by(|earlier, later| earlier < later)
+        };
+        if !self.possible.iter().any(fences_grow) {
+            return Some("a fencing number does not grow");
+        }
+        let found = (visible(record), record.presence().deadline());
+        let is_allowed = self
+            .possible
+            .iter()
+            .any(|order| (order.value, order.deadline) == found);
         (!is_allowed).then_some("a read would not be linearizable")
     }
 }

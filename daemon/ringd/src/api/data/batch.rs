@@ -9,6 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringd_node::{Node, SharedNode, access::tokens::Need};
 use ringd_replication::coordinator::{
@@ -21,9 +22,11 @@ use ringmaster_shared::{
             BATCH_MAX, BatchDeleteRequest, BatchGetRequest, BatchPutRequest, BatchResponse,
             Consistency,
         },
+        expiry::{BatchRenew, BatchRenewRequest},
     },
     error::ErrorCode,
     key::Key,
+    version::Value,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{
@@ -31,12 +34,18 @@ use serde_json::{
     value::{RawValue, to_raw_value},
 };
 
-use super::{ENVELOPE_BYTES, Level, absent, conditions, key, service::DataService, value};
+use super::{
+    ENVELOPE_BYTES, Level, absent, conditions, key,
+    lifetime::{Deadlines, Lifetime, TimeLeft, parse_ttl},
+    renew::renewed,
+    service::DataService,
+    value,
+};
 use crate::api::{
     body::BufferedBody,
     error::{ApiError, ApiResult},
     login::{self, Permit},
-    query::Query,
+    query::{NoParameters, Query},
     state::{Api, SharedApi},
 };
 
@@ -77,6 +86,8 @@ struct Entry<'a> {
     value: &'a RawValue,
     #[serde(default)]
     context: Option<String>,
+    ttl: Option<f64>,
+    expires_at: Option<Timestamp>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -104,8 +115,14 @@ impl PutParameters {
 type Answer = ApiResult<Box<RawValue>>;
 /// A key, and its outcome if it was read with the others.
 type Read = (Key, Option<ReadOutcome>);
-/// A key, its value unless it is deleted, and the client's context.
-type Change<'a> = (String, Option<&'a RawValue>, Option<String>);
+
+/// A write or a delete.
+struct Change<'a> {
+    key: String,
+    value: Option<&'a RawValue>,
+    context: Option<String>,
+    lifetime: ApiResult<Option<Lifetime>>,
+}
 
 /// One batch in progress.
 struct Batch<'a> {
@@ -166,7 +183,12 @@ pub async fn put(
     conditions::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     let entries = wanted.entries.into_iter();
-    let changes = entries.map(|e| (e.key, Some(e.value), e.context));
+    let changes = entries.map(|e| Change {
+        key: e.key,
+        value: Some(e.value),
+        context: e.context,
+        lifetime: Lifetime::parse(e.ttl, e.expires_at),
+    });
     let answer = batch
         .change_all(changes.collect(), parameters.condition()?)
         .await?;
@@ -189,11 +211,44 @@ pub async fn delete(
     let batch = Batch::open(&node, level.consistency, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
-    let changes = wanted.entries.into_iter().map(|e| (e.key, None, e.context));
+    let changes = wanted.entries.into_iter().map(|e| Change {
+        key: e.key,
+        value: None,
+        context: e.context,
+        lifetime: Ok(None),
+    });
     let answer = batch
         .change_all(changes.collect(), Condition::Always)
         .await?;
     held.answer(answer).await
+}
+
+/// Renews several values independently.
+#[utoipa::path(post, path = "/api/v1/batch/renew", operation_id = "renew_batch", tag = "data", security(("token" = ["write"])), request_body = BatchRenewRequest,
+    responses((status = 200, body = BatchResponse)))]
+pub async fn renew(
+    State(node): State<SharedNode>,
+    State(api): State<SharedApi>,
+    permit: Option<Extension<Permit>>,
+    _: Query<NoParameters>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult<Response> {
+    let held = body_of((&node, &api), &headers, body).await?;
+    let batch = Batch::open(&node, Consistency::Quorum, &headers, permit.as_deref())?;
+    conditions::refuse_in_batch(&headers)?;
+    let wanted: BatchRenewRequest = parsed(&headers, &held)?;
+    bounded(wanted.entries.len())?;
+    let (mut deadlines, mut renewals) = (Deadlines::new(&batch.service), Vec::new());
+    for entry in wanted.entries {
+        let renewal = batch.renewal(&entry, &mut deadlines).await;
+        renewals.push(batch.finish_renewal(entry.key, renewal));
+    }
+    let results = stream::iter(renewals)
+        .buffered(SINGLES_AT_ONCE)
+        .collect()
+        .await;
+    held.answer(whole(results)).await
 }
 
 async fn body_of(
@@ -285,7 +340,13 @@ impl<'a> Batch<'a> {
             let head = outcome.record.winner().and_then(|s| s.value.as_ref());
             let value = head.ok_or_else(|| absent(&self.service, &key, &outcome))?;
             let token = self.service.token(&key, &outcome.record.clock);
-            shown(&value::read_answer(&key, token, &outcome, value)?)
+            shown(&value::read_answer(
+                &key,
+                token,
+                &outcome,
+                value,
+                |value| self.service.time_left(value),
+            )?)
         };
         let answer = answer.await;
         self.result(text, answer)
@@ -297,31 +358,73 @@ impl<'a> Batch<'a> {
         condition: Condition,
     ) -> ApiResult<Response> {
         bounded(changes.len())?;
-        let requests = changes
-            .iter()
-            .map(|change| self.request(change, &condition));
-        let answers = self.write_all(requests.collect()).await;
+        let (mut deadlines, mut requests) = (
+            Deadlines::new(&self.service),
+            Vec::with_capacity(changes.len()),
+        );
+        for change in &changes {
+            requests.push(self.request(change, &condition, &mut deadlines).await);
+        }
+        let answers = self.write_all(requests).await;
         let results = changes.into_iter().zip(answers);
-        let results = results.map(|((key, ..), answer)| self.result(key, answer));
+        let results = results.map(|(change, answer)| self.result(change.key, answer));
         Ok(whole(results.collect()))
     }
 
-    fn request(
-        &self,
-        (text, value, context): &Change<'_>,
-        condition: &Condition,
-    ) -> ApiResult<WriteRequest> {
+    fn writable(&self, text: &str) -> ApiResult<Key> {
         let key = key::parse(text)?;
         login::check(self.permit, Need::Write(text))?;
-        let value = value.map(|value| value::kept(value, self.node.config.limits.value_bytes));
-        let context = context.as_ref().map(|token| self.service.seen(&key, token));
+        Ok(key)
+    }
+
+    async fn renewal(
+        &self,
+        entry: &BatchRenew,
+        deadlines: &mut Deadlines<'_>,
+    ) -> ApiResult<(Key, u64)> {
+        let key = self.writable(&entry.key)?;
+        Ok((
+            key,
+            deadlines.of(Lifetime::Ttl(parse_ttl(entry.ttl)?)).await?,
+        ))
+    }
+
+    async fn finish_renewal(&self, text: String, renewal: ApiResult<(Key, u64)>) -> KeyResult {
+        let answer = async {
+            let (key, deadline) = renewal?;
+            shown(&Box::pin(renewed(&self.service, key, Condition::Present, deadline)).await?)
+        };
+        self.result(text, answer.await)
+    }
+
+    async fn request(
+        &self,
+        change: &Change<'_>,
+        condition: &Condition,
+        deadlines: &mut Deadlines<'_>,
+    ) -> ApiResult<WriteRequest> {
+        let key = self.writable(&change.key)?;
+        let max_bytes = self.node.config.limits.value_bytes;
+        let mut value = change
+            .value
+            .map(|value| value::kept(value, max_bytes))
+            .transpose()?;
+        let context = change
+            .context
+            .as_ref()
+            .map(|token| self.service.seen(&key, token))
+            .transpose()?;
+        if let (Some(value), Some(lifetime)) = (&mut value, change.lifetime.clone()?) {
+            *value = value.until(deadlines.of(lifetime).await?);
+        }
         Ok(WriteRequest {
-            value: value.transpose()?,
-            context: context.transpose()?,
+            value,
+            context,
             key,
             condition: condition.clone(),
             consistency: self.level,
             timeout: self.service.timeout(),
+            time: None,
         })
     }
 
@@ -331,17 +434,22 @@ impl<'a> Batch<'a> {
         let mut writes = Vec::with_capacity(requests.len());
         for (at, request) in requests.into_iter().enumerate() {
             match request {
-                Ok(request) => writes.push(((at, request.key.clone()), request)),
+                Ok(request) => {
+                    let deadline = request.value.as_ref().and_then(Value::deadline);
+                    writes.push(((at, request.key.clone(), deadline), request));
+                }
                 Err(error) => answers.push((at, Err(error))),
             }
         }
         for part in batch_parts(writes) {
             let (places, requests): (Vec<_>, Vec<_>) = part.into_iter().unzip();
-            for ((at, key), outcome) in places.into_iter().zip(self.write(requests).await) {
+            for ((at, key, deadline), outcome) in places.into_iter().zip(self.write(requests).await)
+            {
                 let answer = outcome.and_then(|outcome| {
                     let token = self.service.token(&key, &outcome.context);
+                    let left = deadline.map(|at| TimeLeft::until(self.service.coordinator(), at));
                     // without the value, because the client has it
-                    shown(&value::write_answer(&key, token, &outcome, None)?)
+                    shown(&value::write_answer(&key, token, &outcome, None, left)?)
                 });
                 answers.push((at, answer));
             }

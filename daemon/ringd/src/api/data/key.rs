@@ -8,8 +8,6 @@ use crate::api::error::{ApiError, ApiResult};
 const PREFIX: &str = "/api/v1/data/";
 /// The route of one key.
 pub const ROUTE: &str = "/api/v1/data/{key}";
-/// The only route on which something follows the key.
-const REPLICAS: &str = "/api/v1/data/{key}/replicas";
 
 /// Whether the path matches [`ROUTE`].
 pub fn matches_route(path: &str) -> bool {
@@ -19,10 +17,7 @@ pub fn matches_route(path: &str) -> bool {
 
 /// The key that a path of this route names, if it is valid.
 pub fn of_route(path: &str, route: &str) -> Option<String> {
-    let path = match route {
-        REPLICAS => path.strip_suffix("/replicas")?,
-        _ => path,
-    };
+    let path = path.strip_suffix(route.strip_prefix(ROUTE).unwrap_or_default())?;
     from_path(path).ok().map(|key| key.to_string())
 }
 

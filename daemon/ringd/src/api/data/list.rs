@@ -7,7 +7,7 @@ use ringd_replication::coordinator::{ListRequest, end_of_folder};
 use ringmaster_shared::{api::data::ListResponse, folder::DELIMITERS_MAX};
 use serde::Deserialize;
 
-use super::service::DataService;
+use super::{lifetime::TimeLeft, service::DataService};
 use crate::api::{
     error::{ApiError, ApiResult},
     login::{self, Permit},
@@ -71,7 +71,11 @@ pub async fn list(
         sizes: found.sizes,
         folders: found.folders,
         cursor: found.after.as_deref().map(cursor),
-        ttls: Vec::new(),
+        ttls: found
+            .deadlines
+            .into_iter()
+            .map(|at| Some(TimeLeft::until(service.coordinator(), at?).ttl))
+            .collect(),
     }))
 }
 

@@ -5,8 +5,15 @@ use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
+use jiff::Timestamp;
+use ringd_base::time::timestamp_of_ms;
 use ringd_node::{SharedNode, access::tokens::Need};
-use ringmaster_shared::{api::data::RecordsResponse, id::PartitionId, key::Key, version::Record};
+use ringmaster_shared::{
+    api::data::RecordsResponse,
+    id::PartitionId,
+    key::Key,
+    version::{Record, Value},
+};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -23,6 +30,8 @@ use crate::api::{
 pub struct Page {
     partition: PartitionId,
     after: Option<Key>,
+    #[serde(default)]
+    expiring: bool,
 }
 
 /// `RecordsResponse`, with values as text.
@@ -44,12 +53,15 @@ struct ValueAnswer {
     value: Box<RawValue>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     raw: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at: Option<Timestamp>,
 }
 
 /// Keys with their values, one partition after the other: the fastest way to read everything.
 #[utoipa::path(get, path = "/api/v1/records", tag = "data", security(("token" = ["read"])),
     params(("partition" = PartitionId, Query, description = "0 to the number of partitions, less one"),
-           ("after" = Option<String>, Query, description = "From the previous page")),
+           ("after" = Option<String>, Query, description = "From the previous page"),
+           ("expiring" = Option<bool>, Query, description = "Include the values that expire, due or not")),
     responses((status = 200, body = RecordsResponse)))]
 pub async fn records(
     State(node): State<SharedNode>,
@@ -66,6 +78,9 @@ pub async fn records(
             "query string: partition must be less than {count}"
         )));
     }
+    // a client that does not know deadlines would make such values permanent
+    let expiring = page.expiring;
+    let is_wanted = |value: &Value| expiring || value.deadline().is_none();
     let read = |max_bytes| async move {
         let _slot = service.admission_slot()?;
         let (coordinator, timeout) = (service.coordinator(), service.timeout());
@@ -73,23 +88,37 @@ pub async fn records(
         ApiResult::Ok(page.await?)
     };
     let found = api.backup.read(&node.metrics.rates, read).await?;
-    let records = found.records.into_iter();
+    let newest_is_wanted = |record: &Record| {
+        record
+            .winner()
+            .and_then(|s| s.value.as_ref())
+            .is_some_and(is_wanted)
+    };
+    let records = found
+        .records
+        .into_iter()
+        .filter(|(_, record)| newest_is_wanted(record));
     let answer = RecordsAnswer {
         records: records
-            .map(|(key, record)| answer(key, &record))
+            .map(|(key, record)| answer(key, &record, is_wanted))
             .collect::<ApiResult<_>>()?,
         after: found.after,
     };
     api.answers.answer(Json(answer).into_response()).await
 }
 
-fn answer(key: Key, record: &Record) -> ApiResult<RecordAnswer> {
+fn answer(
+    key: Key,
+    record: &Record,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> ApiResult<RecordAnswer> {
     let values = record.newest_first().into_iter();
     let values = values.filter_map(|sibling| sibling.value.as_ref());
-    let values = values.map(|value| {
+    let values = values.filter(|value| is_wanted(value)).map(|value| {
         Ok(ValueAnswer {
             value: shown(value)?.into_owned(),
             raw: value.is_raw(),
+            expires_at: value.deadline().map(timestamp_of_ms),
         })
     });
     Ok(RecordAnswer {

@@ -21,11 +21,15 @@ use ringmaster_shared::{
     version::{Value, VersionVector},
 };
 
+use super::lifetime::TimeLeft;
 use crate::api::error::{ApiError, ApiResult, not_serving};
 
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
 pub const RAW_SUFFIX: &str = ".raw";
+
+/// For the clocks of other members.
+const TIME_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
@@ -65,7 +69,15 @@ impl<'a> DataService<'a> {
     }
 
     fn enter(&self, bytes: usize) -> ApiResult<AdmissionSlot> {
-        Ok(self.node.admission.enter(bytes)?)
+        self.admitted(self.node.admission.enter(bytes))
+    }
+
+    fn admitted(
+        &self,
+        slot: Result<AdmissionSlot, impl Into<ApiError>>,
+    ) -> ApiResult<AdmissionSlot> {
+        slot.inspect_err(|_| self.coordinator().note_overload())
+            .map_err(Into::into)
     }
 
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
@@ -106,13 +118,45 @@ impl<'a> DataService<'a> {
         outcome.map_err(|error| self.refusal(&key, error))
     }
 
+    /// The moment from which a `ttl` counts.
+    pub async fn time_for_deadlines(&self) -> ApiResult<u64> {
+        let _slot = self.admission_slot()?;
+        // the write follows, and a node that forwards waits only a second longer than the timeout
+        let timeout = self.timeout().min(TIME_TIMEOUT);
+        Ok(self.coordinator().time_for_deadlines(timeout).await?)
+    }
+
+    pub async fn renew(
+        &self,
+        key: &Key,
+        condition: Condition,
+        deadline: u64,
+    ) -> ApiResult<WriteOutcome> {
+        let (slot, began) = (self.admission_slot()?, Instant::now());
+        let renewing = self
+            .coordinator()
+            .renew(key.clone(), condition, deadline, self.timeout());
+        let outcome = renewing.await;
+        if tells_load(&outcome) {
+            let waited = outcome.as_ref().map_or(Duration::ZERO, |done| done.waited);
+            slot.ended(began.elapsed().saturating_sub(waited));
+        }
+        self.count(Kind::Put, began, outcome.as_ref().err());
+        outcome.map_err(|error| match error {
+            ReplicationError::Precondition { present: false, .. } => {
+                ApiError::new(ErrorCode::KeyNotFound, "key not found").detail("key", key.as_str())
+            }
+            error => self.refusal(key, error),
+        })
+    }
+
     /// Reads the keys together. `None` for a key that has to be read alone.
     pub async fn read_batch(
         &self,
         keys: &[Key],
         level: Consistency,
     ) -> ApiResult<Vec<Option<ApiResult<ReadOutcome>>>> {
-        let slot = self.node.admission.enter_batch(keys.len(), 0)?;
+        let slot = self.admitted(self.node.admission.enter_batch(keys.len(), 0))?;
         let began = Instant::now();
         let reading = self
             .coordinator()
@@ -137,7 +181,7 @@ impl<'a> DataService<'a> {
     ) -> ApiResult<Vec<ApiResult<WriteOutcome>>> {
         let values = requests.iter().filter_map(|request| request.value.as_ref());
         let bytes = values.map(Value::len).sum();
-        let slot = self.node.admission.enter_batch(requests.len(), bytes)?;
+        let slot = self.admitted(self.node.admission.enter_batch(requests.len(), bytes))?;
         let began = Instant::now();
         let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
         let ended = move |results: &[WriteResult]| {
@@ -171,6 +215,10 @@ impl<'a> DataService<'a> {
         for _ in errors.filter(|error| error.is_none_or(is_answer)) {
             self.node.metrics.rates.record(now_s, kind, took);
         }
+    }
+
+    pub fn time_left(&self, value: &Value) -> Option<TimeLeft> {
+        Some(TimeLeft::until(self.coordinator(), value.deadline()?))
     }
 
     /// Encodes a clock as a context token.
@@ -212,10 +260,10 @@ fn tells_load<T>(result: &Result<T, ReplicationError>) -> bool {
 
 /// Whether the client asked for something that the key does not allow, which another node would say as well.
 fn is_answer(error: &ReplicationError) -> bool {
-    use ReplicationError::{ConcurrentWrite, Precondition, Siblings};
+    use ReplicationError::{ConcurrentWrite, NoDeadline, Precondition, Siblings};
     matches!(
         error,
-        Precondition { .. } | ConcurrentWrite { .. } | Siblings { .. }
+        Precondition { .. } | ConcurrentWrite { .. } | Siblings { .. } | NoDeadline
     )
 }
 

@@ -30,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use self::parsable::Parsable;
+use super::lifetime::{Lifetime, TimeLeft};
 use crate::api::{
     body::{bad_json, object},
     error::{ApiError, ApiResult},
@@ -43,6 +44,7 @@ const OTHER_FIELDS_BYTES: usize = 320;
 pub struct Put {
     pub value: Value,
     pub context: Option<String>,
+    pub lifetime: Option<Lifetime>,
 }
 
 /// `PutRequest` with the value as text.
@@ -53,6 +55,8 @@ struct PutBody<'a> {
     value: &'a RawValue,
     #[serde(default)]
     context: Option<String>,
+    ttl: Option<f64>,
+    expires_at: Option<Timestamp>,
 }
 
 /// `max_bytes`: bytes a value may have.
@@ -65,6 +69,7 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
     Ok(Put {
         value: kept(put.value, max_bytes)?,
         context: put.context,
+        lifetime: Lifetime::parse(put.ttl, put.expires_at)?,
     })
 }
 
@@ -116,7 +121,11 @@ pub struct WriteAnswer<'a> {
     key: &'a Key,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Cow<'a, RawValue>>,
+    #[serde(flatten)]
+    left: Option<TimeLeft>,
     context: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fence: Option<u64>,
     responsible_node: Option<&'a NodeId>,
     replication_nodes: &'a [NodeId],
     replication_result: ReplicationResult,
@@ -135,10 +144,13 @@ pub fn write_answer<'a>(
     context: String,
     outcome: &'a WriteOutcome,
     value: Option<&'a Value>,
+    left: Option<TimeLeft>,
 ) -> ApiResult<WriteAnswer<'a>> {
     Ok(WriteAnswer {
         key,
         value: value.map(shown).transpose()?,
+        left,
+        fence: outcome.fence,
         context,
         responsible_node: outcome.replicas.first(),
         replication_nodes: &outcome.replicas,
@@ -158,6 +170,8 @@ pub struct ReadAnswer<'a> {
     value: Cow<'a, RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     raw: Option<bool>,
+    #[serde(flatten)]
+    left: Option<TimeLeft>,
     #[serde(skip_serializing_if = "Option::is_none")]
     siblings: Option<Vec<SiblingAnswer<'a>>>,
     context: String,
@@ -174,6 +188,8 @@ pub struct SiblingAnswer<'a> {
     value: Option<Cow<'a, RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     raw: Option<bool>,
+    #[serde(flatten)]
+    left: Option<TimeLeft>,
     written_at: Timestamp,
     node_id: NodeId,
 }
@@ -205,13 +221,15 @@ pub fn read_answer<'a>(
     context: String,
     outcome: &'a ReadOutcome,
     value: &'a Value,
+    left: impl Fn(&Value) -> Option<TimeLeft>,
 ) -> ApiResult<ReadAnswer<'a>> {
     let concurrent = outcome.record.siblings.len() > 1;
     Ok(ReadAnswer {
         key,
         value: shown(value)?,
         raw: is_raw(value),
-        siblings: concurrent.then(|| siblings(&outcome.record)),
+        left: left(value),
+        siblings: concurrent.then(|| siblings(&outcome.record, left)),
         context,
         responsible_node: outcome.replicas.first(),
         replication_nodes: &outcome.replicas,
@@ -229,13 +247,17 @@ pub fn read_result(outcome: &ReadOutcome) -> ReadResult {
 }
 
 /// All siblings, the winner first.
-pub fn siblings(record: &Record) -> Vec<SiblingAnswer<'_>> {
+pub fn siblings(
+    record: &Record,
+    left: impl Fn(&Value) -> Option<TimeLeft>,
+) -> Vec<SiblingAnswer<'_>> {
     record
         .newest_first()
         .into_iter()
         .map(|s| SiblingAnswer {
             value: s.value.as_ref().and_then(|v| shown(v).ok()),
             raw: s.value.as_ref().and_then(is_raw),
+            left: s.value.as_ref().and_then(&left),
             written_at: timestamp_of_ms(s.hlc.unix_ms()),
             node_id: s.dot.actor.node.clone(),
         })
@@ -351,7 +373,7 @@ mod tests {
             record: record.clone().into(),
         };
         let value = raw.clone().expect("set");
-        let answer = read_answer(&key, "token".into(), &read, &value).expect("shown");
+        let answer = read_answer(&key, "token".into(), &read, &value, |_| None).expect("shown");
         let text = serde_json::to_string(&answer).expect("JSON");
         assert!(text.contains("\"value\":1.50"), "{text}");
         let parsed: ReadResponse = serde_json::from_str(&text).expect("the shared type");
@@ -374,8 +396,9 @@ mod tests {
             context: record.clock.clone(),
             record: record.into(),
             waited: std::time::Duration::ZERO,
+            fence: None,
         };
-        let answer = write_answer(&key, "token".into(), &write, None).expect("shown");
+        let answer = write_answer(&key, "token".into(), &write, None, None).expect("shown");
         let text = serde_json::to_string(&answer).expect("JSON");
         let parsed: WriteResponse = serde_json::from_str(&text).expect("the shared type");
         assert_eq!((parsed.value, parsed.responsible_node), (None, id("a")));

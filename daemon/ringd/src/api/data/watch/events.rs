@@ -103,6 +103,7 @@ enum KeyEvent<'a> {
     },
 }
 
+/// Without deadlines, because a renewal causes no event.
 pub fn of_key(cluster: &ClusterId, key: &Key, record: &Record, has_values: bool) -> Bytes {
     let event = match record.winner().and_then(|s| s.value.as_ref()) {
         Some(value) => {
@@ -112,7 +113,7 @@ pub fn of_key(cluster: &ClusterId, key: &Key, record: &Record, has_values: bool)
                 value: value.and_then(|value| value::shown(value).ok()),
                 raw: value.and_then(value::is_raw),
                 siblings: (has_values && record.siblings.len() > 1)
-                    .then(|| value::siblings(record)),
+                    .then(|| value::siblings(record, |_| None)),
                 context: token(cluster, key, &record.clock),
             }
         }

@@ -1,0 +1,253 @@
+//! Expiry with the real driver and real stores: clocks, the sweep, and every kind of request that meets a due value.
+
+use ringd_base::time::unix_ms;
+use ringd_rpc::frames::Request;
+use ringmaster_shared::{
+    api::data::Consistency, event::EventCode, member::MemberStatus, version::Presence,
+};
+
+use crate::{
+    coordinator::{Condition, ReplicationError, WriteRequest},
+    testing::{
+        found, id, key,
+        lab::{PATIENCE, TestCluster, Wire, plain, settled, until},
+        number, page_of,
+    },
+};
+
+const THREE: [&str; 3] = ["a", "b", "c"];
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: i64 = 24 * 3_600_000;
+/// A deadline that has passed.
+const PAST: u64 = 1;
+
+async fn with_deadlines() -> TestCluster {
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let mut topology = settled(2, &THREE);
+    let directories = lab
+        .nodes
+        .iter()
+        .map(|(id, node)| (id.clone(), node.replica.identity.directory()));
+    (topology.directories, topology.accepts_deadlines) = (directories.collect(), true);
+    lab.adopt_everywhere(&topology, &THREE).await;
+    lab
+}
+
+async fn put_until(lab: &TestCluster, k: &str, deadline: u64) {
+    let written = lab
+        .write("a", k, Some(number(1).until(deadline)), None)
+        .await;
+    written.expect("written");
+}
+
+fn expiring_keys(lab: &TestCluster, name: &str) -> u64 {
+    lab.node(name).replica.store.stats().expiring_keys
+}
+
+#[tokio::test]
+async fn no_request_finds_a_due_value() {
+    let lab = with_deadlines().await;
+    let coordinator = &lab.node("b").coordinator;
+    put_until(&lab, "live", unix_ms() + HOUR_MS).await;
+
+    put_until(&lab, "read", PAST).await;
+    let read = lab.get("b", "read").await.expect("read");
+    assert_eq!(found(&read.record), None);
+    let stored = lab.stored("read").into_values();
+    assert!(
+        stored.filter(|f| *f == read.record.fingerprint()).count() >= 2,
+        "the tombstone is on a quorum"
+    );
+
+    put_until(&lab, "one", PAST).await;
+    let read = coordinator
+        .read(key("one"), Consistency::One, PATIENCE)
+        .await;
+    assert_eq!(found(&read.expect("read").record), None);
+
+    put_until(&lab, "batch", PAST).await;
+    let keys = vec![key("batch"), key("live")];
+    let reads = coordinator
+        .read_batch(keys, Consistency::Quorum, PATIENCE)
+        .await;
+    let reads = reads.expect("read").into_iter().flatten().flatten();
+    assert_eq!(
+        reads.map(|read| found(&read.record)).collect::<Vec<_>>(),
+        [None, Some(1)]
+    );
+
+    put_until(&lab, "listed", PAST).await;
+    let listing = coordinator
+        .list(&page_of("", None, 10), PATIENCE)
+        .await
+        .expect("listed");
+    assert_eq!(listing.keys, [key("live")]);
+    assert!(listing.deadlines[0] > Some(unix_ms()));
+
+    put_until(&lab, "renewed", PAST).await;
+    let renewed = coordinator
+        .renew(
+            key("renewed"),
+            Condition::Present,
+            unix_ms() + HOUR_MS,
+            PATIENCE,
+        )
+        .await;
+    assert!(
+        matches!(
+            renewed,
+            Err(ReplicationError::Precondition { present: false, .. })
+        ),
+        "{renewed:?}"
+    );
+
+    let conditional = |k, condition| WriteRequest {
+        condition,
+        ..plain(k, Some(number(2)))
+    };
+    for (condition, holds) in [(Condition::Absent, true), (Condition::Present, false)] {
+        put_until(&lab, "written", PAST).await;
+        let written = coordinator.write(conditional("written", condition)).await;
+        assert_eq!(written.is_ok(), holds, "{written:?}");
+    }
+    put_until(&lab, "restored", PAST).await;
+    let batch = ["restored", "live"].map(|k| conditional(k, Condition::AbsentWithoutElection));
+    let results = coordinator
+        .write_batch_then(batch.into(), |_| {})
+        .await
+        .expect("admitted");
+    assert!(
+        matches!(
+            results[..],
+            [Ok(_), Err(ReplicationError::Precondition { .. })]
+        ),
+        "{results:?}"
+    );
+}
+
+#[tokio::test]
+async fn one_wrong_clock_changes_nothing_and_is_named() {
+    for skew in [DAY_MS, -DAY_MS] {
+        let mut lab = with_deadlines().await;
+        lab.restart("b", skew);
+        let coordinator = &lab.node("b").coordinator;
+        let before = unix_ms();
+        let time = coordinator
+            .time_for_deadlines(PATIENCE)
+            .await
+            .expect("three clocks");
+        assert!((before..=unix_ms()).contains(&time));
+        assert!(coordinator.expiry_stats().clock_offset_ms.abs_diff(skew) < HOUR_MS);
+        let events = lab.node("b").events.recent();
+        let named = events
+            .iter()
+            .filter(|event| event.code == EventCode::ClockSkew);
+        assert_eq!(
+            named.map(|event| event.node_id.clone()).collect::<Vec<_>>(),
+            [Some(id("b"))]
+        );
+        put_until(&lab, "live", before + HOUR_MS).await;
+        put_until(&lab, "due", before - HOUR_MS).await;
+        for (k, value) in [("live", Some(1)), ("due", None)] {
+            assert_eq!(
+                found(&lab.get("b", k).await.expect("read").record),
+                value,
+                "{k}, {skew}"
+            );
+        }
+
+        // two clocks that disagree set no deadline, and expire nothing early
+        lab.wire("c", Wire::Cut);
+        let refused = coordinator.time_for_deadlines(PATIENCE).await;
+        assert!(
+            matches!(refused, Err(ReplicationError::NoTime(_))),
+            "{refused:?}"
+        );
+        assert_eq!(
+            found(&lab.get("b", "live").await.expect("read").record),
+            Some(1)
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_silent_clock_is_not_waited_for() {
+    let lab = with_deadlines().await;
+    let rules: [fn(&str, &Request) -> bool; 2] = [|to, _| to == "b", |to, _| to == "c"];
+    for rule in rules {
+        lab.hold(rule);
+        let asking = lab.node("a").coordinator.time_for_deadlines(PATIENCE * 2);
+        tokio::time::timeout(PATIENCE, asking)
+            .await
+            .expect("hedged")
+            .expect("two clocks");
+    }
+}
+
+#[tokio::test]
+async fn the_sweep_needs_no_request_and_no_particular_replica() {
+    let lab = with_deadlines().await;
+    put_until(&lab, "live", unix_ms() + HOUR_MS).await;
+    lab.converge(&["live"]).await;
+    // the others take over for it, at first without knowing that it is down
+    lab.node("c").stop.cancel();
+    lab.wire("c", Wire::Cut);
+    for n in 0..40 {
+        put_until(&lab, &format!("k{n}"), PAST).await;
+    }
+    let are_swept = || expiring_keys(&lab, "a") == 1 && expiring_keys(&lab, "b") == 1;
+    until("the due values have expired", are_swept).await;
+    lab.gossip("c", MemberStatus::Dead);
+    for n in 40..80 {
+        put_until(&lab, &format!("k{n}"), PAST).await;
+    }
+    until("the next ones have expired", are_swept).await;
+    let stats = ["a", "b"].map(|name| lab.node(name).coordinator.expiry_stats());
+    assert!(
+        stats
+            .iter()
+            .all(|stats| stats.expired_by_sweep > 0 && stats.expired_by_request == 0)
+    );
+    assert_eq!(
+        found(&lab.get("a", "live").await.expect("read").record),
+        Some(1)
+    );
+}
+
+#[tokio::test]
+async fn renewals_keep_the_context_and_raise_the_fencing_number() {
+    let lab = with_deadlines().await;
+    let deadline = unix_ms() + HOUR_MS;
+    let take = WriteRequest {
+        condition: Condition::Absent,
+        ..plain("lock", Some(number(1).until(deadline)))
+    };
+    let taken = lab.node("a").coordinator.write(take).await.expect("taken");
+    let (context, mut fence) = (taken.context.without_decision(), taken.fence);
+    for (at, asked, kept) in [
+        ("b", deadline + 5, deadline + 5),
+        ("c", deadline, deadline + 5),
+    ] {
+        let renewing = lab.node(at).coordinator.renew(
+            key("lock"),
+            Condition::Exactly(context.clone()),
+            asked,
+            PATIENCE,
+        );
+        let renewed = renewing.await.expect("renewed");
+        assert_eq!(renewed.record.presence(), Presence::Until(kept));
+        assert_eq!(renewed.context.without_decision(), context);
+        assert!(fence.is_some() && renewed.fence > fence);
+        fence = renewed.fence;
+    }
+    lab.put("a", "lock", 2).await.expect("written");
+    let renewed = lab
+        .node("a")
+        .coordinator
+        .renew(key("lock"), Condition::Present, deadline, PATIENCE)
+        .await;
+    assert!(
+        matches!(renewed, Err(ReplicationError::NoDeadline)),
+        "{renewed:?}"
+    );
+}

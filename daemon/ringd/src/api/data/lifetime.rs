@@ -1,0 +1,154 @@
+//! `ttl` and `expires_at`: as a request gives them, and as an answer shows them.
+
+use std::time::Duration;
+
+use axum::{http::HeaderValue, response::Response};
+use jiff::Timestamp;
+use ringd_base::time::timestamp_of_ms;
+use ringd_replication::coordinator::Coordinator;
+use ringmaster_shared::api::expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of};
+use serde::{Serialize, Serializer};
+
+use super::service::DataService;
+use crate::api::error::{ApiError, ApiResult};
+
+/// The deadline of the longest `ttl` may seem so much later on another node.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
+
+/// How long a written value lives, if not for ever.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lifetime {
+    Ttl(Duration),
+    /// Unix milliseconds.
+    Until(u64),
+}
+
+impl Lifetime {
+    pub fn parse(ttl: Option<f64>, expires_at: Option<Timestamp>) -> ApiResult<Option<Self>> {
+        match (ttl, expires_at) {
+            (None, None) => Ok(None),
+            (Some(seconds), None) => Ok(Some(Self::Ttl(parse_ttl(seconds)?))),
+            (None, Some(at)) => {
+                let nanos = u128::try_from(at.as_nanosecond()).unwrap_or(0);
+                Ok(Some(Self::Until(milliseconds(nanos))))
+            }
+            (Some(_), Some(_)) => Err(ApiError::bad_request(
+                "give either ttl or expires_at, not both",
+            )),
+        }
+    }
+}
+
+pub fn parse_ttl(seconds: f64) -> ApiResult<Duration> {
+    ttl_of(seconds).ok_or_else(|| {
+        let (least, most) = (TTL_MIN.as_secs(), TTL_MAX.as_secs());
+        ApiError::bad_request(format!(
+            "ttl must be {least} to {most} seconds (ten years); a value without a ttl never expires"
+        ))
+    })
+}
+
+/// What stands either in the body or in the query.
+pub fn given_once<T>(in_body: Option<T>, in_query: Option<T>) -> ApiResult<Option<T>> {
+    if in_body.is_some() && in_query.is_some() {
+        return Err(ApiError::bad_request(
+            "give the time to live once: in the body or in the query",
+        ));
+    }
+    Ok(in_body.or(in_query))
+}
+
+/// Rounded up, so that no value expires early.
+fn milliseconds(nanos: u128) -> u64 {
+    u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
+
+/// Makes the deadlines of one request. It asks for the time once, if at all.
+pub struct Deadlines<'a> {
+    service: &'a DataService<'a>,
+    time: Option<ApiResult<u64>>,
+}
+
+impl<'a> Deadlines<'a> {
+    pub fn new(service: &'a DataService<'a>) -> Self {
+        Self {
+            service,
+            time: None,
+        }
+    }
+
+    pub async fn of(&mut self, lifetime: Lifetime) -> ApiResult<u64> {
+        let coordinator = self.service.coordinator();
+        match lifetime {
+            Lifetime::Ttl(ttl) => {
+                let time = match self.time.take() {
+                    Some(time) => time,
+                    None => self.service.time_for_deadlines().await,
+                };
+                Ok(self.time.insert(time).clone()? + milliseconds(ttl.as_nanos()))
+            }
+            Lifetime::Until(deadline)
+                if coordinator.time_left(deadline) > TTL_MAX + CLOCK_TOLERANCE =>
+            {
+                Err(ApiError::bad_request(
+                    "expires_at may be at most ten years ahead",
+                ))
+            }
+            Lifetime::Until(deadline) => {
+                coordinator.check_deadlines_accepted()?;
+                Ok(deadline)
+            }
+        }
+    }
+}
+
+/// The fields of an answer about a value that expires.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct TimeLeft {
+    pub ttl: f64,
+    #[serde(serialize_with = "with_milliseconds")]
+    pub expires_at: Timestamp,
+}
+
+fn with_milliseconds<S: Serializer>(time: &Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&format_args!("{time:.3}"))
+}
+
+impl TimeLeft {
+    pub fn until(coordinator: &Coordinator, deadline: u64) -> Self {
+        Self {
+            // not `as_secs_f64`, whose sum can have seventeen digits
+            ttl: coordinator.time_left(deadline).as_millis() as f64 / 1000.0,
+            expires_at: timestamp_of_ms(deadline),
+        }
+    }
+
+    /// For answers without a JSON body.
+    pub fn in_headers(left: Option<Self>, mut answer: Response) -> Response {
+        let texts = left.map(|left| [left.ttl.to_string(), format!("{:.3}", left.expires_at)]);
+        for (name, text) in [HEADER_TTL, HEADER_EXPIRES_AT]
+            .into_iter()
+            .zip(texts.into_iter().flatten())
+        {
+            if let Ok(text) = HeaderValue::try_from(text) {
+                answer.headers_mut().insert(name, text);
+            }
+        }
+        answer
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deadline_is_rounded_up_and_may_have_passed() {
+        let until = |text: &str| Lifetime::parse(None, text.parse().ok()).expect("valid");
+        assert_eq!(
+            until("1970-01-01T00:00:01.0001Z"),
+            Some(Lifetime::Until(1001))
+        );
+        assert_eq!(until("1960-01-01T00:00:00Z"), Some(Lifetime::Until(0)));
+    }
+}
