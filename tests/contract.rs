@@ -8,6 +8,7 @@ mod conditions;
 mod data;
 mod document;
 mod environment;
+mod expiry;
 mod feed;
 mod figures;
 mod folders;

@@ -210,7 +210,7 @@ pub struct TestNode {
     pub replica: LocalReplica,
     pub coordinator: Coordinator,
     pub events: Events,
-    stop: CancellationToken,
+    pub stop: CancellationToken,
 }
 
 pub struct TestCluster {

@@ -138,12 +138,12 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
             .expect("three clocks");
         assert!((before..=unix_ms()).contains(&time));
         assert!(coordinator.expiry_stats().clock_offset_ms.abs_diff(skew) < HOUR_MS);
-        let events = lab.node("b").events.recent();
+        let events = lab.node("b").events.newest(100);
         let named = events
             .iter()
             .filter(|event| event.code == EventCode::ClockSkew);
         assert_eq!(
-            named.map(|event| event.node_id.clone()).collect::<Vec<_>>(),
+            named.map(|event| event.subject.clone()).collect::<Vec<_>>(),
             [Some(id("b"))]
         );
         put_until(&lab, "live", before + HOUR_MS).await;
