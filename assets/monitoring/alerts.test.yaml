@@ -335,3 +335,21 @@ tests:
             exp_annotations:
               summary: the nodes of ringd run 2 different programs
               runbook: maintenance.md#upgrade
+
+  - name: one node works off many due keys, and another falls behind
+    interval: 1m
+    input_series:
+      - series: 'ringd_expiry_lag_seconds{job="ringd", instance="a"}'
+        values: '0+60x8 0x20'
+      - series: 'ringd_expiry_lag_seconds{job="ringd", instance="b"}'
+        values: '0+60x30'
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: RingdExpiryLate
+      - eval_time: 15m
+        alertname: RingdExpiryLate
+        exp_alerts:
+          - exp_labels: {severity: warning, job: ringd, instance: b}
+            exp_annotations:
+              summary: values on b have been due for 15m 0s, and have not expired
+              runbook: runbook.md#keys-expire-late

@@ -110,6 +110,14 @@ groups:
           summary: "{{ $value }} hints pending at {{ $labels.instance }}, for nodes that do not take them"
           runbook: runbook.md#node-is-down
 
+      - alert: RingdExpiryLate
+        expr: ringd_expiry_lag_seconds > 60
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "values on {{ $labels.instance }} have been due for {{ $value | humanizeDuration }}, and have not expired"
+          runbook: runbook.md#keys-expire-late
+
       - alert: RingdOverloaded
         expr: rate(ringd_admission_refusals_total[2m]) > 0
         for: 5m
