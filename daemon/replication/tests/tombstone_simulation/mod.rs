@@ -24,9 +24,12 @@ struct Totals {
 }
 
 fn run(seed: u64, keys: usize, broken: Broken, totals: &mut Totals) -> Result<(), String> {
-    let mut world = World::new(seed, keys, broken);
+    run_in(World::new(seed, keys, broken), seed, totals)
+}
+
+fn run_in(mut world: World, seed: u64, totals: &mut Totals) -> Result<(), String> {
     let mut result = Ok(());
-    for step in 0..STEPS * keys {
+    for step in 0..STEPS * world.keys {
         result = world.step();
         if let Err(what) = &mut result {
             *what = format!("seed {seed}, step {step}: {what}");
@@ -58,6 +61,25 @@ fn superseded_values_are_never_resurrected() {
         totals.acknowledged, totals.forgotten, totals.refused
     );
     assert!(totals.acknowledged > 300 && totals.forgotten > 300 && totals.refused > 300);
+}
+
+#[test]
+fn expired_values_are_never_resurrected() {
+    let mut totals = Totals::default();
+    let mut run = |seed, broken| {
+        let mut world = World::new(seed, 1, broken);
+        world.expires = true;
+        run_in(world, seed, &mut totals)
+    };
+    assert!((0..3000).any(|seed| run(seed, Broken::WatermarksIgnored).is_err()));
+    for seed in 0..150 {
+        assert_eq!(run(seed, Broken::Nothing), Ok(()));
+    }
+    assert!(
+        totals.forgotten > 150,
+        "{} tombstones dropped",
+        totals.forgotten
+    );
 }
 
 #[test]

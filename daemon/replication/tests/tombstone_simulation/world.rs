@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use ringmaster_shared::{
     clock::Hlc,
     id::{Epoch, NodeId},
-    version::{Dot, Record, VersionVector},
+    version::{Dot, Record, Sibling, VersionVector},
 };
 
 use self::collector::Collector;
@@ -136,6 +136,8 @@ pub struct World {
     pub collector: Collector,
     /// Whether stores are lost. The rules then require a small clock skew.
     loses: bool,
+    /// Whether values have deadlines. Most then go by expiry, whose tombstone is as old as its value.
+    pub expires: bool,
     pub forgotten: usize,
     pub refused: usize,
     /// Passes that a restart or a ring change cut short.
@@ -192,6 +194,7 @@ impl World {
             superseded: BTreeSet::new(),
             collector: Collector::new(grace_ms[0]),
             loses,
+            expires: false,
             forgotten: 0,
             refused: 0,
             interrupted: 0,
@@ -315,6 +318,7 @@ impl World {
         self.release_delayed();
         match self.random.random_range(0..100) {
             0..5 if self.steps / self.keys % CYCLE < BURST => self.begin_write(),
+            5 if self.expires => self.change_in_place(),
             0..8 => self.begin_read(),
             8..14 => self.begin_comparison(),
             14..26 => self.go_on(),
@@ -388,7 +392,8 @@ impl World {
         let record = write.record.clone();
         let dots = self.writes.iter().map(own_dot);
         let covered = dots.filter(|dot| {
-            record.clock.covers(dot) && !record.siblings.iter().any(|s| s.dot == *dot)
+            let is_kept = |s: &Sibling| s.dot == *dot && s.value.is_some();
+            record.clock.covers(dot) && !record.siblings.iter().any(is_kept)
         });
         self.superseded.extend(covered);
     }
@@ -486,7 +491,11 @@ impl World {
                 .siblings
                 .iter()
                 .any(|s| s.dot == dot && s.value.is_some());
-            let attempted = |w: &Write| own_dot(w) != dot && w.record.clock.covers(&dot);
+            let attempted = |w: &Write| {
+                let expired = |s: &Sibling| s.dot == dot && s.value.is_none();
+                (own_dot(w) != dot && w.record.clock.covers(&dot))
+                    || w.record.siblings.iter().any(expired)
+            };
             let kept = seen.siblings.iter().any(|s| s.dot == dot);
             if is_value && !kept && !self.writes.iter().any(attempted) {
                 return Err(format!("{dot:?} was lost"));
@@ -498,7 +507,13 @@ impl World {
 
 /// The dot that a write added: that of the latest actor in its record.
 fn own_dot(write: &Write) -> Dot {
-    let actors = write.record.clock.0.iter();
+    // without the count of expiries
+    let actors = write
+        .record
+        .clock
+        .0
+        .iter()
+        .filter(|(actor, _)| actor.node.as_str() != ".");
     let (actor, counter) = actors.max_by_key(|(a, _)| a.epoch).expect("written");
     Dot {
         actor: actor.clone(),

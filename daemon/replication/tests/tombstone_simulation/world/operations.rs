@@ -26,7 +26,9 @@ impl World {
             old.cloned().unwrap_or_default()
         };
         self.contexts[key].push(base.clock.clone());
-        let deletes = self.random.random_bool(0.7);
+        let deletes = self
+            .random
+            .random_bool(if self.expires { 0.2 } else { 0.7 });
         self.begin(Work::Stamp {
             at,
             key,
@@ -94,38 +96,62 @@ impl World {
             } => {
                 let hlc = self.stamp(at, base.max_hlc());
                 let which = self.writes.len() as u64;
+                let value = if self.expires {
+                    number(which).until(self.now)
+                } else {
+                    number(which)
+                };
                 let sibling = Sibling {
                     dot: dot(at, which),
                     hlc,
-                    value: (!deletes).then(|| number(which)),
+                    value: (!deletes).then_some(value),
                 };
                 let record = Record::after_write(&base, &covered, sibling);
                 let by_stamp = self.broken == Broken::WritesByStamp;
                 let issued = if by_stamp { hlc } else { issued };
-                self.send_all(key, &record, issued, Some(self.writes.len()));
-                if self.random.random_bool(0.3) {
-                    let target = self.random.random_range(0..REPLICAS);
-                    let due = if self.random.random_bool(0.4) {
-                        self.later()
-                    } else {
-                        0
-                    };
-                    self.hints.push(Hint {
-                        holder: at,
-                        target,
-                        key,
-                        record: record.clone(),
-                        due,
-                    });
-                }
-                self.writes.push(Write {
-                    key,
-                    record,
-                    acks: BTreeSet::new(),
-                    acknowledged: false,
-                });
+                self.store(at, key, record, issued);
             }
         }
+    }
+
+    /// An expiry or a renewal that has won its election.
+    pub(super) fn change_in_place(&mut self) {
+        let (at, key) = (self.any_node(), self.any_key());
+        let issued = self.stamp(at, Hlc(0));
+        let Some(base) = self.read(key) else { return };
+        let changed = if self.random.random_bool(0.7) {
+            base.expired(self.now)
+        } else {
+            base.renewed(self.now)
+        };
+        if let Some(record) = changed {
+            self.store(at, key, record, issued);
+        }
+    }
+
+    fn store(&mut self, at: usize, key: usize, record: Record, issued: Hlc) {
+        self.send_all(key, &record, issued, Some(self.writes.len()));
+        if self.random.random_bool(0.3) {
+            let target = self.random.random_range(0..REPLICAS);
+            let due = if self.random.random_bool(0.4) {
+                self.later()
+            } else {
+                0
+            };
+            self.hints.push(Hint {
+                holder: at,
+                target,
+                key,
+                record: record.clone(),
+                due,
+            });
+        }
+        self.writes.push(Write {
+            key,
+            record,
+            acks: BTreeSet::new(),
+            acknowledged: false,
+        });
     }
 
     /// Writes through this node and returns the number of replicas that accepted the write.
