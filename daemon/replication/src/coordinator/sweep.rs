@@ -26,6 +26,8 @@ const AT_ONCE_OVERLOADED: usize = 4;
 const OVERLOADED_FOR: Duration = Duration::from_secs(1);
 /// The second replica waits so long for the first, and the third twice as long.
 const TAKEOVER: Duration = Duration::from_secs(3);
+/// A read-only store takes no renewals, so its copies stay due. It asks about them again after so long.
+const READ_ONLY_PAUSE: Duration = Duration::from_secs(60);
 
 pub fn start(inner: &Arc<Inner>) {
     let mut sweep = Sweep {
@@ -50,28 +52,53 @@ pub fn start(inner: &Arc<Inner>) {
 
 struct Sweep {
     inner: Arc<Inner>,
-    /// The oldest due value of each partition, and since when it has been that.
-    oldest: HashMap<PartitionId, (Deadline, Instant)>,
+    oldest: HashMap<PartitionId, Oldest>,
+}
+
+/// The oldest due value of a partition.
+struct Oldest {
+    deadline: Deadline,
+    since: Instant,
+    /// When this node last tried to expire it.
+    tried_at: Option<Instant>,
 }
 
 impl Sweep {
     /// Takes one page of each partition. `true`: it has expired values, and more are due.
     async fn pass(&mut self) -> Result<bool, ReplicationError> {
-        let (inner, limits) = (self.inner.clone(), self.limits());
-        if limits.is_empty() {
+        let (inner, ranks) = (self.inner.clone(), self.ranks());
+        if ranks.is_empty() {
             self.note_oldest(&[], 0);
             return Ok(false);
         }
         let now = inner.ask_time(Instant::now() + TIMEOUT).await?.earlier;
-        let (store, asked) = (inner.ctx.replica.store.clone(), limits.clone());
-        let pages = tokio::task::spawn_blocking(move || due_pages(&store, &asked, now));
+        let limit = |&(partition, rank): &(PartitionId, u32)| {
+            (
+                partition,
+                if self.is_its_turn(partition, rank) {
+                    PAGE
+                } else {
+                    1
+                },
+            )
+        };
+        let (store, limits): (_, Vec<_>) = (
+            inner.ctx.replica.store.clone(),
+            ranks.iter().map(limit).collect(),
+        );
+        let pages = tokio::task::spawn_blocking(move || due_pages(&store, &limits, now));
         let pages = pages.await.map_err(|_| interrupted())?;
+        // the first replica may have gone on during the last pass
         self.note_oldest(&pages, now);
-        let own = pages
-            .into_iter()
-            .zip(limits)
-            .filter(|(_, (_, limit))| *limit == PAGE);
-        let own: Vec<Vec<Deadline>> = own.map(|((_, page), _)| page).collect();
+        let mut own = Vec::new();
+        for ((partition, page), (_, rank)) in pages.into_iter().zip(ranks) {
+            if self.is_its_turn(partition, rank)
+                && let Some(oldest) = self.oldest.get_mut(&partition)
+            {
+                oldest.tried_at = Some(Instant::now());
+                own.push(page);
+            }
+        }
         let has_more = own.iter().any(|page| page.len() == PAGE);
         let overloaded_at = *inner.expiries.overloaded_at.lock();
         let at_once = match overloaded_at {
@@ -98,8 +125,8 @@ impl Sweep {
         Ok(has_more && counter.load(Relaxed) > before)
     }
 
-    /// The partitions with deadlines, each with the keys to read: a page if it is this node's turn, or the oldest.
-    fn limits(&mut self) -> Vec<(PartitionId, usize)> {
+    /// The partitions with deadlines, each with the number of reachable replicas before this node.
+    fn ranks(&self) -> Vec<(PartitionId, u32)> {
         let (ctx, Ok(topology)) = (&self.inner.ctx, self.inner.topology()) else {
             return Vec::new();
         };
@@ -110,36 +137,44 @@ impl Sweep {
             return Vec::new();
         }
         let unreachable = self.inner.off(&topology);
-        let limit = |partition| {
+        let rank = |partition| {
             let mut replicas = topology.replicas(partition);
             replicas.retain(|id| !unreachable.contains_key(id));
-            let rank = replicas.iter().position(|id| id == ctx.me())? as u32;
-            let stayed = self
-                .oldest
-                .get(&partition)
-                .map(|(_, since)| since.elapsed());
-            let is_its_turn = rank == 0 || stayed >= Some(TAKEOVER * rank);
-            Some((partition, if is_its_turn { PAGE } else { 1 }))
+            Some((
+                partition,
+                replicas.iter().position(|id| id == ctx.me())? as u32,
+            ))
         };
-        partitions.filter_map(limit).collect()
+        partitions.filter_map(rank).collect()
+    }
+
+    fn is_its_turn(&self, partition: PartitionId, rank: u32) -> bool {
+        let Some(oldest) = self.oldest.get(&partition) else {
+            return rank == 0;
+        };
+        let has_tried = oldest
+            .tried_at
+            .is_some_and(|at| at.elapsed() < READ_ONLY_PAUSE);
+        oldest.since.elapsed() >= TAKEOVER * rank
+            && !(has_tried && self.inner.ctx.replica.store.is_read_only())
     }
 
     fn note_oldest(&mut self, pages: &[(PartitionId, Vec<Deadline>)], now: u64) {
         let mut before = std::mem::take(&mut self.oldest);
         for (partition, page) in pages {
-            if let Some(oldest) = page.first() {
+            if let Some(deadline) = page.first() {
                 let same = before
                     .remove(partition)
-                    .filter(|(known, _)| known == oldest);
-                let entry = same.unwrap_or_else(|| (oldest.clone(), Instant::now()));
-                self.oldest.insert(*partition, entry);
+                    .filter(|known| known.deadline == *deadline);
+                let oldest = same.unwrap_or_else(|| Oldest {
+                    deadline: deadline.clone(),
+                    since: Instant::now(),
+                    tried_at: None,
+                });
+                self.oldest.insert(*partition, oldest);
             }
         }
-        let first = self
-            .oldest
-            .values()
-            .map(|((deadline, _), _)| *deadline)
-            .min();
+        let first = self.oldest.values().map(|oldest| oldest.deadline.0).min();
         let lag = first.map_or(0, |deadline| now - deadline);
         self.inner.expiries.lag_ms.store(lag, Relaxed);
     }

@@ -28,9 +28,6 @@ use crate::api::error::{ApiError, ApiResult, not_serving};
 /// context contains a dot.
 pub const RAW_SUFFIX: &str = ".raw";
 
-/// For the clocks of other members.
-const TIME_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
     node: &'a Node,
@@ -121,9 +118,10 @@ impl<'a> DataService<'a> {
     /// The moment from which a `ttl` counts.
     pub async fn time_for_deadlines(&self) -> ApiResult<u64> {
         let _slot = self.admission_slot()?;
-        // the write follows, and a node that forwards waits only a second longer than the timeout
-        let timeout = self.timeout().min(TIME_TIMEOUT);
-        Ok(self.coordinator().time_for_deadlines(timeout).await?)
+        Ok(self
+            .coordinator()
+            .time_for_deadlines(self.timeout())
+            .await?)
     }
 
     pub async fn renew(
