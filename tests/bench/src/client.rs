@@ -11,6 +11,7 @@ use hyper::{
     Method, Request, Response, StatusCode, body::Bytes, client::conn::http1, http::request::Builder,
 };
 use hyper_util::rt::TokioIo;
+use jiff::Timestamp;
 use serde::Deserialize;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -21,6 +22,8 @@ use crate::{access::Access, etcd};
 
 /// Keys of a batch: the most that a transaction of etcd takes by default.
 pub const BATCH: u64 = 128;
+/// Of writes with a `ttl`, and of leases. Nothing expires during a run.
+pub const TTL_SECONDS: i64 = 3600;
 const ATTEMPTS: usize = 100;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -49,6 +52,8 @@ pub struct Target {
 pub enum Operation {
     Get(String),
     Put(String),
+    /// A write that expires. The lease matters only to etcd.
+    PutExpiring(String, Lease),
     /// A write on the condition that the key has no value.
     Create(String),
     DeleteAll(Vec<String>),
@@ -56,8 +61,17 @@ pub enum Operation {
     /// Reads from all replicas.
     GetAllEverywhere(Vec<String>),
     PutAll(Vec<String>),
+    PutAllUntil(Vec<String>, Timestamp),
     /// Reads a counter, and writes the next number on the condition that it has not changed.
     Increment(String),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Lease {
+    /// Granted for this write, so that the key has a deadline of its own.
+    Own,
+    /// Granted once for the connection; all its keys expire together.
+    Shared,
 }
 
 impl Operation {
@@ -161,6 +175,10 @@ impl Ring {
         let (request, body) = match operation {
             Operation::Get(key) => (self.to_key(Method::GET, key), String::new()),
             Operation::Put(key) => (self.to_key(Method::PUT, key), body()),
+            Operation::PutExpiring(key, _) => {
+                let body = format!(r#"{{"value":"{value}","ttl":{TTL_SECONDS}}}"#);
+                (self.to_key(Method::PUT, key), body)
+            }
             Operation::Create(key) => {
                 let request = self.to_key(Method::PUT, key);
                 (request.header("if-none-match", "*"), body())
@@ -169,7 +187,11 @@ impl Ring {
             Operation::GetAllEverywhere(keys) => {
                 return self.get_all("?consistency=all", keys).await;
             }
-            Operation::PutAll(keys) => return self.put_all(keys, value).await,
+            Operation::PutAll(keys) => return self.put_all(keys, value, "").await,
+            Operation::PutAllUntil(keys, deadline) => {
+                let field = format!(r#","expires_at":"{deadline:.3}""#);
+                return self.put_all(keys, value, &field).await;
+            }
             Operation::DeleteAll(keys) => return self.delete_all(keys).await,
             Operation::Increment(key) => return self.increment(key).await,
         };
@@ -182,11 +204,17 @@ impl Ring {
         self.batch(&format!("get{query}"), body).await
     }
 
-    async fn put_all(&mut self, keys: &[String], value: &str) -> anyhow::Result<Outcome> {
+    /// `more`: further fields of each entry, with a leading comma.
+    async fn put_all(
+        &mut self,
+        keys: &[String],
+        value: &str,
+        more: &str,
+    ) -> anyhow::Result<Outcome> {
         let mut body = String::from(r#"{"entries":["#);
         for (n, key) in keys.iter().enumerate() {
             let comma = if n == 0 { "" } else { "," };
-            write!(body, r#"{comma}{{"key":"{key}","value":"{value}"}}"#)?;
+            write!(body, r#"{comma}{{"key":"{key}","value":"{value}"{more}}}"#)?;
         }
         self.batch("put", body + "]}").await
     }

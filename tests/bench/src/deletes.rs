@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The run ends after this many grace periods, also with tombstones left.
-const GRACE_PERIODS_MAX: u32 = 6;
+pub const GRACE_PERIODS_MAX: u32 = 6;
 const POLL: Duration = Duration::from_millis(500);
 
 pub async fn run(
@@ -36,10 +36,7 @@ pub async fn run(
         "disk, MB",
         "peak memory, MB"
     );
-    let mut cluster = Cluster::empty().await;
-    cluster.set_program(program);
-    cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", &format!("{seconds}s"));
-    cluster.form(NODES).await;
+    let mut cluster = cluster_with_grace(program, grace).await;
     let target = ringd::target_of(&cluster);
     let began = Instant::now();
     print_state("empty", began, &cluster).await?;
@@ -66,7 +63,19 @@ pub async fn run(
     Ok(())
 }
 
-async fn tombstones(cluster: &Cluster) -> anyhow::Result<u64> {
+pub async fn cluster_with_grace(program: &Path, grace: Duration) -> Cluster {
+    let mut cluster = Cluster::empty().await;
+    cluster.set_program(program);
+    cluster.set_env(
+        "RINGD_STORAGE_TOMBSTONE_GRACE",
+        &format!("{}s", grace.as_secs()),
+    );
+    cluster.form(NODES).await;
+    cluster
+}
+
+/// Of the node that has most.
+pub async fn tombstones(cluster: &Cluster) -> anyhow::Result<u64> {
     let mut most = 0;
     for api in cluster.apis() {
         most = most.max(api.status().await?.storage.tombstones);

@@ -1,5 +1,7 @@
 //! The keys that a cluster has before a measurement.
 
+use std::ops::Range;
+
 use futures_util::future::try_join_all;
 
 use crate::client::{BATCH, Client, Operation, Target};
@@ -17,23 +19,25 @@ pub fn stored_range(first: u64, count: u64) -> Vec<String> {
 
 /// Writes the first `count` keys, in batches.
 pub async fn preload(target: &Target, count: u64, value_bytes: usize) -> anyhow::Result<()> {
-    in_batches(target, count, value_bytes, Operation::PutAll).await
+    in_batches(target, 0..count, value_bytes, Operation::PutAll).await
 }
 
 pub async fn delete(target: &Target, count: u64) -> anyhow::Result<()> {
-    in_batches(target, count, 0, Operation::DeleteAll).await
+    in_batches(target, 0..count, 0, Operation::DeleteAll).await
 }
 
-async fn in_batches(
+pub async fn in_batches(
     target: &Target,
-    count: u64,
+    numbers: Range<u64>,
     value_bytes: usize,
-    operation: fn(Vec<String>) -> Operation,
+    operation: impl Fn(Vec<String>) -> Operation,
 ) -> anyhow::Result<()> {
     let write = async |connection: u64| {
         let mut client = Client::connect(target, connection as usize, value_bytes).await?;
-        for first in (connection * BATCH..count).step_by((CONNECTIONS * BATCH) as usize) {
-            let batch = operation(stored_range(first, BATCH.min(count - first)));
+        for first in (numbers.start + connection * BATCH..numbers.end)
+            .step_by((CONNECTIONS * BATCH) as usize)
+        {
+            let batch = operation(stored_range(first, BATCH.min(numbers.end - first)));
             client.send_until_done(&batch).await?;
         }
         anyhow::Ok(())

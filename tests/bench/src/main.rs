@@ -13,7 +13,8 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs`, `gossip.rs` and `watch.rs`.
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `expiries.rs`, `flood.rs`,
+//! `gossip.rs` and `watch.rs`.
 
 mod access;
 mod backup;
@@ -22,6 +23,7 @@ mod counts;
 mod deletes;
 mod echo;
 mod etcd;
+mod expiries;
 mod flood;
 mod gossip;
 mod keys;
@@ -80,7 +82,10 @@ struct Args {
     /// Only write and delete this number of keys, and wait for tombstone GC.
     #[arg(long, value_name = "KEYS")]
     deletes: Option<u64>,
-    /// The grace period of tombstones for --deletes.
+    /// Only write this number of keys that are due at once, and wait for the sweep and tombstone GC.
+    #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
+    expiries: Option<u64>,
+    /// The grace period of tombstones for --deletes and --expiries.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     grace_seconds: u64,
     /// Only measure the time from a write to its event, with 1 and with 1,000 watchers.
@@ -136,8 +141,14 @@ async fn main() -> anyhow::Result<()> {
     if let Some(keys) = args.restore {
         return backup::compare_restores(keys, value_bytes, &programs, dir.path()).await;
     }
+    let grace = Duration::from_secs(args.grace_seconds);
+    if let Some(keys) = args.expiries {
+        for program in programs {
+            expiries::run(keys, value_bytes, grace, program).await?;
+        }
+        return Ok(());
+    }
     if let Some(keys) = args.deletes {
-        let grace = Duration::from_secs(args.grace_seconds);
         for program in programs {
             deletes::run(keys, value_bytes, grace, program).await?;
         }

@@ -25,7 +25,7 @@ pub struct Settings {
     /// Turns per measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub turns: u32,
-    /// Numbers of connections for put, create and get, comma separated.
+    /// Numbers of connections for put, create, get and ttl, comma separated.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     connections: Vec<usize>,
     /// Size of the values in bytes.

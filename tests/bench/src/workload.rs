@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use rand::{Rng, SeedableRng, distr::weighted::WeightedIndex, rngs::StdRng};
 
 use crate::{
-    client::{BATCH, Operation},
+    client::{BATCH, Lease, Operation},
     keys,
 };
 
@@ -24,6 +24,10 @@ pub enum Kind {
     Create,
     /// Each connection reads its own keys.
     Get,
+    /// As put, with a time to live; etcd grants a lease for each write.
+    Ttl,
+    /// The same; etcd attaches all keys of a connection to one lease.
+    TtlShared,
     /// All connections write one key.
     Hot,
     /// All connections increment one counter by compare-and-set.
@@ -42,6 +46,8 @@ impl Kind {
             Self::Put => "PUT",
             Self::Create => "PUT if absent",
             Self::Get => "GET",
+            Self::Ttl => "PUT with ttl, a lease each",
+            Self::TtlShared => "PUT with ttl, shared lease",
             Self::Hot => "PUT of one key",
             Self::Counter => "counter",
             Self::YcsbA => "YCSB A",
@@ -53,8 +59,8 @@ impl Kind {
     /// `None`: each number of `--connections`.
     pub fn connections(self) -> Option<usize> {
         match self {
-            Self::Put | Self::Create | Self::Get => None,
-            Self::Hot | Self::YcsbA | Self::YcsbB => Some(64),
+            Self::Put | Self::Create | Self::Get | Self::Ttl => None,
+            Self::TtlShared | Self::Hot | Self::YcsbA | Self::YcsbB => Some(64),
             Self::Counter => Some(16),
             Self::Batch => Some(8),
         }
@@ -95,6 +101,8 @@ impl Workload {
             Kind::Put => Operation::Put(own_key(connection, n)),
             Kind::Create => Operation::Create(format!("new-{}-{connection}-{n}", self.run)),
             Kind::Get => Operation::Get(own_key(connection, n)),
+            Kind::Ttl => Operation::PutExpiring(expiring_key(connection, n), Lease::Own),
+            Kind::TtlShared => Operation::PutExpiring(expiring_key(connection, n), Lease::Shared),
             Kind::Hot => Operation::Put("hot".into()),
             Kind::Counter => Operation::Increment(self.counter_key()),
             Kind::YcsbA => self.ycsb(&mut random, 0.5),
@@ -111,6 +119,10 @@ impl Workload {
             Operation::Put(key)
         }
     }
+}
+
+fn expiring_key(connection: usize, n: u64) -> String {
+    format!("lease-{connection}-{}", n % KEYS_PER_CONNECTION)
 }
 
 pub fn own_key(connection: usize, n: u64) -> String {

@@ -1,4 +1,4 @@
-//! The calls of etcd's `KV` and `Watch` services that the benchmark needs.
+//! The calls of etcd's `KV`, `Lease` and `Watch` services that the benchmark needs.
 
 use anyhow::{Context, bail, ensure};
 use futures_util::{StreamExt, stream};
@@ -11,7 +11,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use crate::client::{Operation, Outcome};
+use crate::client::{Lease, Operation, Outcome, TTL_SECONDS};
 
 /// `Compare.CompareTarget.MOD`
 const MOD_REVISION: i32 = 2;
@@ -23,6 +23,23 @@ struct Put {
     key: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
     value: Vec<u8>,
+    /// 0 for none.
+    #[prost(int64, tag = "3")]
+    lease: i64,
+}
+
+/// `etcdserverpb.LeaseGrantRequest`
+#[derive(Clone, PartialEq, Message)]
+struct Grant {
+    #[prost(int64, tag = "1")]
+    ttl: i64,
+}
+
+/// `etcdserverpb.LeaseGrantResponse`
+#[derive(Clone, PartialEq, Message)]
+struct Granted {
+    #[prost(int64, tag = "2")]
+    id: i64,
 }
 
 /// `etcdserverpb.PutResponse`, of which nothing is needed.
@@ -132,27 +149,42 @@ fn put(key: &str, value: &str) -> Put {
     Put {
         key: key.into(),
         value: value.into(),
+        lease: 0,
     }
 }
 
 /// One connection of its own.
-pub struct Client(Grpc<Channel>);
+pub struct Client {
+    grpc: Grpc<Channel>,
+    /// The latest that it was granted.
+    lease: Option<i64>,
+}
 
 impl Client {
     pub async fn connect(address: &str) -> anyhow::Result<Self> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
         let channel = endpoint.connect().await;
         let channel = channel.with_context(|| format!("cannot reach {address}"))?;
-        Ok(Self(Grpc::new(channel)))
+        Ok(Self {
+            grpc: Grpc::new(channel),
+            lease: None,
+        })
     }
 
     /// A read succeeds only if the value has the size of `value`.
     pub async fn send(&mut self, operation: &Operation, value: &str) -> anyhow::Result<Outcome> {
         Ok(match operation {
-            Operation::Put(key) => {
-                let done = self.call("/etcdserverpb.KV/Put", put(key, value)).await;
-                Outcome::done_if(done == Some(PutDone {}))
-            }
+            Operation::Put(key) => self.put(put(key, value)).await,
+            Operation::PutExpiring(key, lease) => match self.lease(*lease).await {
+                Some(lease) => {
+                    self.put(Put {
+                        lease,
+                        ..put(key, value)
+                    })
+                    .await
+                }
+                None => Outcome::Failed,
+            },
             Operation::Get(key) => {
                 let keys = self.range(key).await.unwrap_or_default().keys;
                 Outcome::done_if(keys.iter().any(|k| k.value.len() == value.len()))
@@ -171,9 +203,9 @@ impl Client {
         let create = Some(Range { key: key.into() });
         let requests = stream::iter([Watch { create }]).chain(stream::pending());
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
-        self.0.ready().await?;
+        self.grpc.ready().await?;
         let codec = ProstCodec::<Watch, Watched>::default();
-        let call = self.0.streaming(Request::new(requests), path, codec);
+        let call = self.grpc.streaming(Request::new(requests), path, codec);
         let mut responses = call.await?.into_inner();
         let first = responses.message().await?;
         ensure!(first.is_some_and(|r| r.created), "etcd refused the watch");
@@ -190,6 +222,20 @@ impl Client {
         };
         let value = str::from_utf8(&found.value).ok()?.parse().ok()?;
         Some((value, found.mod_revision))
+    }
+
+    async fn put(&mut self, put: Put) -> Outcome {
+        let done = self.call("/etcdserverpb.KV/Put", put).await;
+        Outcome::done_if(done == Some(PutDone {}))
+    }
+
+    async fn lease(&mut self, lease: Lease) -> Option<i64> {
+        if lease == Lease::Own || self.lease.is_none() {
+            let grant = Grant { ttl: TTL_SECONDS };
+            let granted: Granted = self.call("/etcdserverpb.Lease/LeaseGrant", grant).await?;
+            self.lease = Some(granted.id).filter(|id| *id != 0);
+        }
+        self.lease
     }
 
     async fn increment(&mut self, key: &str) -> Outcome {
@@ -232,10 +278,10 @@ impl Client {
         Q: Message + 'static,
         A: Message + Default + 'static,
     {
-        self.0.ready().await.ok()?;
+        self.grpc.ready().await.ok()?;
         let codec = ProstCodec::<Q, A>::default();
         let path = PathAndQuery::from_static(path);
-        let response = self.0.unary(Request::new(request), path, codec).await;
+        let response = self.grpc.unary(Request::new(request), path, codec).await;
         Some(response.ok()?.into_inner())
     }
 }
