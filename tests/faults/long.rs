@@ -11,9 +11,9 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use test_support::{
-    checks::{Check, ended::FinalState, record::Seen},
+    checks::{Check, ended::FinalState, expiry, record::Seen},
     cluster::Cluster,
-    crowd::{Clients, watchers::Watchers},
+    crowd::{Clients, expiring::Expiring, watchers::Watchers},
     history::Recorder,
     nemesis::{ALL, Fault, KILLS, Nemesis},
     observer::wait_for_convergence,
@@ -44,6 +44,14 @@ const CHECKS: [Check; 14] = [
     Check::WatchedOnQuorum,
     Check::WatchSynced,
     Check::WatchConverges,
+];
+
+/// The same for keys that expire. A short run may have a wrong clock throughout, which leaves little to K17.
+const EXPIRY_CHECKS: [Check; 4] = [
+    Check::NeverEarly,
+    Check::GoneForGood,
+    Check::Fences,
+    Check::WatchedExpiries,
 ];
 
 fn setting(name: &str) -> Option<u64> {
@@ -83,6 +91,8 @@ struct Campaign {
     /// Final values of earlier rounds, which must not change.
     kept: BTreeMap<String, Seen>,
     all_killed: usize,
+    /// Requests for values after their deadline that were examined.
+    overdue: usize,
 }
 
 impl Campaign {
@@ -96,6 +106,7 @@ impl Campaign {
             rounds: 0,
             kept: BTreeMap::new(),
             all_killed: 0,
+            overdue: 0,
         }
     }
 
@@ -106,6 +117,7 @@ impl Campaign {
         let seed = self.seed.wrapping_add(self.rounds as u64);
         let clients = Clients::start(&recorder, self.cluster.named_apis(), &prefix, seed);
         let mut watchers = Watchers::start(&clients, seed);
+        let expiring = Expiring::start(&clients, seed);
         while !enough(&self.nemesis) {
             watchers.watch_some(&clients.keys());
             self.nemesis
@@ -137,6 +149,10 @@ impl Campaign {
         assert!(checked > 0, "no key was checked for linearizability");
         let killed = recorder.run_checks(&end).examined(Check::Durability);
         self.all_killed += killed;
+        let report = expiry::run_checks(&expiring.stop().await);
+        eprint!("{report}");
+        report.must_hold(&EXPIRY_CHECKS);
+        self.overdue += report.examined(Check::NeverLate);
         self.check_earlier_rounds(&end).await;
         self.rounds += 1;
     }
@@ -197,6 +213,7 @@ async fn kill_cycles() {
             .round(|nemesis| nemesis.done.faults.len() >= until)
             .await;
     }
+    assert!(campaign.overdue > 0, "no request came after a deadline");
     let done = &campaign.nemesis.done;
     let seconds = began.elapsed().as_secs();
     eprintln!("{cycles} cycles in {seconds} s: {done}");

@@ -17,12 +17,26 @@ pub const fn clock_skew_ms() -> i64 {
     0
 }
 
+/// Further milliseconds to add to the wall clock, which change while the process runs.
+#[cfg(not(feature = "failpoints"))]
+pub const fn clock_jump_ms() -> i64 {
+    0
+}
+
 #[cfg(feature = "failpoints")]
-pub use self::active::{broken, clock_skew_ms, log_broken_rules, while_broken};
+pub use self::active::{broken, clock_jump_ms, clock_skew_ms, log_broken_rules, while_broken};
 
 #[cfg(feature = "failpoints")]
 mod active {
-    use std::{cell::Cell, sync::OnceLock};
+    use std::{
+        cell::Cell,
+        sync::{
+            LazyLock, OnceLock,
+            atomic::{AtomicI64, Ordering},
+        },
+        thread,
+        time::Duration,
+    };
 
     /// The words that `RINGD_BREAK` accepts, separated by commas.
     const WORDS: &[&str] = &[
@@ -214,6 +228,33 @@ mod active {
             tracing::warn!("RINGD_CLOCK_SKEW_MS={skew}: version timestamps are skewed for tests");
         }
         skew
+    }
+
+    /// The number in the file that `RINGD_TEST_CLOCK_FILE` names; 0 while the file is missing.
+    pub fn clock_jump_ms() -> i64 {
+        const READ_EVERY: Duration = Duration::from_millis(20);
+        static JUMP_MS: AtomicI64 = AtomicI64::new(0);
+        static READER: LazyLock<()> = LazyLock::new(|| {
+            let Some(file) = std::env::var_os("RINGD_TEST_CLOCK_FILE") else {
+                return;
+            };
+            let read = move || {
+                let text = std::fs::read_to_string(&file).unwrap_or_default();
+                let jump = text.parse().unwrap_or(0);
+                if JUMP_MS.swap(jump, Ordering::Relaxed) != jump {
+                    tracing::warn!("the clock is {jump} ms ahead for tests");
+                }
+            };
+            read();
+            thread::spawn(move || {
+                loop {
+                    thread::sleep(READ_EVERY);
+                    read();
+                }
+            });
+        });
+        LazyLock::force(&READER);
+        JUMP_MS.load(Ordering::Relaxed)
     }
 
     /// Called once, at startup.

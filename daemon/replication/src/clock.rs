@@ -62,12 +62,16 @@ impl HybridClock {
 
     /// The wall clock of this node.
     pub fn wall_ms(&self) -> u64 {
-        unix_ms().saturating_add_signed(self.skew_ms)
+        self.skewed(unix_ms())
+    }
+
+    fn skewed(&self, real_ms: u64) -> u64 {
+        real_ms.saturating_add_signed(self.skew_ms + failpoints::clock_jump_ms())
     }
 
     /// A timestamp above `seen` and above all issued before, at wall time `now_ms`.
     pub fn next(&self, seen: Hlc, now_ms: u64) -> Hlc {
-        let now = now_ms.saturating_add_signed(self.skew_ms);
+        let now = self.skewed(now_ms);
         let mut last = self.last.load(Ordering::Relaxed);
         loop {
             let next = Hlc(last).next(seen, now);

@@ -15,6 +15,7 @@ pub mod dominance;
 pub mod dots;
 pub mod durability;
 pub mod ended;
+pub mod expiry;
 pub mod loss;
 pub mod record;
 pub mod resurrection;

@@ -61,6 +61,7 @@ pub struct Cluster {
     /// Instead of the program under test.
     program: Option<PathBuf>,
     is_preferred: bool,
+    allows_wrong_clocks: bool,
     /// Indexes of the nodes that are not members.
     retired: BTreeSet<usize>,
     /// Number of keys that [`Self::seed_keys`] wrote.
@@ -84,6 +85,7 @@ impl Cluster {
             environment: Vec::new(),
             program: None,
             is_preferred: false,
+            allows_wrong_clocks: false,
             retired: BTreeSet::new(),
             seeded: 0,
             agreement_timeout: GENEROUS,
@@ -128,6 +130,7 @@ impl Cluster {
     pub async fn for_faults(count: usize) -> Self {
         let mut cluster = Self::empty().await;
         cluster.network = Network::create().await;
+        cluster.allows_wrong_clocks = true;
         // several nodes may re-replicate one after the other
         cluster.agreement_timeout = 2 * GENEROUS;
         cluster.formed(count, &[]).await
@@ -237,6 +240,9 @@ impl Cluster {
         }
         for (name, value) in &self.environment {
             node.set_env(name, value);
+        }
+        if self.allows_wrong_clocks {
+            node.allow_wrong_clock();
         }
         if let Some(network) = &self.network {
             node.set_ip(network.address(host));

@@ -2,6 +2,7 @@
 //! context and with current or old contexts; batches; and bursts of writes to one hot key. Each phase
 //! uses new keys, which limits the size of their histories. Old keys are sometimes read again.
 
+pub mod expiring;
 pub mod watchers;
 
 use std::{

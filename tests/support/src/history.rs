@@ -2,8 +2,9 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
+    ops::Range,
     sync::{Mutex, MutexGuard, PoisonError},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use linearizability::{Action, Operation, Violation, check};
@@ -26,6 +27,7 @@ use crate::{
 pub struct Recorder {
     began: Instant,
     history: Mutex<History>,
+    two_clocks: Mutex<Vec<Range<Duration>>>,
     /// Set after the first response of a node.
     cluster: OnceCell<ClusterId>,
 }
@@ -49,6 +51,7 @@ impl Recorder {
         Self {
             began: Instant::now(),
             history: Mutex::default(),
+            two_clocks: Mutex::default(),
             cluster: OnceCell::new(),
         }
     }
@@ -79,6 +82,29 @@ impl Recorder {
     pub fn all_killed(&self) {
         let now = self.now();
         self.history().all_killed.push(now);
+    }
+
+    /// Records that a clock is wrong while only two nodes may be reachable, so that keys may expire late.
+    pub fn two_clocks_begin(&self) {
+        self.two_clocks().push(self.began.elapsed()..Duration::MAX);
+    }
+
+    /// Records that this ends after `delay`.
+    pub fn two_clocks_end(&self, delay: Duration) {
+        let end = self.began.elapsed() + delay;
+        for time in self.two_clocks().iter_mut() {
+            time.end = time.end.min(end);
+        }
+    }
+
+    pub fn times_of_two_clocks(&self) -> Vec<Range<Duration>> {
+        self.two_clocks().clone()
+    }
+
+    fn two_clocks(&self) -> MutexGuard<'_, Vec<Range<Duration>>> {
+        self.two_clocks
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a write to one of these keys was acknowledged.

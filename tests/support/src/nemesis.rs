@@ -3,6 +3,8 @@
 //! After each fault, all links work and all nodes run, so the cluster can recover by itself. Faults
 //! that delete data wait until all replicas are complete.
 
+mod clocks;
+
 use std::{fmt, fs, time::Duration};
 
 use anyhow::{Context, bail};
@@ -16,6 +18,7 @@ use ringmaster_shared::{
 use serde_json::json;
 use tokio::time::sleep;
 
+use self::clocks::Clocks;
 use crate::{
     cluster::{Cluster, id},
     crowd::Clients,
@@ -61,6 +64,8 @@ pub enum Fault {
     KillAll,
     /// Restarted with a clock that is wrong by minutes.
     Skew,
+    /// Its clock jumps forward and back while it runs, by seconds up to days. It may stay wrong.
+    Jump,
     /// Its disk is filled, and has space again later.
     FullDisk,
     Join,
@@ -68,7 +73,7 @@ pub enum Fault {
     Ring,
 }
 
-pub const ALL: [Fault; 14] = [
+pub const ALL: [Fault; 15] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
@@ -80,6 +85,7 @@ pub const ALL: [Fault; 14] = [
     Fault::Copy,
     Fault::KillAll,
     Fault::Skew,
+    Fault::Jump,
     Fault::FullDisk,
     Fault::Join,
     Fault::Ring,
@@ -132,6 +138,7 @@ pub struct Nemesis {
     remaining: Vec<Fault>,
     /// Whether ring changes can be planned; `None` until the first attempt.
     plans: Option<bool>,
+    clocks: Clocks,
     pub done: Injected,
     drawn: usize,
 }
@@ -143,6 +150,7 @@ impl Nemesis {
             faults: faults.to_vec(),
             remaining: Vec::new(),
             plans: None,
+            clocks: Clocks::default(),
             done: Injected::default(),
             drawn: 0,
         }
@@ -170,6 +178,7 @@ impl Nemesis {
         self.drawn += 1;
         let members = cluster.members();
         let victim = members[self.random.random_range(0..members.len())];
+        self.clocks.before(fault, recorder);
         let happened = match fault {
             Fault::Kill => {
                 self.kill(cluster, victim);
@@ -214,14 +223,8 @@ impl Nemesis {
             Fault::Copy if !has_room(cluster) => false,
             Fault::Copy => self.copy(cluster, victim).await,
             Fault::KillAll => self.kill_all(cluster, clients, recorder).await,
-            Fault::Skew => {
-                let minutes = self.random.random_range(-5..=5_i64);
-                self.kill(cluster, victim);
-                let skew = (minutes * 60_000).to_string();
-                cluster.nodes[victim].set_env("RINGD_CLOCK_SKEW_MS", &skew);
-                start(cluster, victim);
-                serves_or_exits(cluster, victim).await
-            }
+            Fault::Skew => self.skew(cluster, victim, recorder).await,
+            Fault::Jump => self.jump(cluster, victim, recorder).await,
             Fault::FullDisk => self.full_disk(cluster, victim).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,

@@ -26,6 +26,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(20);
 /// Lines of the output shown when a test fails.
 const LOG_TAIL: usize = 60;
+const CLOCK_FILE: &str = "clock";
 
 /// Killed when dropped. If the test fails, the end of its log is printed.
 pub struct Node {
@@ -64,6 +65,19 @@ impl Node {
     /// Applies to later starts.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Later starts follow [`Self::set_clock`].
+    pub fn allow_wrong_clock(&mut self) {
+        let file = self.dir.join(CLOCK_FILE).display().to_string();
+        self.set_env("RINGD_TEST_CLOCK_FILE", &file);
+    }
+
+    /// Sets its clock so far ahead of the real time, whether it runs or not.
+    pub fn set_clock(&self, ahead_ms: i64) {
+        let (file, next) = (self.dir.join(CLOCK_FILE), self.dir.join("clock.tmp"));
+        std::fs::write(&next, ahead_ms.to_string()).expect("a file for the clock");
+        std::fs::rename(next, file).expect("it is replaced");
     }
 
     /// Later starts run this `ringd` instead of the one under test.

@@ -1,6 +1,6 @@
 //! Clients that record every response for the checks, and queries of the final cluster state.
 
-mod batches;
+pub(crate) mod batches;
 
 use std::{
     collections::BTreeSet,
@@ -222,7 +222,7 @@ fn new_write(change: Change, context: Option<&CausalContext>) -> Write {
 }
 
 /// Outcome of a write according to the response, which arrived at this time.
-fn outcome(result: Result<&Reply, &reqwest::Error>, at: u64) -> Outcome {
+pub(crate) fn outcome(result: Result<&Reply, &reqwest::Error>, at: u64) -> Outcome {
     match result {
         Ok(reply) if reply.status == 200 => Outcome::Done(at),
         Ok(reply) => match reply.json::<ErrorBody>().map(|error| error.code) {

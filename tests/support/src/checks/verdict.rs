@@ -37,6 +37,16 @@ pub enum Check {
     WatchSynced,
     /// K15: without writes, a watcher has exactly what reads return.
     WatchConverges,
+    /// K16: a value stays until `ttl` has passed since its write or any acknowledged renewal was sent.
+    NeverEarly,
+    /// K17: no request that begins over a second after the deadline finds the value.
+    NeverLate,
+    /// K18: after one client has seen that a value is gone, no client finds or renews it.
+    GoneForGood,
+    /// K19: no two holders have one fencing number, and the numbers grow.
+    Fences,
+    /// K20: a watcher gets a delete for each expiry, and nothing for a renewal.
+    WatchedExpiries,
 }
 
 impl fmt::Display for Check {
@@ -57,6 +67,11 @@ impl fmt::Display for Check {
             Self::WatchedOnQuorum => "K13 watched values stay",
             Self::WatchSynced => "K14 synced misses nothing",
             Self::WatchConverges => "K15 watchers converge",
+            Self::NeverEarly => "K16 nothing expires early",
+            Self::NeverLate => "K17 nothing is found late",
+            Self::GoneForGood => "K18 nothing returns",
+            Self::Fences => "K19 fencing numbers grow",
+            Self::WatchedExpiries => "K20 watchers see expiries",
         })
     }
 }

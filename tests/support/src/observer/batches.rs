@@ -72,7 +72,10 @@ impl Observer<'_> {
 }
 
 /// The responses that single requests would have had; `None` if the whole batch failed.
-fn replies_by_key(result: &reqwest::Result<Reply>, keys: &[String]) -> Option<Vec<Reply>> {
+pub(crate) fn replies_by_key(
+    result: &reqwest::Result<Reply>,
+    keys: &[String],
+) -> Option<Vec<Reply>> {
     let batch = result.as_ref().ok().filter(|reply| reply.status == 200)?;
     let response: BatchResponse = batch.json().expect("a valid response");
     let answered = response.results.iter().map(|result| &result.key);
