@@ -2,6 +2,7 @@
 
 mod batches;
 mod consoles;
+mod deadlines;
 mod features;
 mod figures;
 mod folders;

@@ -17,7 +17,7 @@ use test_support::{
     contention::{check, check_acknowledged, increments, locks, union},
     load::{Load, STRICT},
     markdown::{blocks_in, commands},
-    released::{FIRST, Release},
+    released::{FIRST, Release, refuses_deadlines},
     restarts::{KEYS, restarted_with_data},
     wait::{GENEROUS, eventually, holds},
     with_each_release,
@@ -184,6 +184,9 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     let mut cluster = machine.start().await;
     machine.upgrade(&cluster).await;
     let (ledger, _) = increments(&cluster.apis(), "counter").await;
+    for api in cluster.apis() {
+        refuses_deadlines(&api).await;
+    }
     let before = cluster.statuses().await;
     install(&programs.ringd, &machine.ringd());
     let back = ringmaster(&endpoints(&cluster), &["restart", "--rolling", "--yes"]).await;

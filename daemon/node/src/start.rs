@@ -75,11 +75,7 @@ pub async fn start(
         Prepared::Enters(known, step) => (known, step),
         Prepared::Ends(started) => return Ok(started),
     };
-    let starting = "the store to open".to_owned();
-    node.control
-        .update(|facts| facts.waiting_for = Some(starting));
-    let store = open_store(node).await?;
-    node.enter(Stage::Isolated(store.clone()));
+    let store = isolated_store(node).await?;
     // before other nodes can connect: they must not read data of the old cluster
     if let Step::Push(route) = step {
         return merge::push(node, &store, route).await;
@@ -130,6 +126,19 @@ pub async fn start(
         node.spawn_until_stopped(contact_seeds(node.clone(), running, seeds));
     }
     Ok(Started::Runs)
+}
+
+/// Opens the store, unless the check before a merge has done so.
+pub(crate) async fn isolated_store(node: &SharedNode) -> Result<Store, Failure> {
+    if let Stage::Isolated(store) = &*node.stage() {
+        return Ok(store.clone());
+    }
+    let starting = "the store to open".to_owned();
+    node.control
+        .update(|facts| facts.waiting_for = Some(starting));
+    let store = open_store(node).await?;
+    node.enter(Stage::Isolated(store.clone()));
+    Ok(store)
 }
 
 enum Prepared {

@@ -12,6 +12,8 @@
 mod compare;
 #[cfg(test)]
 mod damage_tests;
+#[cfg(test)]
+mod format_tests;
 mod record_repair;
 #[cfg(test)]
 mod traffic_tests;

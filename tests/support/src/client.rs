@@ -191,6 +191,13 @@ impl Api {
         self.send(Method::PUT, &path, Some(&body)).await
     }
 
+    /// Writes the value 1, which lives for so many seconds.
+    pub async fn put_expiring(&self, key: &str, ttl: u64) -> reqwest::Result<Reply> {
+        let path = format!("/api/v1/data/{key}");
+        let body = json!({ "value": 1, "ttl": ttl });
+        self.send(Method::PUT, &path, Some(&body)).await
+    }
+
     pub async fn read(&self, key: &str) -> reqwest::Result<Reply> {
         let path = format!("/api/v1/data/{key}");
         self.send(Method::GET, &path, None).await

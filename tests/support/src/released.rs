@@ -1,7 +1,10 @@
 //! The programs of the releases, which `.ci/released` puts into `target/released`.
 
+use ringmaster_shared::api::expiry::REASON_DEADLINES_NOT_ACCEPTED;
+
 use crate::{
     binaries::{Binaries, workspace},
+    client::Api,
     skip::skipped,
 };
 
@@ -40,6 +43,14 @@ impl Release {
             ringmaster: dir.join("ringmaster"),
         })
     }
+}
+
+/// Asserts that an upgraded node refuses a `ttl`, as it must while the way back is open.
+pub async fn refuses_deadlines(api: &Api) {
+    let reply = api.put_expiring("refused", 60).await.expect("response");
+    assert_eq!(reply.status, 409, "{}", reply.text());
+    let reason = &reply.error().details["reason"];
+    assert_eq!(reason, REASON_DEADLINES_NOT_ACCEPTED);
 }
 
 /// Runs each function as a test with each release. It gets the release and its programs.

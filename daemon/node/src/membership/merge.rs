@@ -35,6 +35,7 @@ use crate::{
     data_dir::{STORE_DIR, on_disk},
     membership::seeds::{BACKOFF, WaitReporter},
     restart::{orders::Order, shutdown_cause::Started},
+    start,
 };
 
 /// How long an operator's request waits for the seeds.
@@ -53,7 +54,19 @@ pub async fn ask_about_merge(
     } else {
         Trigger::Flag
     };
-    let outcome = ask_seeds(node, seeds, patience, trigger).await;
+    let mut outcome = ask_seeds(node, seeds, patience, trigger).await;
+    let is_older = matches!(
+        outcome,
+        Outcome::Go {
+            accepts_deadlines: false,
+            ..
+        }
+    );
+    if is_older && node.identity.may_hold_deadlines() {
+        // only the store knows whether it holds any
+        start::isolated_store(node).await?;
+        outcome = ask_seeds(node, seeds, patience, trigger).await;
+    }
     act_on(node, outcome, trigger).await
 }
 
@@ -73,7 +86,7 @@ async fn act_on(
     trigger: Trigger,
 ) -> Result<Option<Started>, Failure> {
     match (outcome, trigger) {
-        (Outcome::Go(route), _) => return leave_cluster(node, route).await.map(Some),
+        (Outcome::Go { route, .. }, _) => return leave_cluster(node, route).await.map(Some),
         (Outcome::Nothing(why), Trigger::Flag) => {
             tracing::info!("{why}; starting as usual");
         }
@@ -128,7 +141,7 @@ pub enum Declined {
 /// seeds starts the merge.
 pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), Declined> {
     match ask_seeds(node, seeds, Some(ORDER_TIME), Trigger::Order).await {
-        Outcome::Go(_) => Ok(()),
+        Outcome::Go { .. } => Ok(()),
         Outcome::Nothing(why) | Outcome::Refused(why) => Err(Declined::No(why)),
         Outcome::Silent(why) => Err(Declined::NotNow(why)),
     }
@@ -138,7 +151,7 @@ pub async fn check_request(node: &SharedNode, seeds: &[String]) -> Result<(), De
 pub async fn refused(node: &SharedNode, seeds: &[String]) -> Option<String> {
     match ask_seeds(node, seeds, Some(Duration::ZERO), Trigger::Order).await {
         Outcome::Refused(why) => Some(why),
-        Outcome::Go(_) | Outcome::Nothing(_) | Outcome::Silent(_) => None,
+        Outcome::Go { .. } | Outcome::Nothing(_) | Outcome::Silent(_) => None,
     }
 }
 
@@ -218,7 +231,10 @@ enum Trigger {
 
 /// What the seeds answered.
 enum Outcome {
-    Go(MergeRoute),
+    Go {
+        route: MergeRoute,
+        accepts_deadlines: bool,
+    },
     Nothing(String),
     Refused(String),
     Silent(String),
@@ -239,7 +255,9 @@ async fn ask_seeds(
         let mut reasons = Vec::new();
         let mut nothing = None;
         for seed in seeds {
-            let verdict = match reader.fetch(seed).await {
+            let seen = reader.fetch(seed).await;
+            let accepts_deadlines = seen.as_ref().is_ok_and(|s| s.topology.accepts_deadlines);
+            let verdict = match seen {
                 Ok(seen) if trigger == Trigger::Flag && has_left(node, &seen) => {
                     Verdict::Wait(format!(
                         "{seed}: belongs to the cluster this node has left; only an explicit request merges back into it"
@@ -249,7 +267,12 @@ async fn ask_seeds(
                 Err(why) => Verdict::Wait(why),
             };
             match verdict {
-                Verdict::Go(route) => return Outcome::Go(route),
+                Verdict::Go(route) => {
+                    return Outcome::Go {
+                        route,
+                        accepts_deadlines,
+                    };
+                }
                 Verdict::Refuse(why) => return Outcome::Refused(why),
                 Verdict::Nothing(why) => nothing = Some(why),
                 Verdict::Wait(why) => reasons.push(why),
@@ -303,6 +326,7 @@ fn verdict(node: &SharedNode, seen: &Seen) -> Verdict {
         topology: topology.as_deref(),
         partition_count,
         left_cluster: on_the_way.is_some(),
+        expiring_keys: node.store_stats().expiring_keys,
     };
     judge(&us, seen)
 }
