@@ -1,5 +1,6 @@
 //! The client crate against real nodes, and the examples of its first page.
 
+mod expiry;
 mod watch;
 
 use std::{collections::BTreeSet, fs, path::PathBuf, process::Stdio};

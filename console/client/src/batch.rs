@@ -130,7 +130,8 @@ impl Client {
             })
             .collect();
         let answers = self.renew_batch(&entries).await.into_iter();
-        answers.map(|answer| Renewed::of(answer.parse())).collect()
+        let results = answers.map(|answer| answer.parse().map_err(Error::after_repetitions));
+        results.map(|result| result.map(Renewed::of)).collect()
     }
 
     /// See [`crate::admin`].

@@ -104,7 +104,8 @@ impl<'a> IntoFuture for Renew<'a> {
         Box::pin(async move {
             let (key, context) = (&self.key, self.context.as_ref().map(Context::as_str));
             let renewed = self.client.read(|node| node.renew(key, self.ttl, context));
-            Renewed::of(renewed.await)
+            let renewed = renewed.await.map_err(Error::after_repetitions)?;
+            Ok(Renewed::of(renewed))
         })
     }
 }
@@ -124,13 +125,12 @@ pub struct Renewed {
 }
 
 impl Renewed {
-    pub(crate) fn of(response: Result<RenewResponse>) -> Result<Self> {
-        let response = response.map_err(Error::after_repetitions)?;
-        Ok(Self {
+    pub(crate) fn of(response: RenewResponse) -> Self {
+        Self {
             ttl: time_left(response.ttl),
             expires_at: response.expires_at.into(),
             context: response.context.into(),
             fence: response.fence,
-        })
+        }
     }
 }

@@ -1,0 +1,87 @@
+//! The requests that keep one key from expiring, for locks and registrations.
+
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use crate::{
+    Client, Consistency, Context, Error, ErrorCode, Outcome, Renewed, Result,
+    retry::{Backoff, Retry},
+};
+
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone)]
+pub struct Heartbeat {
+    pub client: Client,
+    pub key: String,
+    pub ttl: Duration,
+}
+
+/// Whether the key has lost the version that the request named.
+pub fn is_gone(error: &Error) -> bool {
+    error.is(ErrorCode::KeyNotFound) || error.is(ErrorCode::PreconditionFailed)
+}
+
+impl Heartbeat {
+    pub fn new(client: &Client, key: &str, ttl: Duration) -> Self {
+        Self {
+            client: client.with_consistency(Consistency::Quorum),
+            key: key.to_owned(),
+            ttl,
+        }
+    }
+
+    /// Asks each node at most once. A silent node must leave time for another attempt.
+    pub fn hasty_client(&self) -> Client {
+        let client = self.client.with_retry(Retry::new(Duration::ZERO));
+        client.with_timeout(client.timeout.min(self.ttl / 3))
+    }
+
+    /// The pauses after failed heartbeats, without an end.
+    pub fn backoff(&self) -> Backoff {
+        let longest = PAUSE_MAX.min(self.ttl / 12);
+        Retry::new(Duration::MAX)
+            .pausing(PAUSE_MIN, longest)
+            .begin()
+    }
+
+    /// One round over the nodes. Also returns what `now` returned when the acknowledged request was sent.
+    pub async fn renew<T>(&self, context: &Context, now: fn() -> T) -> Result<(T, Renewed)> {
+        let client = self.hasty_client();
+        let renewed = client.read(|node| async move {
+            let sent = now();
+            let response = node.renew(&self.key, self.ttl, Some(context.as_str()));
+            Ok((sent, Renewed::of(response.await?)))
+        });
+        renewed.await.map_err(Error::after_repetitions)
+    }
+
+    /// Deletes one version. `false`: it was gone before. Its condition makes the delete safe to repeat.
+    pub async fn delete(&self, context: &Context) -> Result<bool> {
+        let mut backoff = self.client.retry.begin();
+        let client = self.hasty_client();
+        let mut may_be_deleted = false;
+        loop {
+            let error = match client.delete(&self.key).if_match(context).await {
+                Ok(_) => return Ok(true),
+                Err(error) if is_gone(&error) => return Ok(may_be_deleted),
+                Err(error) => error,
+            };
+            may_be_deleted |= error.outcome() != Outcome::NotStored;
+            if !error.is_temporary() || backoff.is_exhausted() {
+                return Err(error.after_repetitions());
+            }
+            backoff.pause().await;
+        }
+    }
+
+    /// For `Drop`. If the runtime ends first, the key expires.
+    pub fn delete_in_background(&self, context: Context) {
+        if let Ok(runtime) = Handle::try_current() {
+            let heartbeat = self.clone();
+            runtime.spawn(async move { heartbeat.delete(&context).await });
+        }
+    }
+}
