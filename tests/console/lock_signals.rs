@@ -1,74 +1,17 @@
 //! `ringmaster lock` as the parent of its command: signals, job control and `kill -9`.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{fs, path::Path};
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Signal, kill_process, kill_process_group};
 use test_support::{
     binaries::binaries,
     cluster::Cluster,
     command::{bash, endpoints, ringmaster, wait},
     dashboard::{COLUMNS, ROWS},
+    holder::{Holder, pid, reaches, state},
     pty::Terminal,
-    wait::{GENEROUS, eventually, holds},
+    wait::GENEROUS,
 };
-use tokio::{
-    io::{AsyncBufReadExt, BufReader, Lines},
-    process::{Child, ChildStdout},
-    time::timeout,
-};
-
-/// `lock k` with a script, in a process group of its own.
-struct Holder {
-    child: Child,
-    lines: Lines<BufReader<ChildStdout>>,
-}
-
-impl Holder {
-    /// `before` runs in the shell that becomes the holder. The script ends when its standard input does.
-    fn start(cluster: &Cluster, before: &str, script: &str) -> Self {
-        let lock =
-            format!(r#"exec env --default-signal {before} ringmaster lock k -- bash -c "$0""#);
-        let mut command = bash(cluster, &lock);
-        let command = command.arg(script).stdin(Stdio::piped()).process_group(0);
-        let mut child = command.spawn().expect("a shell");
-        let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
-        Self { child, lines }
-    }
-
-    fn pid(&self) -> Pid {
-        pid(&self.child.id().expect("it runs").to_string())
-    }
-
-    async fn line(&mut self) -> String {
-        let line = timeout(GENEROUS, self.lines.next_line()).await;
-        line.expect("in time").expect("readable").expect("a line")
-    }
-
-    async fn send(&self, cluster: &Cluster, signal: &str) {
-        let kill = format!("kill -{signal} {}", self.pid().as_raw_nonzero());
-        let sent = bash(cluster, &kill).status().await.expect("a shell");
-        assert!(sent.success(), "{kill}");
-    }
-}
-
-fn pid(text: &str) -> Pid {
-    Pid::from_raw(text.trim().parse().expect("a number")).expect("a process")
-}
-
-/// The letter of `ps`; `None` if the process has ended.
-fn state(process: Pid) -> Option<char> {
-    let stat = fs::read_to_string(format!("/proc/{}/stat", process.as_raw_nonzero())).ok()?;
-    let state = stat.rsplit_once(") ")?.1.chars().next();
-    state.filter(|state| *state != 'Z')
-}
-
-async fn reaches(process: Pid, wanted: Option<char>) {
-    eventually(&format!("the state {wanted:?}"), GENEROUS, async || {
-        let state = state(process);
-        holds(state == wanted, format!("{state:?}"))
-    })
-    .await;
-}
 
 async fn is_locked(cluster: &Cluster) -> bool {
     cluster

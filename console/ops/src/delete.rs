@@ -8,15 +8,12 @@ use std::{pin::pin, time::Duration};
 use anyhow::Context;
 use futures_util::TryStreamExt;
 use ringmaster_client::{
-    Client, Error as ClientError, ErrorCode,
+    Claim, Client, Error as ClientError, ErrorCode,
     admin::{KeyAnswer, Retry},
 };
 use ringmaster_shared::api::data::BatchDelete;
 
-use crate::{
-    backup::Observer,
-    lock::{Lock, State},
-};
+use crate::{backup::Observer, lock::State};
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
@@ -48,7 +45,7 @@ pub struct Tally {
     /// Left alone, because a process holds them as locks.
     pub locked: u64,
     /// The first of those.
-    pub locks: Vec<(String, Lock)>,
+    pub locks: Vec<(String, Claim)>,
     /// A delete was sent.
     pub has_begun: bool,
 }
@@ -61,7 +58,7 @@ impl Tally {
         }
     }
 
-    fn add_lock(&mut self, key: String, lock: &Lock) {
+    fn add_lock(&mut self, key: String, lock: &Claim) {
         self.locked += 1;
         if self.locks.len() < LOCKS_NAMED {
             self.locks.push((key, lock.clone()));

@@ -1,9 +1,10 @@
 //! A lock that one process in the cluster holds: acquire it, withdraw an attempt, release it, and list the holders.
 //!
-//! The key is written only while it is free, so one process holds the lock, through any nodes. It has
-//! no time limit: an expired lock would let two commands run at once. The lock of a process that died
-//! stays, names its holder, and is released by deleting the key.
+//! The key is written only while it is free, so one process holds the lock, through any nodes. Without a time to
+//! live, the lock of a process that died stays, names its holder, and is released by deleting the key.
+//! With one, it frees itself; see [`expiring`].
 
+pub mod expiring;
 mod key;
 mod state;
 mod waiter;
@@ -12,13 +13,13 @@ use std::{pin::pin, time::Duration};
 
 use futures_util::TryStreamExt;
 use ringmaster_client::{
-    Client, Error as ClientError, Outcome,
+    Claim, Client, Error as ClientError, Lock, Outcome,
     admin::{KeyAnswer, PATIENT_TIMEOUT, Retry},
 };
 use ringmaster_shared::error::ErrorCode;
 
 pub(crate) use self::state::{State, is_lock_value};
-pub use self::{key::LockKey, state::Lock};
+pub use self::{key::LockKey, state::describe};
 use self::{key::is_conflict, waiter::Waiter};
 use crate::format::shell_word;
 
@@ -39,27 +40,31 @@ pub enum Missed {
 
 /// The result of one attempt in which the key could be read.
 enum Attempt {
-    Won,
+    /// With its renewals, if it expires.
+    Won(Option<Lock>),
     /// Another process holds the lock, or has competed for it.
     Lost(State),
-    /// The key is free, but the write failed.
+    /// The key is free, but the write or the first renewal failed.
     Failed(ClientError),
 }
 
 /// Whether the same request can get another answer.
 fn is_retryable(error: &ClientError) -> bool {
     error.is(ErrorCode::PreconditionFailed)
+        || error.is(ErrorCode::KeyNotFound)
         || error.outcome() != Outcome::NotStored
         || (error.may_try_next_node() && !error.is_unreachable())
         || error.is(ErrorCode::TooBusy)
 }
 
 /// `notice` gets the reasons for waiting. After an error, or if this future is dropped, call [`withdraw`].
+///
+/// For a lock with a time to live, it returns the [`Lock`] that renews it.
 pub async fn acquire(
     key: &mut LockKey,
     wait: Option<Duration>,
     notice: fn(&str),
-) -> Result<(), Missed> {
+) -> Result<Option<Lock>, Missed> {
     let retry = Retry::new(wait.unwrap_or(Duration::MAX));
     let mut backoff = retry.pausing(PAUSE, PAUSE_MAX).begin();
     let mut waiter = Waiter::default();
@@ -68,7 +73,7 @@ pub async fn acquire(
     loop {
         let mut held = None;
         let failure = match attempt(key).await {
-            Ok(Attempt::Won) => return Ok(()),
+            Ok(Attempt::Won(lock)) => return Ok(lock),
             Ok(Attempt::Lost(state)) => {
                 held = state
                     .has_other_claim(key.ids())
@@ -106,7 +111,7 @@ async fn attempt(key: &mut LockKey) -> Result<Attempt, ClientError> {
     let mut state = key.read().await?;
     while state.is_free() {
         let Err(failure) = key.claim(&state).await else {
-            return Ok(Attempt::Won);
+            return Ok(won(key).await);
         };
         // after a lost answer, this process may hold the lock
         let before = std::mem::replace(&mut state, key.read().await?);
@@ -115,7 +120,7 @@ async fn attempt(key: &mut LockKey) -> Result<Attempt, ClientError> {
         }
     }
     if key.holds(&state) {
-        return Ok(Attempt::Won);
+        return Ok(won(key).await);
     }
     // a sibling of this process would keep all others out
     while state.has_claim_of(key.ids()) {
@@ -127,17 +132,27 @@ async fn attempt(key: &mut LockKey) -> Result<Attempt, ClientError> {
     Ok(Attempt::Lost(state))
 }
 
+async fn won(key: &LockKey) -> Attempt {
+    let started = key.start_renewals().await;
+    started.map_or_else(Attempt::Failed, Attempt::Won)
+}
+
 fn report_holder(key: &LockKey, state: &State, notice: fn(&str)) {
     let (name, context) = (shell_word(key.name()), &state.context);
     match state.other(key.ids()) {
         Some(lock) => {
             notice(&format!(
-                "waiting for {name}, held by {lock}: {}",
+                "waiting for {name}, held by {}: {}",
+                describe(lock),
                 lock.command
             ));
+            if key.time_left().is_some() {
+                return;
+            }
             notice(&format!(
                 "if that process and its command have ended, release the lock: ringmaster del {name} --if-match {context}"
             ));
+            notice("this lock never expires; one that is taken with --ttl 30s frees itself");
         }
         None => notice(&format!(
             "waiting until {name} is deleted; its value is no lock"
@@ -146,7 +161,7 @@ fn report_holder(key: &LockKey, state: &State, notice: fn(&str)) {
 }
 
 /// Returns when no attempt of this process has won or can still win, however long the cluster is unavailable.
-/// `false`: the cluster refuses that for good.
+/// `false`: the cluster refuses that for good, or is unavailable and the attempt expires anyway.
 pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
     let mut backoff = Retry::new(Duration::MAX).pausing(PAUSE, PAUSE_MAX).begin();
     let mut failures = 0;
@@ -162,9 +177,12 @@ pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
                 failures += 1;
                 if failures == FAILURES_BEFORE_NOTICE {
                     let name = shell_word(key.name());
-                    notice(&format!(
-                        "cannot cancel the attempt to lock {name}: {error}; retrying until the next signal"
-                    ));
+                    let failure = format!("cannot cancel the attempt to lock {name}: {error}");
+                    if key.expires() {
+                        notice(&format!("{failure}; it expires by itself"));
+                        return false;
+                    }
+                    notice(&format!("{failure}; retrying until the next signal"));
                 }
                 backoff.pause().await;
             }
@@ -186,9 +204,7 @@ pub async fn release(key: &mut LockKey, notice: fn(&str)) -> bool {
     loop {
         let left = match key.read().await {
             Ok(state) if !has_tried && !state.has_claim_of(key.ids()) => {
-                notice(&format!(
-                    "another client released {name} while the command ran; a second command may have run"
-                ));
+                report_taken(&name, notice);
                 return false;
             }
             Ok(state) => {
@@ -224,13 +240,19 @@ pub async fn release(key: &mut LockKey, notice: fn(&str)) -> bool {
     }
 }
 
+fn report_taken(name: &str, notice: fn(&str)) {
+    notice(&format!(
+        "another client released {name} while the command ran; a second command may have run"
+    ));
+}
+
 /// At most `limit` keys that are locked, with their holders. A lock may be released between the list of keys and its read.
 pub async fn list(
     client: &Client,
     prefix: &str,
     cursor: Option<String>,
     limit: usize,
-) -> Result<Vec<(String, Lock)>, ClientError> {
+) -> Result<Vec<(String, Claim)>, ClientError> {
     let client = client.with_timeout(PATIENT_TIMEOUT);
     let mut reads = pin!(client.read_pages(client.pages(prefix, cursor)));
     let mut found = Vec::new();

@@ -30,7 +30,9 @@ pub use cert::{CertArgs, CertVerb};
 pub use cluster::{AdoptArgs, KeyringVerb, RefillArgs, RestartArgs};
 pub use common::Common;
 use common::Purpose;
-pub use data::{DelArgs, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, WatchArgs};
+pub use data::{
+    DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
+};
 pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
@@ -264,6 +266,7 @@ pub enum BatchVerb {
     /// Write a key, or many from a file
     #[command(visible_alias = "set")]
     Put(PutArgs),
+    Renew(RenewArgs),
     /// Delete a key, or several
     #[command(visible_aliases = ["rm", "delete"])]
     Del(DelArgs),

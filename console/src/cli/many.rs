@@ -1,13 +1,21 @@
-//! Several keys in one call: `get` and `del` with several keys or `--batch`, and `put --batch`.
+//! Several keys in one call: `get` and `del` with several keys or `--batch`, `renew` with several, and `put --batch`.
 //!
 //! Each key succeeds or fails by itself; the exit code is 0 only if all succeeded. If a request fails, the results
 //! of those before it are still shown.
 
+use std::time::Duration;
+
 use anyhow::Context;
-use ringmaster_client::{Client, Error as ClientError, Outcome, admin::KeyAnswer};
+use ringmaster_client::{
+    Client, Error as ClientError, Outcome,
+    admin::{KeyAnswer, time_left},
+};
 use ringmaster_ops::{format, key_lines::KeyLines};
 use ringmaster_shared::{
-    api::data::{BatchDelete, BatchPut, BatchResponse, BatchResult},
+    api::{
+        data::{BatchDelete, BatchPut, BatchResponse, BatchResult},
+        expiry::BatchRenew,
+    },
     json_text::JsonText,
 };
 use serde::Deserialize;
@@ -64,6 +72,28 @@ pub async fn delete(client: &Client, keys: &[String], output: Output) -> Result<
     let entries: Vec<BatchDelete> = keys.iter().map(entry).collect();
     let answers = keys.iter().zip(client.delete_batch(&entries).await);
     show(&Gathered::of(answers, may_be_stored)?, output, synced)
+}
+
+/// Renews all keys; shows the time left or the error of each, in order.
+pub async fn renew(
+    client: &Client,
+    keys: &[String],
+    ttl: Duration,
+    output: Output,
+) -> Result<Exit> {
+    let entry = |key: &String| BatchRenew {
+        key: key.clone(),
+        ttl: ttl.as_secs_f64(),
+    };
+    let entries: Vec<BatchRenew> = keys.iter().map(entry).collect();
+    let answers = keys.iter().zip(client.renew_batch(&entries).await);
+    show(&Gathered::of(answers, may_be_stored)?, output, |result| {
+        expires_in(result.answer.to_value()["ttl"].as_f64().unwrap_or_default())
+    })
+}
+
+pub fn expires_in(seconds: f64) -> String {
+    format!("expires in {}", format::age(time_left(seconds)))
 }
 
 fn may_be_stored(error: &ClientError) -> bool {

@@ -27,6 +27,7 @@ mod orders;
 mod put;
 mod quorum;
 mod refill;
+mod renew;
 mod repair;
 mod restart;
 mod restore;
@@ -93,6 +94,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Get(args) => reads(get::run(client, args)).warns_of_split(),
         V::List(args) => reads(list::run(client, args)).warns_of_split(),
         V::Put(args) => changes(put::run(client, args)).warns_of_split(),
+        V::Renew(args) => changes(renew::run(client, args)).warns_of_split(),
         V::Del(args) if args.prefix.is_some() => changes_if(args.yes, del::run(client, args))
             .refuses_split()
             .interruptible(),

@@ -17,6 +17,7 @@ pub mod dashboard;
 pub mod disk;
 pub mod feed_proxy;
 pub mod history;
+pub mod holder;
 pub mod latency;
 pub mod lifecycle;
 pub mod load;

@@ -5,11 +5,11 @@
 //! tombstone is collected. Such a key therefore gets an empty [`Release`] first. A delete would not do: without
 //! elections it could hide a concurrent holder from clients that do not look at siblings.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, time::Duration};
 
 use ringmaster_client::{
-    Client, Error as ClientError, Outcome,
-    admin::{Condition, Mutation, Node, PATIENT_TIMEOUT, blank_context},
+    Claim, Client, Error as ClientError, Lock, Outcome,
+    admin::{Condition, Mutation, Node, PATIENT_TIMEOUT, Retry, blank_context, time_left},
 };
 use ringmaster_shared::{
     api::{
@@ -23,12 +23,20 @@ use ringmaster_shared::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::state::{Leave, Lock, Release, State, new_id};
+use super::{
+    RELEASE_TIMEOUT,
+    expiring::Expiring,
+    state::{Leave, Release, State},
+};
+use crate::procedure::lease::operator;
 
 pub struct LockKey {
     client: Client,
     name: String,
-    lock: Lock,
+    lock: Claim,
+    expiring: Option<Expiring>,
+    /// Of the value that the last read returned.
+    time_left: Option<Duration>,
     /// All IDs that `lock` has had.
     ids: Vec<String>,
     /// The version on which an attempt of this process can still win.
@@ -53,13 +61,20 @@ fn stored_nothing(written: &Result<WriteResponse, ClientError>) -> bool {
 }
 
 impl LockKey {
-    pub async fn new(client: &Client, name: &str, command: String) -> Self {
-        let lock = Lock::new(command);
+    pub async fn new(
+        client: &Client,
+        name: &str,
+        command: String,
+        expiring: Option<Expiring>,
+    ) -> Self {
+        let lock = Claim::new(operator(), command);
         Self {
             client: with_members(client).await.with_timeout(PATIENT_TIMEOUT),
             name: name.to_owned(),
             ids: vec![lock.id.clone()],
             lock,
+            expiring,
+            time_left: None,
             open: None,
             may_claim: false,
             may_litter: false,
@@ -80,6 +95,14 @@ impl LockKey {
         &self.ids
     }
 
+    pub(super) fn expires(&self) -> bool {
+        self.expiring.is_some()
+    }
+
+    pub(super) fn time_left(&self) -> Option<Duration> {
+        self.time_left
+    }
+
     pub(super) fn held_version(&self) -> Option<&str> {
         self.held.as_deref()
     }
@@ -97,7 +120,9 @@ impl LockKey {
         let read = self
             .client
             .read(|node| node.get::<ReadResponse>(&self.name));
-        let state = match read.await {
+        let read = read.await;
+        self.time_left = read.as_ref().ok().and_then(|read| read.ttl.map(time_left));
+        let state = match read {
             Ok(read) => State::of_read(read),
             Err(error) if error.is(ErrorCode::KeyNotFound) => {
                 let context = match error.details()["context"].as_str() {
@@ -136,11 +161,21 @@ impl LockKey {
         Ok(())
     }
 
+    /// Begins to renew the lock that this process has won, if it expires.
+    pub(super) async fn start_renewals(&self) -> Result<Option<Lock>, ClientError> {
+        let Some((Expiring { ttl, clock }, held)) = self.expiring.zip(self.held.clone()) else {
+            return Ok(None);
+        };
+        let client = self.client.with_retry(Retry::new(RELEASE_TIMEOUT));
+        let lock = Lock::of_stored_claim(&client, &self.name, held.into(), ttl, clock);
+        lock.await.map(Some)
+    }
+
     /// One step towards a key that has nothing of this process. `true`: that is reached.
     pub(super) async fn leave(&mut self, state: &State) -> Result<bool, ClientError> {
         if state.claims.iter().any(|lock| lock.id == self.lock.id) {
             // the write below may take effect late, and must not end a later claim
-            self.lock.id = new_id();
+            self.lock.id = Claim::new_id();
             self.ids.push(self.lock.id.clone());
         }
         match state.leave(&self.ids, self.open.is_some()) {
@@ -177,8 +212,12 @@ impl LockKey {
         mutation: Mutation,
         version: Option<&str>,
     ) -> Result<WriteResponse, ClientError> {
-        let mutation =
-            &mutation.with_condition(version.map(|version| Condition::Match(version.to_owned())));
+        let condition = version.map(|version| Condition::Match(version.to_owned()));
+        // the steps expire too, so that a killed process leaves nothing behind
+        let expiring = self.expiring.filter(|_| mutation.value.is_some());
+        let mutation = &mutation
+            .with_condition(condition)
+            .with_expiry(expiring.map(|expiring| expiring.ttl));
         self.client
             .write(|node| node.write(&self.name, mutation))
             .await

@@ -10,10 +10,8 @@
 //! - A write replaces only versions among which no other process has a claim.
 //! - A process never holds the lock under an ID that it has begun to release.
 
-use std::{fmt, process, time::Duration};
-
 use jiff::Timestamp;
-use rand::Rng;
+use ringmaster_client::Claim;
 use ringmaster_shared::{
     api::data::{ReadResponse, SiblingInfo},
     json_text::JsonText,
@@ -21,44 +19,12 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{format::age, procedure::lease::operator};
+use crate::format::{age, between};
 
-/// The value of the key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lock {
-    /// `user@host` of the process.
-    pub holder: String,
-    /// Of this program; its command is a descendant.
-    pub pid: u32,
-    pub command: String,
-    pub since: Timestamp,
-    /// Distinguishes this holder from another one with the same name.
-    pub(super) id: String,
-}
-
-impl Lock {
-    pub(super) fn new(command: String) -> Self {
-        Self {
-            holder: operator(),
-            pid: process::id(),
-            command,
-            since: Timestamp::now(),
-            id: new_id(),
-        }
-    }
-}
-
-pub(super) fn new_id() -> String {
-    format!("{:016x}", rand::rng().random::<u64>())
-}
-
-impl fmt::Display for Lock {
-    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
-        let held = Timestamp::now().duration_since(self.since);
-        // a clock may be wrong
-        let held = age(Duration::try_from(held).unwrap_or_default());
-        write!(f, "{} for {held}, process {}", self.holder, self.pid)
-    }
+/// `user@host for 5m 02s, process 7`.
+pub fn describe(claim: &Claim) -> String {
+    let held = age(between(claim.since, Timestamp::now()));
+    format!("{} for {held}, process {}", claim.holder, claim.pid)
 }
 
 /// A sibling that ends the claims of the locks with these IDs.
@@ -71,7 +37,7 @@ pub(super) struct Release {
 /// Whether `lock` has written this value. Stricter than [`State`]: a value with further fields belongs to a client.
 pub(crate) fn is_lock_value(value: &JsonText) -> bool {
     let text = value.as_str();
-    let is_claim = |lock: Lock| {
+    let is_claim = |lock: Claim| {
         let is_id = lock.id.len() == 16 && lock.id.bytes().all(|b| b.is_ascii_hexdigit());
         is_id && serde_json::to_value(lock).is_ok_and(|own| own == value.to_value())
     };
@@ -86,7 +52,7 @@ pub(crate) fn is_lock_value(value: &JsonText) -> bool {
 pub struct State {
     pub(super) context: String,
     /// The locks that are not released, the newest first.
-    pub(super) claims: Vec<Lock>,
+    pub(super) claims: Vec<Claim>,
     /// A value that `lock` has not written. It counts as the claim of another process.
     is_foreign: bool,
     has_values: bool,
@@ -163,7 +129,7 @@ impl State {
     }
 
     /// The lock of another process. The oldest one, because later attempts have lost against it.
-    pub fn other(&self, own: &[String]) -> Option<&Lock> {
+    pub fn other(&self, own: &[String]) -> Option<&Claim> {
         self.claims.iter().rfind(|lock| !own.contains(&lock.id))
     }
 
@@ -194,10 +160,9 @@ mod tests {
     use super::*;
 
     fn lock(id: &str) -> Value {
-        json!(Lock {
-            id: id.to_owned(),
-            ..Lock::new("true".to_owned())
-        })
+        let mut claim = Claim::new("me@here".to_owned(), "true".to_owned());
+        id.clone_into(&mut claim.id);
+        json!(claim)
     }
 
     fn release(id: &str) -> Value {

@@ -1,15 +1,18 @@
-//! `get`, `put`, `del`, `watch` and `lock`.
+//! `get`, `put`, `renew`, `del`, `watch` and `lock`.
 
-use std::ffi::OsString;
+use std::{ffi::OsString, time::Duration};
 
 use clap::{Args, ValueEnum};
+use jiff::Timestamp;
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
 use ringmaster_ops::delete::Prefix;
 
-use super::values::OutputArgs;
+use super::values::{OutputArgs, ttl};
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
+/// The command of `lock --ttl` finds its fencing number in this variable.
+pub const FENCE_VARIABLE: &str = "RINGMASTER_FENCE";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
 pub enum ConsistencyArg {
@@ -71,16 +74,41 @@ pub struct PutArgs {
     /// Write only if the key has no value; else exit 4
     #[arg(long)]
     pub if_absent: bool,
+    /// The value expires after this time, such as 90s, 30m or 7d; without it, the value never expires
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    pub ttl: Option<Duration>,
+    /// Keep a deadline: the one that `get --output json` returned
+    #[arg(long, value_name = "DEADLINE", conflicts_with_all = ["ttl", "batch"])]
+    pub expires_at: Option<Timestamp>,
     /// Store the value as raw bytes, not as JSON or text
     #[arg(long, conflicts_with = "batch")]
     pub raw: bool,
     /// Write the keys in this file: a JSON object of keys and values, a list of objects with key,
-    /// value and optional context, or the body of POST /api/v1/batch/put; "-" reads standard input.
-    /// Each key succeeds or fails by itself
+    /// value and optional context and ttl, or the body of POST /api/v1/batch/put; "-" reads standard input.
+    /// Each key succeeds or fails by itself. --ttl applies to the keys without a ttl or deadline of their own
     #[arg(long, value_name = "FILE", conflicts_with_all = ["key", "value", "context", "if_match", "if_absent"])]
     pub batch: Option<String>,
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     pub consistency: ConsistencyArg,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Move the deadline of a value that expires, or of several.
+///
+/// The value and its context stay the same, and no watcher is notified. A renewal never moves a deadline back, so it may be
+/// repeated after any error. The exit code is 1 if the value is gone, and 4 if it never expires.
+#[derive(Debug, Clone, Args)]
+pub struct RenewArgs {
+    /// One or several keys
+    #[arg(required = true, value_name = "KEY")]
+    pub keys: Vec<String>,
+    /// The value lives for at least this time from now, such as 90s, 30m or 7d
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    pub ttl: Duration,
+    /// Renew one key only if it is unchanged since the read that returned this context; else exit 4
+    #[arg(long, value_name = "CONTEXT", value_parser = token)]
+    pub if_match: Option<String>,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -145,19 +173,29 @@ pub struct WatchArgs {
 /// Run a command while holding a lock that only one process in the cluster can hold.
 ///
 /// The lock is a key: it is created before the command starts and deleted after it has ended. The exit code
-/// is that of the command, which finds the name in `RINGMASTER_LOCK`. A lock never expires. If this program
-/// is killed or loses its machine, the key stays. `ringmaster list --locks` names the holder, and a command
-/// that waits prints how to release the lock.
+/// is that of the command, which finds the name in `RINGMASTER_LOCK`. `ringmaster list --locks` names the holder.
+///
+/// With `--ttl 30s`, which suits most jobs, the lock frees itself if this program is killed or loses its machine.
+/// This program renews it every sixth of that time. Without a renewal, the command and all that it has started
+/// get SIGTERM at 2/3 of the time and SIGKILL at 9/10. If another client deletes or replaces the key, they get
+/// SIGTERM at once, and SIGKILL a tenth of the time later. The exit code is then 1.
+///
+/// With `--ttl`, the command finds a fencing number in `RINGMASTER_FENCE`, which grows from each holder to the next.
+/// Only that number protects against a command whose whole machine was paused.
+///
+/// Without `--ttl`, the lock never expires, and an outage never ends the command. If this program is killed or
+/// loses its machine, the key stays, and a command that waits prints how to release it.
 ///
 /// The exit code is 126 or 127 if the command cannot be run, 4 if `--timeout` has passed, and 1 if the command
 /// succeeded but another client released the lock while it ran. The lock is held until everything that the
 /// command has started has ended, too.
 ///
-/// Signals that would end this program are passed on to the command. Ctrl+Z stops both, and the lock stays held.
+/// Signals that would end this program are passed on to the command. Ctrl+Z stops both, and the lock stays held;
+/// with `--ttl`, the renewals stop too.
 /// After `kill -9` of this program, the command and all that it has started are killed.
 ///
-/// An attempt that got no answer could take the lock later, so this program cancels it before it exits. While the
-/// cluster has no quorum, that outlasts `--timeout` and the first signal. A further signal ends it at once.
+/// An attempt that got no answer could take the lock later, so this program cancels it before it exits. Without `--ttl`
+/// and while the cluster has no quorum, that outlasts `--timeout` and the first signal. A further signal ends it at once.
 /// A value with `released_locks` is a step of this program, and locks nothing.
 ///
 /// Until an hour after an upgrade from 0.1.0, competing attempts may be stored as siblings. Still only one command
@@ -167,6 +205,9 @@ pub struct WatchArgs {
 pub struct LockArgs {
     /// The key
     pub name: String,
+    /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
+    #[arg(long, value_name = "TIME", value_parser = ttl)]
+    pub ttl: Option<Duration>,
     /// How long to wait for the lock, seconds; then exit 4 without running the command [default: for ever]
     #[arg(long, value_name = "SECONDS")]
     pub timeout: Option<u64>,

@@ -1,8 +1,10 @@
 //! Arguments and parsers that several verbs share.
 
+use std::time::Duration;
+
 use clap::Args;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{api::expiry::ttl_of, id::NodeId};
 
 use crate::output::Output;
 
@@ -15,6 +17,13 @@ pub struct OutputArgs {
 
 pub fn node_id(text: &str) -> Result<NodeId, String> {
     NodeId::new(text).map_err(|e| e.to_string())
+}
+
+/// A time to live. A number without a unit is seconds, as in the REST API.
+pub fn ttl(text: &str) -> Result<Duration, String> {
+    let with_unit = |_| duration(text).map(|time| time.as_secs_f64());
+    let seconds = text.parse().or_else(with_unit)?;
+    ttl_of(seconds).ok_or_else(|| "a time to live is between 1s and 3653d (ten years)".to_owned())
 }
 
 pub fn duration(text: &str) -> Result<SignedDuration, String> {

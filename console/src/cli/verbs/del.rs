@@ -8,6 +8,7 @@ use ringmaster_ops::{
     delete::{self, Prefix, Tally},
     format,
     key_lines::line,
+    lock::describe,
 };
 use serde_json::json;
 
@@ -77,7 +78,8 @@ async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) 
         let verb = if yes { "kept" } else { "would keep" };
         lines.push(format!("{verb} {locks} in use"));
         let held = tally.locks.iter();
-        lines.extend(held.map(|(key, lock)| format!("  {}, held by {lock}", line(key))));
+        lines
+            .extend(held.map(|(key, lock)| format!("  {}, held by {}", line(key), describe(lock))));
         lines.extend(rest(tally.locked, tally.locks.len()));
     }
     let locks: Vec<_> = tally.locks.iter().map(lock_json).collect();

@@ -1,6 +1,9 @@
 //! `ringmaster get`: reads one key, or several in a batch.
 
-use ringmaster_client::Client;
+use std::time::Duration;
+
+use ringmaster_client::{Client, admin::time_left};
+use ringmaster_ops::format::age;
 use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 
 use crate::{
@@ -15,12 +18,12 @@ use crate::{
 
 pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
     let (client, output) = (args.consistency.client(client), args.output.output);
-    let siblings = match (args.keys.as_slice(), args.raw) {
+    let (siblings, ttl) = match (args.keys.as_slice(), args.raw) {
         ([key], false) => print_value(&client, key, output).await?,
         ([key], true) => {
-            let (content, siblings, _) = client.read(|node| node.content(key)).await?;
+            let (content, siblings, ttl) = client.read(|node| node.content(key)).await?;
             print_bytes(&content.into_bytes());
-            siblings
+            (siblings, ttl)
         }
         (_, true) => {
             return Err(CliError::usage(
@@ -38,11 +41,18 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
     if siblings > 1 && output == Output::Table {
         report!("this is the newest of {siblings} concurrent versions; see --output json");
     }
+    if let Some(ttl) = ttl.filter(|_| output == Output::Table) {
+        report!("this value expires in {}", age(ttl));
+    }
     Ok(exit::OK)
 }
 
-/// Returns the number of siblings.
-async fn print_value(client: &Client, key: &str, output: Output) -> Result<usize> {
+/// Returns the number of siblings, and the time that the value has left.
+async fn print_value(
+    client: &Client,
+    key: &str,
+    output: Output,
+) -> Result<(usize, Option<Duration>)> {
     let answer = client.read(|node| node.get::<ReadResponse>(key)).await;
     if let Err(error) = &answer
         && error.is(ErrorCode::KeyNotFound)
@@ -55,5 +65,6 @@ async fn print_value(client: &Client, key: &str, output: Output) -> Result<usize
         Output::Json => output.json(&answer)?,
         Output::Table => print_text(&(answer.value.plain() + "\n")),
     }
-    Ok(answer.siblings.map_or(1, |siblings| siblings.len()))
+    let siblings = answer.siblings.map_or(1, |siblings| siblings.len());
+    Ok((siblings, answer.ttl.map(time_left)))
 }

@@ -1,13 +1,10 @@
 //! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks among them.
 
 use ringmaster_client::{
-    Client,
+    Claim, Client,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_ops::{
-    key_lines::line,
-    lock::{self, Lock},
-};
+use ringmaster_ops::{key_lines::line, lock};
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
@@ -95,7 +92,7 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     Ok(exit::OK)
 }
 
-pub(super) fn lock_json((key, lock): &(String, Lock)) -> serde_json::Value {
+pub(super) fn lock_json((key, lock): &(String, Claim)) -> serde_json::Value {
     serde_json::json!({
         "key": key, "holder": lock.holder, "pid": lock.pid,
         "command": lock.command, "since": lock.since,

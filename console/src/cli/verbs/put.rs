@@ -2,8 +2,10 @@
 
 mod entries;
 
+use std::time::SystemTime;
+
 use ringmaster_client::{
-    Client,
+    Client, Expiry,
     admin::{Condition, Content, Mutation},
 };
 use ringmaster_ops::value::value_of;
@@ -23,13 +25,19 @@ use crate::{
 pub async fn run(client: &Client, args: &PutArgs) -> Result<Exit> {
     let (client, output) = (args.consistency.client(client), args.output.output);
     if let Some(file) = &args.batch {
-        return many::put(&client, &entries::from_file(file)?, output).await;
+        let mut entries = entries::from_file(file)?;
+        for entry in entries.iter_mut().filter(|e| e.expires_at.is_none()) {
+            entry.ttl = entry.ttl.or(args.ttl.map(|ttl| ttl.as_secs_f64()));
+        }
+        return many::put(&client, &entries, output).await;
     }
+    let deadline = args.expires_at.map(SystemTime::from);
     let condition = args.if_match.clone().map(Condition::Match);
     let put = Mutation::put(content(
         args.value.as_deref().unwrap_or_default(),
         args.raw,
     )?)
+    .with_expiry(args.ttl.map_or(deadline.into(), Expiry::After))
     .with_context(args.context.clone())
     .with_condition(condition.or(args.if_absent.then_some(Condition::Absent)));
     write(

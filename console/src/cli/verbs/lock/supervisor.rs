@@ -1,11 +1,13 @@
 //! The process between `lock` and its command. It ends when the command and all that the command has started have ended.
 //!
 //! No process can act on its own `kill -9`, so there are two. Both adopt orphans, and each kills the command's
-//! processes when the other one dies.
+//! processes when the other one dies. For a lock that expires, the supervisor is also the [`Guard`].
 
 use std::{
     collections::HashSet,
-    env, fs, io,
+    env,
+    ffi::OsStr,
+    fs, io,
     os::unix::process::CommandExt,
     path::Path,
     process::{Command, ExitCode},
@@ -21,9 +23,10 @@ use rustix::{
 };
 use signal_hook::iterator::Signals;
 
+use super::guard::{Guard, Reporter, Stop};
 use crate::{
     cli::{
-        args::{LOCK_VARIABLE, LockArgs},
+        args::{FENCE_VARIABLE, LOCK_VARIABLE, LockArgs},
         error::end,
         relay::{self, children, descendants, not_started, send},
     },
@@ -33,33 +36,68 @@ use crate::{
 
 /// The first word of its command line. It lacks the program's name, so that `pkill -9 ringmaster` spares it.
 const NAME: &str = "lock-supervisor";
+/// The same for a supervisor with a [`Guard`].
+const GUARD_NAME: &str = "lock-guard";
+/// The same for the step that becomes the command of a guard.
+const STEP_NAME: &str = "lock-command";
 /// Also works after an upgrade has replaced the file.
 const THIS_PROGRAM: &str = "/proc/self/exe";
 /// Requests to end. Other signals may mean something else to the command.
 const TERMINATING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
-/// Starts a supervisor of this process.
-pub fn command(args: &LockArgs) -> Command {
-    let started_as = env::args_os().next();
-    let without_proc = started_as.filter(|_| !Path::new(THIS_PROGRAM).exists());
-    let mut command = Command::new(without_proc.unwrap_or(THIS_PROGRAM.into()));
-    command.arg0(NAME).arg(std::process::id().to_string());
+/// Starts a supervisor of this process; with a `reporter`, one that is a guard.
+pub fn command(args: &LockArgs, reporter: Option<&Reporter>) -> Command {
+    let mut command = child_named(reporter.map_or(NAME, |_| GUARD_NAME));
+    if let Some(reporter) = reporter {
+        command.arg(reporter.pipe().to_string());
+        command.env(FENCE_VARIABLE, reporter.fence().to_string());
+    }
     command.args(&args.command).env(LOCK_VARIABLE, &args.name);
     command
 }
 
-/// `None` unless this process was started by [`command`].
+/// This program under another name. Its first argument is its parent.
+fn child_named(name: &str) -> Command {
+    let started_as = env::args_os().next();
+    let without_proc = started_as.filter(|_| !Path::new(THIS_PROGRAM).exists());
+    let mut command = Command::new(without_proc.unwrap_or(THIS_PROGRAM.into()));
+    command.arg0(name).arg(std::process::id().to_string());
+    command
+}
+
+/// `None` unless this process was started by [`command`], or by its guard.
 pub fn run_if_started() -> Option<ExitCode> {
     let mut words = env::args_os();
-    words.next().filter(|first| first == NAME)?;
-    let holder = Pid::from_raw(words.next()?.to_str()?.parse().ok()?)?;
-    let mut command = Command::new(words.next()?);
+    let first = words.next()?;
+    let name = [NAME, GUARD_NAME, STEP_NAME]
+        .into_iter()
+        .find(|name| first == *name)?;
+    let parent = Pid::from_raw(words.next()?.to_str()?.parse().ok()?)?;
+    let next = words.next()?;
+    let (mut command, pipe) = match name {
+        GUARD_NAME => (child_named(STEP_NAME), Some(next)),
+        _ => (Command::new(next), None),
+    };
     command.args(words);
-    Some(end(supervise(holder, command).map_err(Into::into), false))
+    let ended = match name {
+        STEP_NAME => become_command(parent, command),
+        _ => supervise(parent, command, pipe.as_deref()),
+    };
+    Some(end(ended.map_err(Into::into), false))
+}
+
+/// The parent-death signal outlasts `exec`. So the command dies even if holder and guard are killed at once.
+fn become_command(guard: Pid, mut command: Command) -> io::Result<Exit> {
+    set_parent_process_death_signal(Some(Signal::KILL))?;
+    if getppid() != Some(guard) {
+        return Ok(exit::FAILED);
+    }
+    let error = command.exec();
+    Ok(not_started(&command, &error))
 }
 
 /// Returns the exit code of the command, as shells count it.
-fn supervise(holder: Pid, mut command: Command) -> io::Result<Exit> {
+fn supervise(holder: Pid, mut command: Command, pipe: Option<&OsStr>) -> io::Result<Exit> {
     let lock = shell_word(&env::var(LOCK_VARIABLE).unwrap_or_default());
     let mut signals = Signals::new(relay::ending())?;
     signals.add_signal(Signal::CHILD.as_raw())?;
@@ -67,6 +105,12 @@ fn supervise(holder: Pid, mut command: Command) -> io::Result<Exit> {
     set_parent_process_death_signal(Some(Signal::CHILD))?;
     let is_orphan = || getppid() != Some(holder);
     if is_orphan() {
+        return Ok(exit::FAILED);
+    }
+    let guard = pipe.map(|pipe| Guard::start(holder, pipe)).transpose()?;
+    let stop = || guard.as_ref().and_then(Guard::stop);
+    if stop().is_some() {
+        report!("{lock} was lost before its command could start; the command was not run");
         return Ok(exit::FAILED);
     }
     let first = match command.spawn() {
@@ -78,16 +122,27 @@ fn supervise(holder: Pid, mut command: Command) -> io::Result<Exit> {
     let _ = setsid();
     let mut family = Family::new(first);
     loop {
-        if is_orphan() {
+        if is_orphan() || stop() == Some(Stop::HolderKilled) {
             family.pass_on(Signal::KILL.as_raw());
             kill_children(&[]);
-            report!("the holder of {lock} was killed, and so was its command; the lock remains");
+            let fate = if guard.is_some() {
+                "expires"
+            } else {
+                "remains"
+            };
+            report!("the holder of {lock} was killed, and so was its command; the lock {fate}");
             return Ok(exit::FAILED);
         }
-        if let Some(exit) = family.reap()? {
-            return Ok(exit);
+        match (family.reap()?, stop()) {
+            (Some(exit), None) => return Ok(exit),
+            (Some(_), Some(Stop::LockLost)) => {
+                report!("{lock} was lost, so its command was stopped");
+                return Ok(exit::FAILED);
+            }
+            (_, Some(Stop::HolderKilled)) => continue,
+            (None, _) => {}
         }
-        for process in family.adopt() {
+        for process in family.adopt().into_iter().filter(|_| stop().is_none()) {
             let id = process.as_raw_nonzero();
             let name = fs::read_to_string(format!("/proc/{id}/comm")).unwrap_or_default();
             report!(

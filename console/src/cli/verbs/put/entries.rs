@@ -1,5 +1,5 @@
 //! Parses the file of `put --batch`: an object of keys and values, a list of objects with `key`, `value`
-//! and optional `context`, or the body of the REST request.
+//! and optional `context` and `ttl`, or the body of the REST request.
 
 use std::fmt;
 
@@ -139,6 +139,8 @@ mod tests {
         }
         let context = parse(r#"[{"key": "a", "value": 1, "context": "x"}]"#).expect("valid");
         assert_eq!(context[0].context.as_deref(), Some("x"));
+        let expiring = parse(r#"[{"key": "a", "value": 1, "ttl": 2}]"#).expect("valid");
+        assert_eq!(expiring[0].ttl, Some(2.0));
     }
 
     #[test]
@@ -199,7 +201,7 @@ mod tests {
             "",
             "7",
             r#"[{"key": "a"}]"#,
-            r#"[{"key": "a", "value": 1, "ttl": 2}]"#,
+            r#"[{"key": "a", "value": 1, "lease": 2}]"#,
             r#"{"a": 1} x"#,
         ] {
             assert!(parse(bad).is_err(), "{bad:?}");
