@@ -1,6 +1,7 @@
 //! The recipes of the docs and of `assets/`, each taken from its page or file and run with a failure.
 
 mod compose;
+mod expiring;
 mod gossip_keys;
 mod kubernetes;
 mod monitoring;
