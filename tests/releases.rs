@@ -1,5 +1,6 @@
 //! Today's programs with the real programs of each release.
 
+mod backups;
 mod batches;
 mod consoles;
 mod deadlines;

@@ -16,7 +16,7 @@ mod writer;
 
 pub use catalog::{Backup, Catalog};
 pub use choice::Choice;
-pub use entry::{Entry, distinct};
+pub use entry::{Entry, Value, distinct};
 pub use foreign::{Rules, Skipped};
 pub use history::{History, Listed, has_shrunk, is_in_future};
 pub use input::Input;

@@ -5,6 +5,7 @@
 //! - Few requests are in flight, none is hedged, and a busy node is left alone for a moment: clients come first.
 
 mod adding;
+mod clock;
 mod connecting;
 mod reading;
 mod restoring;
@@ -16,9 +17,10 @@ use ringmaster_client::{
     admin::{PATIENT_TIMEOUT, Retry},
 };
 
+pub use clock::Clock;
 pub use connecting::Connected;
 pub use reading::{Extent, Found, Page};
-pub use restoring::{Saved, Tally, is_same};
+pub use restoring::{Saved, Tally};
 
 /// Requests in flight.
 pub const AT_ONCE: usize = 4;

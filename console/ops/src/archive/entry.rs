@@ -4,22 +4,56 @@
 //! {"key": "greeting", "value": "hello"}
 //! {"key": "photo", "base64": "AP8="}
 //! {"key": "cart", "siblings": [{"value": ["tea"]}, {"value": ["milk"]}]}
+//! {"key": "session", "value": 7, "expires_at": "2027-01-05T10:30:00Z"}
 //! ```
+//!
+//! Every release refuses a line with an unknown field, so none restores a value without its deadline.
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
+use jiff::Timestamp;
 use ringmaster_client::admin::Content;
 use ringmaster_shared::json_text::{JsonText, present};
 use serde::{Deserialize, Serialize};
 
-/// Siblings without repetitions: equal ones are no conflict, and count as one value.
-pub fn distinct(values: Vec<Content>) -> Vec<Content> {
+/// One sibling.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Value {
+    pub content: Content,
+    pub expires_at: Option<Timestamp>,
+}
+
+impl From<Content> for Value {
+    fn from(content: Content) -> Self {
+        Self {
+            content,
+            expires_at: None,
+        }
+    }
+}
+
+impl Value {
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Whether this is the `saved` value, perhaps after a renewal.
+    pub fn continues(&self, saved: &Self) -> bool {
+        self.content == saved.content
+            && self.expires_at.is_some() == saved.expires_at.is_some()
+            && self.expires_at >= saved.expires_at
+    }
+}
+
+/// Siblings without repetitions: equal ones are no conflict, and count as one value. The deadline of the newest
+/// stays, because an older value never outlives it.
+pub fn distinct(values: Vec<Value>) -> Vec<Value> {
     if values.len() < 2 {
         return values;
     }
-    let mut distinct: Vec<Content> = Vec::with_capacity(values.len());
+    let mut distinct: Vec<Value> = Vec::with_capacity(values.len());
     for value in values {
-        if !distinct.contains(&value) {
+        if distinct.iter().all(|newer| newer.content != value.content) {
             distinct.push(value);
         }
     }
@@ -31,10 +65,10 @@ pub fn distinct(values: Vec<Content>) -> Vec<Content> {
 pub struct Entry {
     pub key: String,
     /// The newest first. Several are siblings.
-    pub values: Vec<Content>,
+    pub values: Vec<Value>,
 }
 
-/// With the fields of [`Value`], because flattening them would round numbers.
+/// With the fields of [`Sibling`], because flattening them would round numbers.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -48,12 +82,14 @@ struct Line {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    siblings: Option<Vec<Value>>,
+    expires_at: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    siblings: Option<Vec<Sibling>>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Value {
+struct Sibling {
     #[serde(
         default,
         deserialize_with = "present",
@@ -62,32 +98,44 @@ struct Value {
     value: Option<JsonText>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    expires_at: Option<String>,
 }
 
-impl Value {
-    fn of(content: &Content) -> Self {
-        match content {
-            Content::Json(text) => Self {
-                value: Some(text.clone()),
-                base64: None,
-            },
-            Content::Raw(bytes) => Self {
-                value: None,
-                base64: Some(STANDARD.encode(bytes)),
-            },
+impl Sibling {
+    fn of(value: &Value) -> Self {
+        let (json, base64) = match &value.content {
+            Content::Json(text) => (Some(text.clone()), None),
+            Content::Raw(bytes) => (None, Some(STANDARD.encode(bytes))),
+        };
+        Self {
+            value: json,
+            base64,
+            expires_at: value.expires_at.map(|deadline| deadline.to_string()),
         }
     }
 
-    fn content(self) -> anyhow::Result<Content> {
-        match (self.value, self.base64) {
-            (Some(value), None) => json(&value),
+    fn into_value(self) -> anyhow::Result<Value> {
+        let content = match (self.value, self.base64) {
+            (Some(value), None) => json(&value)?,
             (None, Some(text)) => {
-                let bytes = STANDARD.decode(text);
-                Ok(Content::Raw(bytes.context("its base64 is invalid")?))
+                Content::Raw(STANDARD.decode(text).context("its base64 is invalid")?)
             }
             _ => bail!("it needs either \"value\" or \"base64\""),
-        }
+        };
+        Ok(Value {
+            content,
+            expires_at: self.expires_at.as_deref().map(deadline).transpose()?,
+        })
     }
+}
+
+/// In whole milliseconds, as nodes store it.
+fn deadline(text: &str) -> anyhow::Result<Timestamp> {
+    let Ok(time) = text.parse::<Timestamp>() else {
+        bail!("its expires_at, {text:?}, is no time with an offset, such as 2027-01-05T10:30:00Z");
+    };
+    Ok(Timestamp::from_millisecond(time.as_millisecond())?)
 }
 
 fn json(value: &JsonText) -> anyhow::Result<Content> {
@@ -101,31 +149,40 @@ fn json(value: &JsonText) -> anyhow::Result<Content> {
 impl Entry {
     /// The line, without its end.
     pub fn to_line(&self) -> serde_json::Result<String> {
-        let mut line = Line {
-            key: self.key.clone(),
-            value: None,
-            base64: None,
-            siblings: None,
+        let (only, siblings) = match self.values.as_slice() {
+            [only] => (Sibling::of(only), None),
+            all => (
+                Sibling::default(),
+                Some(all.iter().map(Sibling::of).collect()),
+            ),
         };
-        if let [only] = self.values.as_slice() {
-            let only = Value::of(only);
-            (line.value, line.base64) = (only.value, only.base64);
-        } else {
-            line.siblings = Some(self.values.iter().map(Value::of).collect());
-        }
-        serde_json::to_string(&line)
+        serde_json::to_string(&Line {
+            key: self.key.clone(),
+            value: only.value,
+            base64: only.base64,
+            expires_at: only.expires_at,
+            siblings,
+        })
     }
 
     pub fn parse(line: &str) -> anyhow::Result<Self> {
         let line: Line = serde_json::from_str(line)?;
         let key = line.key;
-        let values = match (line.siblings, line.value, line.base64) {
-            (Some(siblings), None, None) => {
+        let values = match (line.siblings, line.value, line.base64, line.expires_at) {
+            (Some(siblings), None, None, None) => {
                 ensure!(!siblings.is_empty(), "{key:?} has no value");
-                let values = siblings.into_iter().map(Value::content);
+                let values = siblings.into_iter().map(Sibling::into_value);
                 values.collect::<anyhow::Result<Vec<_>>>()
             }
-            (None, value, base64) => Value { value, base64 }.content().map(|only| vec![only]),
+            (None, value, base64, expires_at) => {
+                let only = Sibling {
+                    value,
+                    base64,
+                    expires_at,
+                };
+                only.into_value().map(|only| vec![only])
+            }
+            (_, None, None, _) => bail!("{key:?} needs its \"expires_at\" in each sibling"),
             _ => bail!("{key:?} has both \"siblings\" and a value"),
         };
         let values = values.with_context(|| format!("{key:?}"))?;
@@ -137,7 +194,34 @@ impl Entry {
 
     /// Bytes of the key and its values.
     pub fn bytes(&self) -> usize {
-        self.key.len() + self.values.iter().map(Content::bytes).sum::<usize>()
+        let values = self.values.iter().map(|value| value.content.bytes());
+        self.key.len() + values.sum::<usize>()
+    }
+
+    /// The deadline of the key: that of its newest value, after which it reads as absent whatever siblings it has.
+    pub fn expires_at(&self) -> Option<Timestamp> {
+        self.values.first()?.expires_at
+    }
+
+    pub fn is_due(&self, now: Timestamp) -> bool {
+        self.expires_at().is_some_and(|deadline| deadline <= now)
+    }
+
+    /// Whether any sibling has one.
+    pub fn has_deadline(&self) -> bool {
+        self.values.iter().any(|value| value.expires_at.is_some())
+    }
+
+    /// Whether a value of the cluster is one of its values.
+    pub fn has(&self, found: &Value) -> bool {
+        self.values.iter().any(|own| found.continues(own))
+    }
+
+    /// Whether the cluster has these siblings and no others, in any order. Those that are due may be gone.
+    pub fn is_same(&self, found: &[Value], now: Timestamp) -> bool {
+        let is_found = |own: &Value| found.iter().any(|value| value.continues(own));
+        found.iter().all(|value| self.has(value))
+            && (self.values.iter()).all(|own| own.is_due(now) || is_found(own))
     }
 }
 
@@ -161,6 +245,8 @@ mod tests {
             r#"{"key":"photo","base64":"AP8="}"#,
             r#"{"key":"looks raw","value":{"base64":"AP8="}}"#,
             r#"{"key":"cart","siblings":[{"value":["tea"]},{"base64":""},{"value":null}]}"#,
+            r#"{"key":"s","base64":"AP8=","expires_at":"2027-01-05T10:30:00.123Z"}"#,
+            r#"{"key":"s","siblings":[{"value":1},{"value":2,"expires_at":"2027-01-05T10:30:00Z"}]}"#,
         ] {
             same(line);
         }
@@ -182,6 +268,15 @@ mod tests {
             (r#"{"key":"k","siblings":[{}]}"#, "either"),
             (r#"{"key":"k","base64":"A"}"#, "base64"),
             (r#"{"key":"k","value":1,"ttl":5}"#, "unknown field"),
+            (r#"{"key":"k","value":1,"expires_at":""}"#, "no time"),
+            (
+                r#"{"key":"k","value":1,"expires_at":"2027-01-05T10:30:00"}"#,
+                "offset",
+            ),
+            (
+                r#"{"key":"k","siblings":[{"value":1}],"expires_at":"2027-01-05T10:30:00Z"}"#,
+                "each sibling",
+            ),
             (r#"{"key":"k","value":1e999}"#, "64-bit float"),
             (r#"{"value":1}"#, "missing field"),
             ("{\"key\":\"k\",\"val", "EOF"),
@@ -191,14 +286,48 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_renewal_or_the_expiry_of_a_sibling_is_no_difference() {
+        let time = |second| Timestamp::from_second(second).expect("a time");
+        let value = |text, deadline: Option<i64>| Value {
+            content: Content::Json(JsonText::string(text)),
+            expires_at: deadline.map(time),
+        };
+        let entry = Entry {
+            key: "k".to_owned(),
+            values: vec![value("new", Some(20)), value("old", Some(10))],
+        };
+        for (deadline, now, is_same) in [
+            (Some(20), 10, true),
+            (Some(21), 10, true),
+            (Some(20), 9, false),
+            (Some(19), 10, false),
+            (None, 10, false),
+        ] {
+            let found = [value("new", deadline)];
+            let same = entry.is_same(&found, time(now));
+            assert_eq!(same, is_same, "{deadline:?} at {now}");
+        }
+        assert!(!value("v", Some(20)).continues(&value("v", None)));
+    }
+
     proptest! {
         #[test]
-        fn any_entry_survives(key in "\\PC{1,20}", values in prop::collection::vec(content(), 1..4)) {
+        fn any_entry_survives(key in "\\PC{1,20}", values in prop::collection::vec(value(), 1..4)) {
             let entry = Entry { key, values: distinct(values) };
             let line = entry.to_line().expect("JSON");
             prop_assert!(!line.contains('\n'));
             prop_assert_eq!(Entry::parse(&line).expect("its own line"), entry);
         }
+    }
+
+    fn value() -> impl Strategy<Value = Value> {
+        let deadline =
+            (0..1_i64 << 42).prop_map(|ms| Timestamp::from_millisecond(ms).expect("a time"));
+        (content(), prop::option::of(deadline)).prop_map(|(content, expires_at)| Value {
+            content,
+            expires_at,
+        })
     }
 
     fn content() -> impl Strategy<Value = Content> {

@@ -242,7 +242,7 @@ impl Pairs<'_> {
         };
         (self.each)(Entry {
             key,
-            values: vec![value],
+            values: vec![value.into()],
         })
     }
 }

@@ -30,6 +30,7 @@ pub enum Input {
     Copy {
         file: File,
         keys: u64,
+        has_deadlines: bool,
     },
 }
 
@@ -56,6 +57,13 @@ impl Input {
         match self {
             Self::Backup(backup) => backup.manifest.keys,
             Self::Copy { keys, .. } => *keys,
+        }
+    }
+
+    pub fn has_deadlines(&self) -> bool {
+        match self {
+            Self::Backup(backup) => backup.manifest.has_deadlines(),
+            Self::Copy { has_deadlines, .. } => *has_deadlines,
         }
     }
 
@@ -96,12 +104,13 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     let text = head.chain(text);
     let file = tempfile::tempfile().context("cannot create a temporary file")?;
     let mut out = GzEncoder::new(file, Compression::fast());
-    let mut keys = 0;
+    let (mut keys, mut has_deadlines) = (0, false);
     let mut known = HashSet::new();
     let mut add = |entry: Entry| {
         let is_new = Key::new(&entry.key).map_or(true, |key| known.insert(key.hash()));
         ensure!(is_new, "{:?} occurs twice", entry.key);
         keys += 1;
+        has_deadlines |= entry.has_deadline();
         let written = writeln!(out, "{}", entry.to_line()?);
         written.context("cannot write to the directory for temporary files (TMPDIR)")
     };
@@ -114,7 +123,12 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         Skipped::default()
     };
     let file = out.finish()?;
-    Ok((Input::Copy { file, keys }, skipped))
+    let input = Input::Copy {
+        file,
+        keys,
+        has_deadlines,
+    };
+    Ok((input, skipped))
 }
 
 /// Refuses what is not JSON in UTF-8, with the way to a file that is.

@@ -8,7 +8,9 @@ use jiff::Timestamp;
 use ringmaster_shared::id::ClusterId;
 use serde::{Deserialize, Serialize};
 
+/// Of a backup without deadlines, which 0.2.0 reads too.
 const FORMAT: u32 = 1;
+pub(super) const FORMAT_WITH_DEADLINES: u32 = 2;
 
 /// Where the keys come from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +32,9 @@ pub struct Manifest {
     /// How many of the keys are locks.
     #[serde(default)]
     pub locks: u64,
+    /// How many of the other keys expire.
+    #[serde(default)]
+    pub expiring: u64,
     /// The operator has accepted it, whatever keys it lacks.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub baseline: bool,
@@ -68,6 +73,7 @@ impl Manifest {
             sequence: None,
             keys: 0,
             locks: 0,
+            expiring: 0,
             baseline: false,
             other_clusters: Vec::new(),
             missing: Vec::new(),
@@ -85,7 +91,7 @@ impl Manifest {
         let head: Head = serde_json::from_slice(text).context("it is damaged")?;
         let format = head.format;
         ensure!(
-            format == FORMAT,
+            matches!(format, FORMAT | FORMAT_WITH_DEADLINES),
             "format {format} is unknown to this version; use a newer ringmaster"
         );
         let manifest: Self = serde_json::from_slice(text).context("it is damaged")?;
@@ -116,9 +122,14 @@ impl Manifest {
         })
     }
 
-    /// The number of keys without the locks, which come and go.
+    pub fn has_deadlines(&self) -> bool {
+        self.format == FORMAT_WITH_DEADLINES
+    }
+
+    /// The number of keys without the locks and those that expire, which come and go.
     pub fn data_keys(&self) -> u64 {
-        self.keys.saturating_sub(self.locks)
+        let others = self.keys.saturating_sub(self.locks);
+        others.saturating_sub(self.expiring)
     }
 
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {

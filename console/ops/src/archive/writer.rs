@@ -17,7 +17,7 @@ use super::{
     catalog::{Backup, create_private},
     entry::Entry,
     layout::{self, ADDED, Kind, MANIFEST},
-    manifest::{FileEntry, Manifest},
+    manifest::{FORMAT_WITH_DEADLINES, FileEntry, Manifest},
 };
 use crate::format::hex;
 
@@ -38,6 +38,7 @@ pub struct Writer {
     added: Option<Part>,
     files: Vec<FileEntry>,
     keys: u64,
+    has_deadlines: bool,
     is_finished: bool,
 }
 
@@ -100,6 +101,7 @@ impl Writer {
             added: None,
             files: Vec::new(),
             keys: 0,
+            has_deadlines: false,
             is_finished: false,
         })
     }
@@ -109,20 +111,25 @@ impl Writer {
     }
 
     pub fn add(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        let line = entry.to_line()? + "\n";
+        let line = self.line(entry)?;
         let added = self.write(&line);
         added.with_context(|| format!("cannot write {}", self.dir.display()))
     }
 
     /// Writes a line to the file of added keys.
     pub fn note_added(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        let line = entry.to_line()? + "\n";
+        let line = self.line(entry)?;
         let written = match &mut self.added {
             Some(part) => part.write(&line),
             none => Part::create(&self.dir, ADDED.to_owned())
                 .and_then(|part| none.insert(part).write(&line)),
         };
         written.with_context(|| format!("cannot write {}", self.dir.display()))
+    }
+
+    fn line(&mut self, entry: &Entry) -> serde_json::Result<String> {
+        self.has_deadlines |= entry.has_deadline();
+        Ok(entry.to_line()? + "\n")
     }
 
     fn write(&mut self, line: &str) -> io::Result<()> {
@@ -146,7 +153,10 @@ impl Writer {
         finished.with_context(|| format!("cannot write {}", self.dir.display()))
     }
 
-    fn complete(&mut self, kind: Kind, manifest: Manifest) -> anyhow::Result<Backup> {
+    fn complete(&mut self, kind: Kind, mut manifest: Manifest) -> anyhow::Result<Backup> {
+        if self.has_deadlines {
+            manifest.format = FORMAT_WITH_DEADLINES;
+        }
         if let Some(part) = self.open.take() {
             self.files.push(part.end()?);
         }

@@ -5,9 +5,10 @@
 
 use ringmaster_client::admin::Content;
 
-use crate::{lock::is_lock_value, procedure::runner::CANARY_KEY};
+use crate::{archive::Value, lock::is_lock_value, procedure::runner::CANARY_KEY};
 
-pub fn is_lock(key: &str, values: &[Content]) -> bool {
-    let is_of_lock = |value: &Content| matches!(value, Content::Json(text) if is_lock_value(text));
+pub fn is_lock(key: &str, values: &[Value]) -> bool {
+    let is_of_lock =
+        |value: &Value| matches!(&value.content, Content::Json(text) if is_lock_value(text));
     key == CANARY_KEY || values.iter().any(is_of_lock)
 }

@@ -1,9 +1,10 @@
 //! Writes the keys of a backup or an import into a cluster.
 //!
 //! Whatever is replaced or deleted is saved first, in an undo backup. Only the versions in it are replaced, so a
-//! write that a client makes later is left alone. So are locks.
+//! write that a client makes later is left alone. So are locks, and the keys whose value in the input is due.
 
 mod compare;
+mod deadlines;
 
 use std::{collections::HashSet, path::Path, pin::pin};
 
@@ -18,7 +19,7 @@ use ringmaster_shared::{
 };
 use tokio::task::spawn_blocking;
 
-pub use self::compare::Difference;
+pub use self::{compare::Difference, deadlines::DeadlinesRefused};
 use super::{
     observer::Observer,
     save::verify,
@@ -26,7 +27,7 @@ use super::{
 };
 use crate::{
     archive::{self, Backup, Choice, Entry, Input},
-    bulk::{AT_ONCE, Cluster, Connected, Saved, Tally},
+    bulk::{AT_ONCE, Clock, Cluster, Connected, Saved, Tally},
 };
 
 /// Bytes of the entries of one request.
@@ -40,6 +41,8 @@ pub struct Plan {
     /// Also count keys that only the cluster has.
     pub compare_all: bool,
     pub delete: bool,
+    /// Treat every value with a deadline as due.
+    pub skip_expiring: bool,
 }
 
 impl Plan {
@@ -91,6 +94,7 @@ pub struct Restore {
     cluster: Cluster,
     id: ClusterId,
     status: StatusResponse,
+    clock: Clock,
     input: Input,
     /// The input, if it is an undo backup.
     undone: Option<Backup>,
@@ -106,7 +110,7 @@ pub struct Prepared {
 }
 
 impl Restore {
-    /// An error if no key of the input has the prefix of the plan.
+    /// An error if no key of the input has the prefix of the plan, and [`DeadlinesRefused`].
     pub async fn new(
         connected: Connected,
         input: Input,
@@ -129,6 +133,7 @@ impl Restore {
             );
         }
         Ok(Self {
+            clock: deadlines::clock_for(&connected.cluster, &input, &plan, observer).await?,
             cluster: connected.cluster,
             id: connected.id,
             status: connected.status,
@@ -169,8 +174,9 @@ impl Restore {
         self.ensure_allowed(&difference).await?;
         Ok(Prepared {
             undo: recorder.finish()?,
-            // the writes find the refused keys again
+            // the writes find the refused and the due keys again
             left_alone: Tally {
+                expired: 0,
                 refused: Vec::new(),
                 ..difference.left_alone
             },
@@ -198,7 +204,8 @@ impl Restore {
         let writes =
             batches(self.input.entries()?, &self.plan.prefix).map_ok(|entries| async move {
                 let count = entries.len() as u64;
-                anyhow::Ok((count, self.cluster.restore(&self.id, entries, saved).await?))
+                let written = self.cluster.restore(&self.id, entries, saved, self.clock);
+                anyhow::Ok((count, written.await?))
             });
         let mut writes = pin!(writes.try_buffered(AT_ONCE));
         while let Some((count, written)) = writes.try_next().await? {

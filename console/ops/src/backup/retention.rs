@@ -76,7 +76,11 @@ impl Draft {
     }
 
     pub fn add(&mut self, entry: &Entry) -> anyhow::Result<()> {
-        self.manifest.locks += u64::from(is_lock(&entry.key, &entry.values));
+        if is_lock(&entry.key, &entry.values) {
+            self.manifest.locks += 1;
+        } else if entry.expires_at().is_some() {
+            self.manifest.expiring += 1;
+        }
         if let Some((lacking, _)) = self.reference.as_mut().and_then(|r| r.lacking.as_mut())
             && let Ok(key) = Key::new(&entry.key)
         {
@@ -87,14 +91,15 @@ impl Draft {
 
     /// `missing` has the reasons why keys could not be read.
     pub fn finish(mut self, missing: Vec<String>) -> anyhow::Result<Created> {
-        let keys = self.keys() - self.manifest.locks;
+        self.manifest.keys = self.keys();
+        let keys = self.manifest.data_keys();
         let reference = self.reference.filter(|_| missing.is_empty());
         let suspicion = reference
-            .and_then(|reference| reference.suspicion(keys))
+            .and_then(|reference| reference.suspicion(&self.manifest))
             .or_else(|| {
                 let why = self
                     .unreadable
-                    .filter(|_| keys == 0 && missing.is_empty())?;
+                    .filter(|_| keys + self.manifest.expiring == 0 && missing.is_empty())?;
                 Some(format!(
                     "it has no keys, and an earlier backup may have some ({why})"
                 ))
@@ -127,19 +132,27 @@ impl Reference {
         Some(Self { backup, lacking })
     }
 
-    fn suspicion(&self, keys: u64) -> Option<String> {
+    fn suspicion(&self, new: &Manifest) -> Option<String> {
+        let keys = new.data_keys();
+        let counted = match new.expiring + self.backup.manifest.expiring {
+            0 => "",
+            _ => " (without the keys that expire)",
+        };
         let (name, before) = (self.backup.name(), self.backup.manifest.data_keys());
         match &self.lacking {
             Some((lacking, all)) => (lacking.len() * 2 >= *all).then(|| {
                 format!(
-                    "the cluster has a new ID, and lacks {} of the {} in {name}",
+                    "the cluster has a new ID, and lacks {} of the {} in {name}{counted}",
                     format::count(lacking.len() as u64),
                     format::plural(*all, "key"),
                 )
             }),
             None => has_shrunk(keys, before).then(|| {
                 let keys = format::plural(keys as usize, "key");
-                format!("it has {keys}, and {name} has {}", format::count(before))
+                format!(
+                    "it has {keys}, and {name} has {}{counted}",
+                    format::count(before)
+                )
             }),
         }
     }
@@ -149,7 +162,7 @@ fn data_keys(backup: Backup) -> anyhow::Result<HashSet<u64>> {
     let mut keys = HashSet::new();
     for entry in Input::Backup(backup).entries()? {
         let entry = entry?;
-        if !is_lock(&entry.key, &entry.values) {
+        if !is_lock(&entry.key, &entry.values) && entry.expires_at().is_none() {
             keys.extend(Key::new(&entry.key).map(|key| key.hash()));
         }
     }

@@ -14,7 +14,7 @@ use rustix::fs::Access;
 use tokio::task::block_in_place;
 
 use crate::{
-    archive::{Backup, Entry, Kind, Manifest, Origin, Writer},
+    archive::{Backup, Entry, Kind, Manifest, Origin, Value, Writer},
     bulk::Saved,
     format::hex,
 };
@@ -52,16 +52,19 @@ fn state_directory() -> Option<PathBuf> {
 }
 
 /// The line of an added key. It has a digest of the values, so that the way back leaves a client's later write alone.
-pub(super) fn added(key: &str, values: &[Content]) -> Entry {
-    let digest = |value: &Content| {
+pub(super) fn added(key: &str, values: &[Value]) -> Entry {
+    let digest = |value: &Value| {
         let mut hash = digest::Context::new(&SHA256);
-        let (tag, bytes) = match value {
+        let (tag, bytes) = match &value.content {
             Content::Json(text) => (b"j", text.as_str().as_bytes()),
             Content::Raw(bytes) => (b"r", bytes.as_slice()),
         };
         hash.update(tag);
         hash.update(bytes);
-        Content::Json(JsonText::string(&hex(hash.finish().as_ref())))
+        Value {
+            content: Content::Json(JsonText::string(&hex(hash.finish().as_ref()))),
+            expires_at: value.expires_at,
+        }
     };
     Entry {
         key: key.to_owned(),

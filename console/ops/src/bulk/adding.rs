@@ -9,7 +9,7 @@ use ringmaster_client::{Outcome, admin::Content};
 use ringmaster_shared::api::data::{BatchPut, BatchPutRequest};
 
 use super::{Cluster, restoring::BATCHED_BYTES_MAX};
-use crate::archive::Entry;
+use crate::archive::{Entry, Value};
 
 /// Whether the shortcut will pay for the next entries.
 #[derive(Debug, Default)]
@@ -49,12 +49,17 @@ impl Cluster {
         for entry in entries {
             let fits = is_worthwhile && entry.bytes() <= BATCHED_BYTES_MAX;
             match &entry.values[..] {
-                [Content::Json(value)] if fits => request.entries.push(BatchPut {
+                [
+                    Value {
+                        content: Content::Json(value),
+                        expires_at,
+                    },
+                ] if fits => request.entries.push(BatchPut {
                     value: value.clone(),
                     key: entry.key,
                     context: None,
                     ttl: None,
-                    expires_at: None,
+                    expires_at: *expires_at,
                 }),
                 _ => added.rest.push(entry),
             }
@@ -68,7 +73,7 @@ impl Cluster {
             is_unsupported.fetch_or(error.is_unsupported(), Relaxed);
             vec![Err(error); request.entries.len()]
         });
-        for (BatchPut { key, value, .. }, result) in request.entries.into_iter().zip(results) {
+        for (put, result) in request.entries.into_iter().zip(results) {
             let Err(error) = result else {
                 added.count += 1;
                 continue;
@@ -76,10 +81,16 @@ impl Cluster {
             // After an unknown outcome, a value that equals the entry's may have been there before. So the key
             // counts as not written, as it does in the next run after an interruption.
             if error.outcome() == Outcome::Stored {
-                added.concurrent.push(key.clone());
+                added.concurrent.push(put.key.clone());
             }
-            let values = vec![Content::Json(value)];
-            added.rest.push(Entry { key, values });
+            let value = Value {
+                content: Content::Json(put.value),
+                expires_at: put.expires_at,
+            };
+            added.rest.push(Entry {
+                key: put.key,
+                values: vec![value],
+            });
         }
         added
     }

@@ -13,14 +13,14 @@ use ringmaster_client::{
     admin::{Content, KeyAnswer, Versions},
 };
 use ringmaster_shared::{
-    api::data::{RecordView, RecordsResponse},
+    api::data::{RecordValue, RecordView, RecordsResponse},
     error::ErrorCode,
     key::{Key, PARTITION_COUNT_DEFAULT},
 };
 use tokio::sync::mpsc;
 
 use super::{AT_ONCE, Cluster};
-use crate::archive::{Entry, distinct};
+use crate::archive::{Entry, Value, distinct};
 
 /// What is read.
 #[derive(Debug, Clone, Default)]
@@ -43,35 +43,53 @@ pub struct Page {
 #[derive(Debug, Clone, PartialEq)]
 pub enum Found {
     /// With the context of the read.
-    Values(Vec<Content>, String),
+    Values(Vec<Value>, String),
     /// Absent. Deleted keys have a context.
     Nothing(Option<String>),
     /// No replica can read it.
     Unreadable(String),
 }
 
+/// How partitions are read.
+#[derive(Debug, Clone, Copy)]
+enum Route {
+    WithExpiring,
+    /// A node runs 0.2.0, so no value had a deadline when the read began.
+    WithoutExpiring,
+}
+
 impl Cluster {
     /// Sends all entries to `out`, until its receiver is gone.
     pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
-        if extent.prefix.is_empty() && self.has_partitions().await? {
-            self.by_partition(&extent, &out).await
+        if extent.prefix.is_empty()
+            && let Some(route) = self.route().await?
+        {
+            self.by_partition(route, &extent, &out).await
         } else {
             self.by_key(&extent, |_| true, &out).await
         }
     }
 
-    /// Whether the node that answers can be read by partition.
-    async fn has_partitions(&self) -> anyhow::Result<bool> {
-        match self.records(0, None).await {
-            Err(error) if error.is_unsupported() => Ok(false),
-            Err(error) if error.is_unreachable() => Err(error.into()),
-            // an error of this partition is handled when it is read
-            _ => Ok(true),
+    /// `None` if the node that answers cannot be read by partition.
+    async fn route(&self) -> anyhow::Result<Option<Route>> {
+        for route in [Route::WithExpiring, Route::WithoutExpiring] {
+            match self.records(route, 0, None).await {
+                Err(error) if error.is_unsupported() => {}
+                Err(error) if error.is_unreachable() => return Err(error.into()),
+                // an error of this partition is handled when it is read
+                _ => return Ok(Some(route)),
+            }
         }
+        Ok(None)
     }
 
     /// Reads some partitions ahead.
-    async fn by_partition(&self, extent: &Extent, out: &mpsc::Sender<Page>) -> anyhow::Result<()> {
+    async fn by_partition(
+        &self,
+        route: Route,
+        extent: &Extent,
+        out: &mpsc::Sender<Page>,
+    ) -> anyhow::Result<()> {
         let count = PARTITION_COUNT_DEFAULT;
         let mut rest = 0..count;
         let mut ahead = VecDeque::new();
@@ -81,7 +99,7 @@ impl Cluster {
             {
                 let (pages, received) = mpsc::channel(1);
                 let cluster = self.clone();
-                let read = async move { cluster.partition(partition, pages).await };
+                let read = async move { cluster.partition(route, partition, pages).await };
                 ahead.push_back((partition, received, tokio::spawn(read)));
             }
             let Some((partition, mut received, read)) = ahead.pop_front() else {
@@ -132,12 +150,13 @@ impl Cluster {
 
     async fn partition(
         &self,
+        route: Route,
         partition: u16,
         out: mpsc::Sender<Vec<Entry>>,
     ) -> Result<(), ClientError> {
         let mut after: Option<String> = None;
         loop {
-            let page = self.records(partition, after.as_deref()).await?;
+            let page = self.records(route, partition, after.as_deref()).await?;
             let entries = page.records.into_iter().map(entry).collect();
             if out.send(entries).await.is_err() || page.after.is_none() {
                 return Ok(());
@@ -149,12 +168,19 @@ impl Cluster {
     /// A page of a partition, from whichever node answers.
     async fn records(
         &self,
+        route: Route,
         partition: u16,
         after: Option<&str>,
     ) -> Result<RecordsResponse, ClientError> {
-        self.patient
-            .read(|node| node.records(partition, after))
-            .await
+        let client = &self.patient;
+        match route {
+            Route::WithExpiring => {
+                client
+                    .read(|node| node.records_with_expiring(partition, after))
+                    .await
+            }
+            Route::WithoutExpiring => client.read(|node| node.records(partition, after)).await,
+        }
     }
 
     /// Lists the keys and reads them in batches.
@@ -224,13 +250,19 @@ impl Cluster {
         let mut values = Vec::new();
         for version in versions {
             let Some(text) = version.value else { continue };
-            values.push(match (Content::of(text, version.raw != Some(false)), version.raw) {
-                (Content::Raw(_), None) if values.is_empty() => self.patient.read(|node| node.content(key)).await?.0,
+            let stored = match (Content::of(text, version.raw != Some(false)), version.raw) {
+                (Content::Raw(_), None) if values.is_empty() => {
+                    self.patient.read(|node| node.content(key)).await?.0
+                }
                 (Content::Raw(_), None) => {
                     let why = "a sibling may be raw bytes or JSON, which this node does not tell; resolve the siblings";
                     return Ok(Found::Unreadable(why.to_owned()));
                 }
                 (value, _) => value,
+            };
+            values.push(Value {
+                content: stored,
+                expires_at: version.expires_at,
             });
         }
         Ok(Found::Values(distinct(values), context))
@@ -238,10 +270,13 @@ impl Cluster {
 }
 
 fn entry(record: RecordView) -> Entry {
-    let values = record.values.into_iter();
+    let value = |value: RecordValue| Value {
+        content: Content::of(value.value, value.raw),
+        expires_at: value.expires_at,
+    };
     Entry {
         key: record.key,
-        values: distinct(values.map(|v| Content::of(v.value, v.raw)).collect()),
+        values: distinct(record.values.into_iter().map(value).collect()),
     }
 }
 
@@ -268,7 +303,7 @@ mod tests {
         let new = FakeNode::start(move |request, _| {
             let asked = request
                 .rsplit_once("partition=")
-                .and_then(|(_, n)| n.parse::<u16>().ok());
+                .and_then(|(_, n)| n.trim_end_matches("&expiring=true").parse::<u16>().ok());
             let Some(asked) = asked else {
                 return Reply::Dies;
             };

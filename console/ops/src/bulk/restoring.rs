@@ -3,13 +3,17 @@
 //! Each key is read first, written with the context of that read, and read again. If a client wrote the key in
 //! between, both values are siblings, and the client's replaces the restored one. A restore that was interrupted
 //! continues where it ended. Absent keys take a [shortcut](super::adding) without these reads.
+//!
+//! A value that is due is not written: it would supersede the key's value, and then expire.
 
 use std::{
     collections::{BTreeSet, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
+    time::SystemTime,
 };
 
 use anyhow::{anyhow, bail};
+use jiff::Timestamp;
 use ringmaster_client::{
     Error as ClientError,
     admin::{Content, Mutation, blank_context},
@@ -23,8 +27,11 @@ use ringmaster_shared::{
 };
 use serde::de::IgnoredAny;
 
-use super::{Cluster, reading::Found};
-use crate::{archive::Entry, backup::is_lock};
+use super::{Clock, Cluster, reading::Found};
+use crate::{
+    archive::{Entry, Value},
+    backup::is_lock,
+};
 
 /// The siblings of one key may be as large as a whole request.
 pub(super) const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -63,6 +70,8 @@ pub struct Tally {
     pub kept: u64,
     /// Left alone: a client has changed the key since its value was saved.
     pub changed: u64,
+    /// Left alone: the value of the input is due.
+    pub expired: u64,
     /// Left alone: the key is a lock, in the input or in the cluster.
     pub locks: BTreeSet<String>,
     /// Refused by the cluster, with the reason.
@@ -70,15 +79,22 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Whether a restore writes such an entry. Counts it if not.
-    pub fn admits(&mut self, entry: &Entry) -> bool {
+    /// Whether a restore writes such an entry. Counts it if not, and otherwise drops its siblings that are due.
+    pub fn admits(&mut self, entry: &mut Entry, now: Timestamp) -> bool {
         if let Err(why) = Key::new(&entry.key) {
             self.refused.push(format!("{:?}: {why}", entry.key));
             return false;
         }
-        let is_lock = is_lock(&entry.key, &entry.values);
-        self.locks.extend(is_lock.then(|| entry.key.clone()));
-        !is_lock
+        if is_lock(&entry.key, &entry.values) {
+            self.locks.insert(entry.key.clone());
+            return false;
+        }
+        if entry.is_due(now) {
+            self.expired += 1;
+            return false;
+        }
+        entry.values.retain(|value| !value.is_due(now));
+        true
     }
 
     /// An entry that the cluster has. `tried` is `None` if it had it before.
@@ -100,14 +116,10 @@ impl std::ops::AddAssign for Tally {
         self.deleted += other.deleted;
         self.kept += other.kept;
         self.changed += other.changed;
+        self.expired += other.expired;
         self.locks.extend(other.locks);
         self.refused.extend(other.refused);
     }
-}
-
-/// Whether these are the same siblings, in any order.
-pub fn is_same(some: &[Content], others: &[Content]) -> bool {
-    some.len() == others.len() && some.iter().all(|value| others.contains(value))
 }
 
 /// The outcome of the writes of one entry.
@@ -148,9 +160,10 @@ impl Cluster {
         id: &ClusterId,
         mut entries: Vec<Entry>,
         saved: &Saved,
+        clock: Clock,
     ) -> anyhow::Result<Tally> {
-        let mut tally = Tally::default();
-        entries.retain(|entry| tally.admits(entry));
+        let (mut tally, now) = (Tally::default(), clock.now());
+        entries.retain_mut(|entry| tally.admits(entry, now));
         let keys = entries.len();
         let added = self.add_absent(entries).await;
         tally.added = added.count;
@@ -160,7 +173,7 @@ impl Cluster {
         };
         let tried = added.concurrent.into_iter().map(|key| (key, stored));
         tally += self
-            .read_and_write(id, added.rest, tried.collect(), saved)
+            .read_and_write(id, added.rest, tried.collect(), saved, clock)
             .await?;
         self.forecast.note(tally.added, keys);
         Ok(tally)
@@ -173,18 +186,19 @@ impl Cluster {
         mut entries: Vec<Entry>,
         mut tried: HashMap<String, Tried>,
         saved: &Saved,
+        clock: Clock,
     ) -> anyhow::Result<Tally> {
         let mut tally = Tally::default();
         let mut backoff = self.retry.begin();
         while !entries.is_empty() {
             let found = self.current(&entries).await?;
-            let mut writes = Vec::new();
+            let (mut writes, time) = (Vec::new(), clock.now());
             for (mut entry, found) in entries.into_iter().zip(found) {
                 let before = tried.get(&entry.key);
-                let is_ours = |value: &Content| entry.values.contains(value);
+                let is_ours = |value: &Value| entry.has(value);
                 let (context, now) = match (found, before) {
                     (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
-                    (Found::Values(found, _), _) if is_same(&found, &entry.values) => {
+                    (Found::Values(found, _), _) if entry.is_same(&found, time) => {
                         tally.count(before);
                         continue;
                     }
@@ -203,12 +217,15 @@ impl Cluster {
                         };
                         (context, yields)
                     }
-                    (
-                        _,
-                        Some(Tried {
-                            is_stored: true, ..
-                        }),
-                    ) => {
+                    (_, Some(stored)) if stored.is_stored && entry.is_due(time) => {
+                        tally.count(before);
+                        continue;
+                    }
+                    _ if entry.is_due(time) => {
+                        tally.expired += 1;
+                        continue;
+                    }
+                    (_, Some(before)) if before.is_stored => {
                         tally.changed += 1;
                         continue;
                     }
@@ -317,7 +334,7 @@ impl Cluster {
         let is_batched = |write: &Write| {
             let mut values = write.entry.values.iter();
             write.entry.bytes() <= BATCHED_BYTES_MAX
-                && values.all(|value| matches!(value, Content::Json(_)))
+                && values.all(|value| matches!(value.content, Content::Json(_)))
         };
         let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
         let mut written = self.write_batch(json).await?;
@@ -363,7 +380,9 @@ impl Cluster {
     /// The oldest value first.
     async fn write_one(&self, write: &Write) -> anyhow::Result<Written> {
         for value in write.entry.values.iter().rev() {
-            let put = Mutation::put(value.clone()).with_context(Some(write.context.clone()));
+            let put = Mutation::put(value.content.clone())
+                .with_context(Some(write.context.clone()))
+                .with_expiry(value.expires_at.map(SystemTime::from));
             match self.send(&write.entry.key, &put).await? {
                 Written::Done => {}
                 other => return Ok(other),
@@ -384,13 +403,13 @@ impl Cluster {
 /// The writes of one entry, the oldest value first. All have the same context, so they stay siblings.
 fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
     let values = write.entry.values.iter().rev();
-    values.filter_map(|value| match value {
-        Content::Json(value) => Some(BatchPut {
+    values.filter_map(|value| match &value.content {
+        Content::Json(json) => Some(BatchPut {
             key: write.entry.key.clone(),
-            value: value.clone(),
+            value: json.clone(),
             context: Some(write.context.clone()),
             ttl: None,
-            expires_at: None,
+            expires_at: value.expires_at,
         }),
         Content::Raw(_) => None,
     })
@@ -400,6 +419,7 @@ fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
 fn outcome(error: &ClientError) -> anyhow::Result<Written> {
     let why = error.why().to_owned();
     match error.code() {
+        None if error.is_unsupported() => Err(error.clone().into()),
         None => Ok(Written::Unsure(error.to_string())),
         Some(ErrorCode::ReadOnly | ErrorCode::NotAuthenticated | ErrorCode::NotAllowed) => {
             Err(anyhow!(why))

@@ -46,7 +46,8 @@ pub struct VerifyArgs {
 
 /// Write the keys of a backup that do not exist.
 ///
-/// What clients write at the same time is not lost. Locks are left alone. An interrupted restore is run again.
+/// What clients write at the same time is not lost. Locks are left alone, and values whose deadline has
+/// passed are skipped. An interrupted restore is run again.
 #[derive(Debug, Clone, Args)]
 pub struct RestoreArgs {
     /// A backup, or a directory of backups, of which the latest is used
@@ -64,6 +65,9 @@ pub struct RestoreArgs {
     /// Where to put undo-TIME [default: beside the backup; if that is read-only, ~/.local/state/ringmaster]
     #[arg(long, value_name = "DIR")]
     pub undo_dir: Option<PathBuf>,
+    /// Leave out all values that expire, for a cluster that accepts no deadlines
+    #[arg(long)]
+    pub skip_expiring: bool,
     /// Name each key that is missing, differs or is new, instead of counting them
     #[arg(long, conflicts_with = "yes")]
     pub list: bool,
@@ -95,6 +99,9 @@ pub struct ImportArgs {
     /// Where to put undo-TIME [default: the current directory; if that is read-only, ~/.local/state/ringmaster]
     #[arg(long, value_name = "DIR")]
     pub undo_dir: Option<PathBuf>,
+    /// Leave out all values that expire, for a cluster that accepts no deadlines
+    #[arg(long)]
+    pub skip_expiring: bool,
     /// Store all values of etcd and Consul as raw bytes
     #[arg(long)]
     pub raw: bool,

@@ -5,18 +5,14 @@ use std::path::Path;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     archive::{Input, Rules, Skipped},
-    backup::restore::{Plan, Restore},
+    backup::restore::Plan,
     bulk::Cluster,
     format,
 };
 
-use super::restore::{NAMED, apply, preview, undo_directory};
+use super::restore::{NAMED, apply, begin, preview, undo_directory};
 use crate::{
-    cli::{
-        args::ImportArgs,
-        error::Result,
-        long_work::{OBSERVER, off_thread},
-    },
+    cli::{args::ImportArgs, error::Result, long_work::off_thread},
     exit::{self, Exit},
     output::{notice, report},
 };
@@ -33,10 +29,11 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
     let cluster = Cluster::connect(client, notice).await?;
     let plan = Plan {
         overwrite: args.overwrite,
+        skip_expiring: args.skip_expiring,
         ..Plan::default()
     };
     let undo_dir = undo_directory(&plan, args.undo_dir.as_deref(), Path::new("."))?;
-    let restore = Restore::new(cluster, input, plan, OBSERVER).await?;
+    let restore = begin(cluster, input, plan).await?;
     if args.yes {
         apply(client, &restore, undo_dir.as_deref(), args.output.output).await?;
     } else {

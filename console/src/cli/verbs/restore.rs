@@ -7,10 +7,10 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     archive::{Backup, Choice, Input, is_in_future},
     backup::{
-        restore::{Plan, Restore},
+        restore::{DeadlinesRefused, Plan, Restore},
         undo, verify,
     },
-    bulk::{Cluster, Tally},
+    bulk::{Cluster, Connected, Tally},
     doctor::fix::connection_flags,
     format,
 };
@@ -39,6 +39,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
         overwrite: args.overwrite,
         compare_all: true,
         delete: args.delete,
+        skip_expiring: args.skip_expiring,
     };
     if let Some(why) = plan.refusal(&choice, &cluster.id) {
         return Err(CliError::refused(why));
@@ -47,7 +48,7 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
     verify(&choice, OBSERVER).await?;
     let (backup, output) = (choice.backup, args.output.output);
     let is_whole = backup.manifest.missing.is_empty();
-    let restore = Restore::new(cluster, Input::Backup(backup), plan, OBSERVER).await?;
+    let restore = begin(cluster, Input::Backup(backup), plan).await?;
     if args.yes {
         apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {
@@ -57,6 +58,13 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
         preview(&restore, undo_dir.as_deref(), output).await?;
     }
     Ok(exit::ok_if(is_whole))
+}
+
+pub(super) async fn begin(cluster: Connected, input: Input, plan: Plan) -> Result<Restore> {
+    match Restore::new(cluster, input, plan, OBSERVER).await {
+        Err(error) if error.is::<DeadlinesRefused>() => Err(CliError::refused(error)),
+        restore => Ok(restore?),
+    }
 }
 
 /// `None` if the plan only adds keys.
@@ -128,6 +136,10 @@ pub(super) async fn preview(
     lines.extend(new.map(|new| format!("new      {}", count(new))));
     let mut document = json!({"equal": equal, "missing": missing, "differ": differ, "new": new});
     let left_alone = &difference.left_alone;
+    if left_alone.expired > 0 {
+        lines.push(format!("{}  {}", skipped(plan), count(left_alone.expired)));
+        document["expired"] = json!(left_alone.expired);
+    }
     if !left_alone.locks.is_empty() {
         document["locks"] = json!(left_alone.locks);
     }
@@ -188,7 +200,7 @@ pub(super) async fn apply(
     let document = json!({
         "equal": tally.equal, "added": tally.added, "replaced": tally.replaced, "deleted": tally.deleted,
         "kept": tally.kept, "changed": tally.changed, "refused": tally.refused, "undo": undo,
-        "locks": tally.locks,
+        "locks": tally.locks, "expired": tally.expired,
     });
     let count = format::count;
     let mut lines = vec![
@@ -200,6 +212,9 @@ pub(super) async fn apply(
     }
     if restore.deletes() {
         lines.push(format!("deleted   {}", count(tally.deleted)));
+    }
+    if tally.expired > 0 {
+        lines.push(format!("{}   {}", skipped(plan), count(tally.expired)));
     }
     output.print(&document, lines)?;
     if tally.kept > 0 {
@@ -219,6 +234,15 @@ pub(super) async fn apply(
             "were"
         },
     )
+}
+
+/// The word for the keys that count as due.
+fn skipped(plan: &Plan) -> &'static str {
+    if plan.skip_expiring {
+        "skipped"
+    } else {
+        "expired"
+    }
 }
 
 fn report_locks(tally: &Tally, verb: &str) {

@@ -4,7 +4,6 @@ use std::{collections::HashSet, pin::pin};
 
 use anyhow::bail;
 use futures_util::{StreamExt, TryStreamExt};
-use ringmaster_client::admin::Content;
 use ringmaster_shared::{api::data::BATCH_MAX, key::Key};
 
 use super::{Restore, batches};
@@ -14,7 +13,7 @@ use crate::{
         is_lock,
         undo::{self, Recorder},
     },
-    bulk::{AT_ONCE, Found, Tally, is_same},
+    bulk::{AT_ONCE, Found, Tally},
 };
 
 /// The differences between an input and a cluster.
@@ -25,7 +24,7 @@ pub struct Difference {
     pub differ: u64,
     /// Only in the cluster.
     pub new: Option<u64>,
-    /// Locks, keys that the cluster refuses, and added keys that a client has changed since.
+    /// Locks, due keys, keys that the cluster refuses, and added keys that a client has changed since.
     pub left_alone: Tally,
     /// A key that the run writes or deletes.
     pub(super) first_change: Option<String>,
@@ -69,7 +68,8 @@ impl Restore {
     fn too_large(&self, entry: &Entry) -> Option<String> {
         let limit = self.status.node.uniform.get("limits.value_bytes")?;
         let limit: usize = limit.parse().ok()?;
-        let (key, bytes) = (&entry.key, entry.values.iter().map(Content::bytes).max()?);
+        let sizes = entry.values.iter().map(|value| value.content.bytes());
+        let (key, bytes) = (&entry.key, sizes.max()?);
         (bytes > limit)
             .then(|| format!("{key:?}: the value has {bytes} bytes, {limit} are allowed"))
     }
@@ -89,7 +89,8 @@ impl Comparison<'_, '_> {
                     let keys = entries.iter().flat_map(|entry| Key::new(&entry.key));
                     known.extend(keys.map(|key| key.hash()));
                 }
-                entries.retain(|entry| skipped.admits(entry));
+                let now = restore.clock.now();
+                entries.retain_mut(|entry| skipped.admits(entry, now));
                 entries
             });
             async move {
@@ -114,9 +115,10 @@ impl Comparison<'_, '_> {
 
     fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
         let (difference, overwrites) = (&mut self.difference, self.restore.plan.overwrite);
+        let now = self.restore.clock.now();
         let old = match found {
             Found::Unreadable(why) => bail!("cannot read {:?}: {why}", entry.key),
-            Found::Values(values, _) if is_same(&values, &entry.values) => {
+            Found::Values(values, _) if entry.is_same(&values, now) => {
                 difference.equal += 1;
                 return Ok(());
             }
@@ -172,10 +174,11 @@ impl Comparison<'_, '_> {
         let mut batches = pin!(batches(archive::added(undone)?, &restore.plan.prefix));
         while let Some(lines) = batches.try_next().await? {
             let found = restore.cluster.current(&lines).await?;
+            let now = restore.clock.now();
             for (line, found) in lines.into_iter().zip(found) {
                 match &found {
                     Found::Values(values, _)
-                        if !is_same(&undo::added(&line.key, values).values, &line.values) =>
+                        if !line.is_same(&undo::added(&line.key, values).values, now) =>
                     {
                         self.difference.left_alone.changed += 1;
                     }

@@ -35,7 +35,7 @@ fn origin(id: u8, on: i64) -> Origin {
 fn entry(key: u32) -> Entry {
     Entry {
         key: format!("k{key}"),
-        values: vec![Content::Json(JsonText::string("v"))],
+        values: vec![Content::Json(JsonText::string("v")).into()],
     }
 }
 
@@ -233,9 +233,30 @@ fn only_the_exact_value_of_a_lock_is_no_data() {
         (with("note", json!("mine")), false),
         (json!([[]]), false),
     ] {
-        let values = [Content::Json(JsonText::from(&value))];
+        let values = [Content::Json(JsonText::from(&value)).into()];
         assert_eq!(is_lock("k", &values), expected, "{value}");
     }
+}
+
+#[test]
+fn keys_that_have_expired_make_no_backup_suspect() {
+    let dir = Dir::new();
+    let save = |origin: Origin, lasting: u32, sessions: u32| {
+        let mut draft = Draft::begin(dir.path(), origin, false).expect("begun");
+        for key in (0..lasting).chain(1_000..1_000 + sessions) {
+            let mut entry = entry(key);
+            entry.values[0].expires_at = (key >= 1_000).then(|| day(9));
+            draft.add(&entry).expect("written");
+        }
+        draft.finish(Vec::new()).expect("written")
+    };
+    assert_eq!(save(origin(1, 0), 4, 100).backup.manifest.format, 2);
+    let quiet = save(origin(1, 1), 4, 0);
+    assert_eq!((quiet.suspicion, quiet.backup.manifest.format), (None, 1));
+    assert_eq!(save(origin(1, 2), 4, 100).suspicion, None);
+    let lost = save(origin(1, 3), 1, 100).suspicion.expect("suspect");
+    assert!(lost.contains("it has 1 key"), "{lost}");
+    assert_eq!(save(origin(2, 4), 4, 0).suspicion, None, "a new cluster");
 }
 
 /// Files of other jobs, with names as close to ours as possible. `outside` has a backup of cluster 1.

@@ -22,6 +22,24 @@ async fn restore_values(
     put: impl Fn(usize) -> Value + Send + 'static,
     get: impl Fn(usize) -> Value + Send + 'static,
 ) -> (Tally, Vec<Value>) {
+    let siblings: Vec<Value> = values.iter().map(|value| json!({"value": value})).collect();
+    let entry = entry(&json!({"key": "k", "siblings": siblings}));
+    run(put, get, async |cluster, id| {
+        let clock = Clock::at(Timestamp::MIN);
+        cluster.restore(id, vec![entry], saved, clock).await
+    })
+    .await
+}
+
+fn entry(line: &Value) -> Entry {
+    Entry::parse(&line.to_string()).expect("valid")
+}
+
+async fn run(
+    put: impl Fn(usize) -> Value + Send + 'static,
+    get: impl Fn(usize) -> Value + Send + 'static,
+    restore: impl AsyncFnOnce(&Cluster, &ClusterId) -> anyhow::Result<Tally>,
+) -> (Tally, Vec<Value>) {
     let written = Arc::new(Mutex::new(Vec::new()));
     let log = written.clone();
     let node = FakeNode::start(move |request, body| {
@@ -37,13 +55,8 @@ async fn restore_values(
     .await;
     let client = crate::fixture::client(std::slice::from_ref(&node.address));
     let cluster = Cluster::new(&client, |_| {});
-    let value = |text: &&str| Content::Json(JsonText::string(text));
-    let entry = Entry {
-        key: "k".to_owned(),
-        values: values.iter().map(value).collect(),
-    };
     let id = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
-    let tally = cluster.restore(&id, vec![entry], saved).await;
+    let tally = restore(&cluster, &id).await;
     let writes = written.lock().expect("no panic").clone();
     (tally.expect("written"), writes)
 }
@@ -167,4 +180,59 @@ async fn after_an_unknown_outcome_of_the_shortcut_siblings_are_left_alone() {
     let (put, get) = (|_| json!([late()]), |_| found(&["new", "other"]));
     let (tally, writes) = restore_values(&["new"], &Saved::default(), put, get).await;
     assert_eq!((tally.kept, writes.len()), (1, 1), "{tally:?}");
+}
+
+const DEADLINE: &str = "2027-01-05T10:30:00Z";
+
+/// The entry was live when the restore admitted it, and is due at the next read.
+async fn restore_due(tried: Option<Tried>, present: Value) -> (Tally, Vec<Value>) {
+    let entry = entry(&json!({"key": "k", "value": "new", "expires_at": DEADLINE}));
+    let mut saved = Saved::default();
+    saved.add("k", "c");
+    let tried = tried.map(|tried| ("k".to_owned(), tried)).into_iter();
+    let clock = Clock::at(DEADLINE.parse().expect("a time"));
+    let (put, get) = (|_| json!([stored()]), move |_| present.clone());
+    run(put, get, async |cluster, id| {
+        let restore = cluster.read_and_write(id, vec![entry], tried.collect(), &saved, clock);
+        restore.await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn a_value_that_becomes_due_before_its_write_replaces_nothing() {
+    let (tally, writes) = restore_due(None, found(&["saved"])).await;
+    assert_eq!((tally.expired, writes.len()), (1, 0), "{tally:?}");
+}
+
+#[tokio::test]
+async fn a_value_that_expires_after_its_write_was_restored() {
+    let stored = Tried {
+        is_stored: true,
+        ..Tried::default()
+    };
+    let (tally, writes) = restore_due(Some(stored), absent()).await;
+    let counts = (tally.added, tally.changed, writes.len());
+    assert_eq!(counts, (1, 0, 0), "{tally:?}");
+}
+
+#[tokio::test]
+async fn the_value_of_a_client_keeps_its_deadline_when_the_restore_yields() {
+    let put = |write| match write {
+        1 => json!([stored(), stored()]),
+        _ => json!([stored()]),
+    };
+    let get = |writes| {
+        let (mut read, client) = match writes {
+            0 => return absent(),
+            1 => (found(&["new", "client", "old"]), 1),
+            _ => (found(&["client"]), 0),
+        };
+        read["answer"]["siblings"][client]["expires_at"] = json!(DEADLINE);
+        read
+    };
+    let (tally, writes) = restore(&Saved::default(), put, get).await;
+    assert_eq!(tally.changed, 1, "{tally:?}");
+    let client = json!([{"key": "k", "value": "client", "context": "c", "expires_at": DEADLINE}]);
+    assert_eq!(writes[1..], [client]);
 }
