@@ -8,6 +8,8 @@ mod connection;
 mod data;
 mod demo;
 mod events;
+mod expiring_backups;
+mod expiring_keys;
 mod import;
 mod incidents;
 mod keys;

@@ -62,7 +62,7 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
             .await
         }
         Some(args::Verb::Demo(demo)) => Box::pin(demo::run(&cli.common, demo)).await,
-        Some(args::Verb::Open(args)) => tui::viewer::open(&args.file, &cli.common).await,
+        Some(args::Verb::Open(args)) => Box::pin(tui::viewer::open(&args.file, &cli.common)).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,
         Some(args::Verb::Init(args)) => end(verbs::init::run(&args), false),
         Some(args::Verb::Install(args)) => end(verbs::install::run(&args), false),

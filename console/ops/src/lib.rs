@@ -21,6 +21,7 @@ pub mod fixture;
 pub mod format;
 pub mod key_lines;
 pub mod keyring;
+pub mod lifetime;
 pub mod link;
 pub mod lock;
 pub mod merge;

@@ -37,7 +37,7 @@ pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
-pub use values::OutputArgs;
+pub use values::{OutputArgs, ttl};
 
 /// Operator's console of a ringd cluster.
 ///

@@ -2,6 +2,8 @@
 //!
 //! The keys are the same in every run, so the load never adds to the first thousand.
 
+use std::time::Duration;
+
 use rand::{Rng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
@@ -34,6 +36,7 @@ const PRODUCTS: [(&str, u32); 6] = [
     ("hand grinder", 3_990),
     ("paper filters", 320),
 ];
+const SESSION_TTL: Duration = Duration::from_secs(30 * 60);
 const FIRST_USER: usize = 1_001;
 const FIRST_ORDER: usize = 88_001;
 
@@ -113,6 +116,11 @@ impl Example {
     /// Whether the load writes it again and again. What a user writes to the others stays.
     pub fn changes(self) -> bool {
         matches!(self.kind, Kind::Cart | Kind::ApiSession | Kind::WebSession)
+    }
+
+    pub fn ttl(self) -> Option<Duration> {
+        let is_session = matches!(self.kind, Kind::ApiSession | Kind::WebSession);
+        is_session.then_some(SESSION_TTL)
     }
 
     pub fn value(self, rng: &mut impl Rng) -> Value {

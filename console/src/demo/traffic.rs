@@ -85,7 +85,11 @@ async fn send(node: Client, request: Request) -> (Request, bool) {
     let succeeded = match &request {
         Request::Read(example) => node.get::<Value>(&example.key()).await.is_ok(),
         Request::Store(example, value) | Request::Change(example, value) => {
-            node.put(&example.key(), value).await.is_ok()
+            let write = node.put(&example.key(), value);
+            match example.ttl() {
+                Some(ttl) => write.ttl(ttl).await.is_ok(),
+                None => write.await.is_ok(),
+            }
         }
     };
     (request, succeeded)

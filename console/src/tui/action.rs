@@ -115,6 +115,7 @@ pub enum Action {
     EditKey,
     /// In the operator's own editor.
     EditFile,
+    EditTtl,
     DeleteKey,
     /// Shows the next of several siblings.
     NextSibling,

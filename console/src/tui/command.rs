@@ -3,6 +3,7 @@
 use ringmaster_ops::value::value_of;
 use ringmaster_ops::{
     change::ChangeVerb,
+    lifetime::Lifetime,
     merge::Sides,
     order::{HOLD_SECONDS, NodeOrder},
     progress::{Job, ProcedureKind},
@@ -25,6 +26,8 @@ pub enum Command {
     Act(ScreenId, Action),
     Quit,
     Data(DataOp),
+    /// Opens the editor for a key, which may be new.
+    Edit(String),
     Locate(String),
     /// Opens the details of a node.
     Node(NodeId),
@@ -85,7 +88,7 @@ const fn spec(
 #[rustfmt::skip]
 static SPECS: &[Spec] = &[
     spec(&["get"], ":get KEY", "read a key", Follow::Text),
-    spec(&["put"], ":put KEY VALUE", "write a key: valid JSON as JSON, else text", Follow::Text),
+    spec(&["put"], ":put KEY [VALUE]", "write JSON or text; without a value: edit it", Follow::Text),
     spec(&["del", "delete"], ":del KEY", "delete a key; asks first", Follow::Text),
     spec(&["locate"], ":locate KEY", "find a key on the ring", Follow::Text),
     spec(&["node"], ":node ID", "details of a node", Follow::Nodes),
@@ -155,7 +158,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
         "get" => Command::Data(DataOp::Get {
             key: key(&needed(rest)?)?,
         }),
-        "put" => put(&needed(rest)?, spec.usage)?,
+        "put" => put(&needed(rest)?)?,
         "del" => Command::Data(DataOp::Delete {
             key: key(&needed(rest)?)?,
             expects: None,
@@ -225,13 +228,14 @@ fn ring_change(verb: &str, rest: &str) -> Option<Command> {
     }))
 }
 
-fn put(rest: &str, usage: &str) -> Result<Command, String> {
+fn put(rest: &str) -> Result<Command, String> {
     let Some((word, value)) = rest.split_once(char::is_whitespace) else {
-        return Err(format!("usage: {usage}"));
+        return Ok(Command::Edit(key(rest)?));
     };
     Ok(Command::Data(DataOp::Put {
         key: key(word)?,
         value: value_of(value.trim())?,
+        lifetime: Lifetime::Unset,
         expects: None,
     }))
 }
@@ -287,6 +291,7 @@ mod tests {
             Command::Data(DataOp::Put {
                 key: key.into(),
                 value: JsonText::parse(value).expect("JSON").expect("JSON"),
+                lifetime: Lifetime::Unset,
                 expects: None,
             })
         };
@@ -295,6 +300,7 @@ mod tests {
             ("  ring ", Command::Open(ScreenId::Ring)),
             ("get user:42", get("user:42")),
             ("get a b", get("a b")),
+            ("put k", Command::Edit("k".into())),
             ("put k 42", put("k", "42")),
             ("put k 1.10", put("k", "1.10")),
             ("put k {\"a\": 1}", put("k", "{\"a\": 1}")),
@@ -342,7 +348,7 @@ mod tests {
             ("frobnicate", "no command"),
             ("members now", "takes no arguments"),
             ("get", "usage: :get KEY"),
-            ("put k", "usage: :put KEY VALUE"),
+            ("put", "usage: :put KEY [VALUE]"),
             ("put k 1e400", "the value cannot be stored"),
             ("restart", "rolling keeps serving, clean refuses writes"),
             ("restart n/3", "node id"),

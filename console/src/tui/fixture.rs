@@ -19,6 +19,11 @@ use super::{
 };
 use crate::config::{ColorTier, Display};
 
+pub fn accept_deadlines(app: &mut App, accepts: bool) {
+    let ring = app.ctx.cluster.ring.as_mut().expect("a ring");
+    ring.value.accepts_deadlines = accepts;
+}
+
 /// Tests reach the context without naming it: `app.cluster`.
 impl std::ops::Deref for App {
     type Target = Context;

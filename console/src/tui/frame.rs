@@ -13,7 +13,7 @@ use crate::tui::{
     action::ScreenId,
     app::App,
     context::{self, PromptKind},
-    screen::Screens,
+    screen::{Screens, data::ttl},
     theme::Tone,
     view::{FRAME_ROWS, Size, View},
     widget::{self, confirm::Confirm, prompt::Prompt, toast::Toast},
@@ -94,9 +94,14 @@ fn draw_prompt(
         PromptKind::Filter => "/",
         PromptKind::Locate => "key ",
         PromptKind::Value => "",
+        PromptKind::Ttl => "time to live ",
     };
     let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
     let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
+        PromptKind::Command if prompt.input.value().starts_with("put ") => {
+            ("KEY VALUE, or KEY alone to give a time to live", &[])
+        }
+        PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
         PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
         PromptKind::Value => ("", &[]),
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {

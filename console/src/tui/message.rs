@@ -1,5 +1,7 @@
 //! The messages that change the console's state, and the effects it requests.
 
+use std::time::Duration;
+
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
@@ -7,6 +9,7 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     cluster::Report,
+    lifetime::{Lifetime, set_ttl},
     link::{LinkView, driver::Update},
     merge::{Plan, Sides},
     order::{NodeOrder, NodeResult},
@@ -144,6 +147,8 @@ pub enum Listed {
     Search,
     /// The size of the key that the prefix names.
     Size,
+    /// A page of [`Self::Names`] without sizes, for the times to live.
+    Deadlines,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -166,13 +171,14 @@ impl KeysRequest {
     ) -> Result<ListResponse, KeysFailure> {
         let delimiters = DELIMITERS.map(str::to_owned);
         let (is_names, counts) = (self.kind == Listed::Names, self.kind == Listed::Counts);
+        let groups = is_names || counts || self.kind == Listed::Deadlines;
         let query = ListQuery {
             prefix: &self.prefix,
-            delimiters: if is_names || counts { &delimiters } else { &[] },
+            delimiters: if groups { &delimiters } else { &[] },
             counts,
             sizes: is_names || self.kind == Listed::Size,
             limit: match self.kind {
-                Listed::Names => NAMES_PAGE as u64,
+                Listed::Names | Listed::Deadlines => NAMES_PAGE as u64,
                 Listed::Size => 1,
                 _ => PAGE_MAX,
             },
@@ -198,7 +204,14 @@ pub enum DataOp {
     Put {
         key: String,
         value: JsonText,
+        lifetime: Lifetime,
         expects: Option<Condition>,
+    },
+    /// Of the version with this context; `None` removes its deadline.
+    SetTtl {
+        key: String,
+        ttl: Option<Duration>,
+        context: String,
     },
     Delete {
         key: String,
@@ -209,24 +222,29 @@ pub enum DataOp {
 impl DataOp {
     pub async fn send(&self, client: &Client, endpoint: &str) -> Result<DataOutcome, ClientError> {
         let client = client.with_timeout(PATIENT_TIMEOUT);
+        let (node, key) = (client.node(endpoint), self.key());
         let mutation = match self {
-            Self::Get { key } => {
-                return client.node(endpoint).get(key).await.map(DataOutcome::Read);
+            Self::Get { .. } => return node.get(key).await.map(DataOutcome::Read),
+            Self::SetTtl { ttl, context, .. } => {
+                return set_ttl(node, key, context, *ttl)
+                    .await
+                    .map(DataOutcome::Read);
             }
-            Self::Put { value, .. } => Mutation::put(value.clone()),
+            Self::Put {
+                value, lifetime, ..
+            } => Mutation::put(value.clone()).with_expiry(lifetime.expiry(node, key).await?),
             Self::Delete { .. } => Mutation::delete(),
         };
         let mutation = mutation.with_condition(self.expects().cloned());
-        client
-            .node(endpoint)
-            .write(self.key(), &mutation)
-            .await
-            .map(DataOutcome::Written)
+        node.write(key, &mutation).await.map(DataOutcome::Written)
     }
 
     pub fn key(&self) -> &str {
         match self {
-            Self::Get { key } | Self::Put { key, .. } | Self::Delete { key, .. } => key,
+            Self::Get { key }
+            | Self::Put { key, .. }
+            | Self::SetTtl { key, .. }
+            | Self::Delete { key, .. } => key,
         }
     }
 
@@ -234,14 +252,15 @@ impl DataOp {
         match self {
             Self::Get { .. } => "get",
             Self::Put { .. } => "put",
+            Self::SetTtl { .. } => "ttl",
             Self::Delete { .. } => "del",
         }
     }
 
-    /// The condition of a write.
+    /// The condition of a put or a delete.
     pub fn expects(&self) -> Option<&Condition> {
         match self {
-            Self::Get { .. } => None,
+            Self::Get { .. } | Self::SetTtl { .. } => None,
             Self::Put { expects, .. } | Self::Delete { expects, .. } => expects.as_ref(),
         }
     }
@@ -300,6 +319,7 @@ impl DataAnswer {
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum DataOutcome {
+    /// Also the key after a change of its time to live.
     Read(ReadResponse),
     /// A put or a delete.
     Written(WriteResponse),

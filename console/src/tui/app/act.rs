@@ -13,7 +13,7 @@ use crate::{
         message::{DataOp, Effect},
         screen::{
             Screen,
-            data::operation,
+            data::{edit, operation},
             procedures::{restart, ring_change, takeover},
         },
     },
@@ -70,6 +70,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Act(screen, action) => act(app, screen, action),
         Command::Quit => quit(ctx),
         Command::Data(op) => operation::begin(&mut screens.data, ctx, op)?,
+        Command::Edit(key) => edit::edit_key(&mut screens.data, ctx, &key)?,
         Command::Locate(key) => {
             screens.ring.locate(ctx, &key)?;
             ctx.open(ScreenId::Ring);

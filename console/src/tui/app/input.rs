@@ -11,7 +11,7 @@ use crate::tui::{
     chord::Chord,
     command,
     context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
-    screen::data::{caret, edit},
+    screen::data::{caret, edit, ttl},
 };
 
 /// Typed commands kept in the history.
@@ -23,7 +23,7 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
         .prompt
         .as_mut()
         .filter(|p| p.kind == PromptKind::Value);
-    if value.is_some_and(|prompt| caret::press(&mut prompt.input, key)) {
+    if value.is_some_and(|value| editor_key(&mut value.input, &mut app.screens.data.ttl, key)) {
         return changed(app);
     }
     match key.code {
@@ -41,6 +41,17 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
     }
 }
 
+/// False for the keys that the editor leaves to the prompt.
+fn editor_key(value: &mut Input, ttl: &mut ttl::Field, key: &KeyEvent) -> bool {
+    match key.code {
+        KeyCode::Tab | KeyCode::BackTab => ttl.has_focus = !ttl.has_focus,
+        _ if !ttl.has_focus => return caret::press(value, key),
+        code if code == KeyCode::Enter || is_cancel(key) => return false,
+        _ => edit(&mut ttl.input, key),
+    }
+    true
+}
+
 fn is_cancel(key: &KeyEvent) -> bool {
     key.code == KeyCode::Esc || Chord::Ctrl('c').matches(key, None)
 }
@@ -51,7 +62,7 @@ fn cancel(app: &mut App) {
         return;
     };
     match prompt.kind {
-        PromptKind::Command => {}
+        PromptKind::Command | PromptKind::Ttl => {}
         PromptKind::Value => app.screens.data.edit = None,
         PromptKind::Filter => set_filter(app, ""),
         PromptKind::Locate => forget_key(app),
@@ -87,7 +98,8 @@ fn enter(app: &mut App) {
             let allowed = app.ctx.may_write();
             allowed.and_then(|()| edit::write_value(&mut app.screens.data, &mut app.ctx, &line))
         }
-        PromptKind::Command if line.trim().is_empty() => Ok(()),
+        PromptKind::Command | PromptKind::Ttl if line.trim().is_empty() => Ok(()),
+        PromptKind::Ttl => ttl::set(&mut app.screens.data, &mut app.ctx, &line),
         PromptKind::Command => {
             remember(app, &line);
             command::parse(&line).and_then(|command| act::run(app, command))
@@ -177,7 +189,7 @@ fn changed(app: &mut App) {
         _ => Vec::new(),
     };
     match prompt.kind {
-        PromptKind::Command | PromptKind::Value => {}
+        PromptKind::Command | PromptKind::Value | PromptKind::Ttl => {}
         PromptKind::Filter => set_filter(app, &line),
         PromptKind::Locate => {
             if let Err(why) = locate(app, &line) {
@@ -230,14 +242,18 @@ pub(super) fn paste(app: &mut App, text: &str) {
     let Some(prompt) = &mut app.ctx.prompt else {
         return;
     };
-    let text = text.trim_end();
-    if prompt.input.value().len() + text.len() > LINE_MAX {
+    let (text, ttl) = (text.trim_end(), &mut app.screens.data.ttl);
+    let (input, is_value) = match prompt.kind {
+        PromptKind::Value if ttl.has_focus => (&mut ttl.input, false),
+        kind => (&mut prompt.input, kind == PromptKind::Value),
+    };
+    if input.value().len() + text.len() > LINE_MAX {
         let size = ringmaster_ops::format::bytes(LINE_MAX as u64);
         let text = format!("too long to paste: a line has at most {size}");
         return app.ctx.notify(Tone::Warning, text);
     }
     // as JSON, a value keeps the characters that a line cannot show
-    let text = if prompt.kind == PromptKind::Value {
+    let text = if is_value {
         edit::typable(text)
     } else {
         text.replace(char::is_control, " ")
@@ -251,7 +267,7 @@ pub(super) fn paste(app: &mut App, text: &str) {
         return app.ctx.notify(Tone::Warning, text);
     }
     for c in text.chars() {
-        prompt.input.handle(InputRequest::InsertChar(c));
+        input.handle(InputRequest::InsertChar(c));
     }
     changed(app);
 }

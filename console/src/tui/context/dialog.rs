@@ -20,6 +20,8 @@ pub enum PromptKind {
     Locate,
     /// A new value for the selected key. The data screen draws it, in several lines.
     Value,
+    /// A new time to live for the selected key.
+    Ttl,
 }
 
 /// The input line at the bottom.

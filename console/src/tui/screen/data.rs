@@ -2,6 +2,7 @@
 
 pub mod browser;
 pub mod caret;
+mod countdown;
 mod cursor;
 mod draw;
 pub mod edit;
@@ -12,13 +13,14 @@ pub mod operation;
 mod search;
 #[cfg(test)]
 mod tests;
+pub mod ttl;
 
 use std::{cell::Cell, collections::VecDeque};
 
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::{format, link::LinkState};
+use ringmaster_ops::{format, lifetime::Lifetime, link::LinkState};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
@@ -41,6 +43,7 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('/')], Action::Search, ("/", "find keys that contain a text")),
     on(&[Char('e')], Action::EditKey, ("e", "edit the value")),
     on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
+    on(&[Char('t')], Action::EditTtl, ("t", "set or remove the time to live")),
     on(&[Char('x')], Action::DeleteKey, ("x", "delete the key; asks first")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
     on(&[Char('o')], Action::GetKey, ("o", "read another key")),
@@ -73,6 +76,7 @@ pub struct Data {
     /// The last write of some keys, where it failed. `e` opens its value again.
     pub failed: VecDeque<FailedWrite>,
     pub edit: Option<Edit>,
+    pub ttl: ttl::Field,
     /// A text that the editor left and that is not valid yet.
     pub draft: Option<Edit>,
     /// Earlier operations, newest last.
@@ -148,6 +152,7 @@ impl Screen for Data {
             Action::DeleteKey => return Some(Command::Data(DataOp::Delete { key, expects: None })),
             Action::EditKey => result = edit::edit(self, ctx, EditIn::Panel),
             Action::EditFile => result = edit::edit(self, ctx, EditIn::Editor),
+            Action::EditTtl if !key.is_empty() => result = edit::edit(self, ctx, EditIn::TtlPrompt),
             Action::NextSibling => operation::next_sibling(self, ctx),
             Action::ToggleLog => self.shows_log = !self.shows_log,
             Action::Open(ScreenId::Ring) if !key.is_empty() && ctx.shown().topology.is_some() => {
@@ -255,6 +260,8 @@ pub enum EditIn {
     Panel,
     /// The operator's own editor.
     Editor,
+    /// The prompt, for the time to live alone.
+    TtlPrompt,
 }
 
 /// A value that the operator edits; fixed when it opens.
@@ -265,6 +272,7 @@ pub struct Edit {
     pub text: String,
     /// The stored value, if it is displayed.
     pub stored: Option<String>,
+    pub lifetime: Lifetime,
     pub expects: Option<Condition>,
 }
 
@@ -282,13 +290,20 @@ pub struct InFlight {
 pub struct Answered {
     pub answer: DataAnswer,
     pub at: Timestamp,
+    /// Console clock.
+    at_ms: u64,
     lines: draw::Lines,
 }
 
 impl Answered {
-    pub fn new(answer: DataAnswer, at: Timestamp) -> Self {
+    pub fn new(answer: DataAnswer, at: Timestamp, at_ms: u64) -> Self {
         let lines = draw::Lines::default();
-        Self { answer, at, lines }
+        Self {
+            answer,
+            at,
+            at_ms,
+            lines,
+        }
     }
 }
 

@@ -11,6 +11,7 @@ use ringmaster_shared::{
 };
 
 use super::{
+    countdown::Countdown,
     listing::{Failure, Interest, KeyRow, Listing},
     search::Search,
 };
@@ -134,6 +135,16 @@ impl Browser {
 
     pub fn has_sizes(&self) -> bool {
         self.search.is_none() && self.older_node.is_none()
+    }
+
+    pub fn countdown(&self, key: &str) -> Option<Countdown> {
+        self.listing(folder_with(key))?.countdown(key)
+    }
+
+    pub fn set_countdown(&mut self, key: &str, countdown: Option<Countdown>) {
+        if let Some(listing) = self.listings.get_mut(folder_with(key)) {
+            listing.set_countdown(key, countdown);
+        }
     }
 
     /// Whether the first page of the list is still to come.
@@ -331,6 +342,7 @@ impl Browser {
             }
         }
         let page = self.next_page(ctx.now_ms, row, subfolder);
+        let page = page.or_else(|| self.next_deadlines(ctx, row));
         let Some(request) = page.or_else(|| self.next_size(row, ctx.size.1.into())) else {
             self.awaited = None;
             return;
@@ -399,7 +411,17 @@ impl Browser {
         })
     }
 
-    /// A watch reports no sizes, so those of the changed keys on the screen are read, one at a time.
+    fn next_deadlines(&self, ctx: &Context, row: usize) -> Option<KeysRequest> {
+        let is_running = self.has_sizes() && ctx.frozen.is_none();
+        let listing = self.listing(&self.folder).filter(|_| is_running)?;
+        Some(KeysRequest {
+            kind: Listed::Deadlines,
+            prefix: self.folder.clone(),
+            cursor: listing.outdated(row, ctx.size.1.into(), ctx.now_ms)?.cursor,
+        })
+    }
+
+    /// A watch reports no sizes or deadlines, so those of the changed keys on the screen are read, one at a time.
     fn next_size(&self, row: usize, height: usize) -> Option<KeysRequest> {
         let listing = self.listing(&self.folder).filter(|_| self.has_sizes())?;
         Some(KeysRequest {
@@ -432,7 +454,12 @@ impl Browser {
             (Listed::Search, None, _) => {}
             (Listed::Size, _, page) => {
                 if let Some(listing) = self.listings.get_mut(folder_with(&request.prefix)) {
-                    listing.set_size(&request.prefix, page.as_ref().ok());
+                    listing.set_size(&request.prefix, page.as_ref().ok(), ctx.now_ms);
+                }
+            }
+            (Listed::Deadlines, _, page) => {
+                if let Some(listing) = self.listings.get_mut(&request.prefix) {
+                    listing.set_deadlines(request.cursor.as_deref(), page.ok(), ctx.now_ms);
                 }
             }
             (kind, _, page) => {

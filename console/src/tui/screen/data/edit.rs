@@ -1,14 +1,15 @@
 //! Edits a value, in its panel or in the operator's own editor.
 //!
-//! The write may replace only the version that the operator has seen.
+//! The write may replace only the version that the operator has seen. It keeps the deadline of that version.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use ringmaster_ops::format;
+use ringmaster_ops::{format, lifetime::Lifetime};
 use ringmaster_shared::json_text::{JsonText, compact, pretty};
 
 use super::{
     Data, Edit, EditIn, FailedWrite, json,
-    operation::{check_idle, send},
+    operation::{check_idle, send, show},
+    ttl,
 };
 use crate::tui::{
     context::{Context, LINE_MAX, PromptKind, Tone},
@@ -24,6 +25,13 @@ impl Data {
             .is_some_and(|failed| !failed.is_conflict && matches!(failed.op, DataOp::Put { .. }));
         own || displayed.is_some_and(|a| a.answer.condition().is_some())
     }
+}
+
+/// Selects a key, and opens its value in the panel.
+pub fn edit_key(data: &mut Data, ctx: &mut Context, key: &str) -> Result<(), String> {
+    ctx.may_write()?;
+    show(data, ctx, key)?;
+    edit(data, ctx, EditIn::Panel)
 }
 
 /// Opens the displayed value. A key that is not displayed is read first; an operation on its way is
@@ -53,6 +61,10 @@ pub fn edit(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), Str
 }
 
 pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), String> {
+    if place == EditIn::TtlPrompt {
+        return ttl::ask(data, ctx);
+    }
+    data.ttl = ttl::Field::default();
     let displayed = data.displayed().map(|a| &a.answer);
     let stored = match displayed.map(|answer| &answer.result) {
         Some(Ok(DataOutcome::Read(read))) => data.value(read),
@@ -71,13 +83,14 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
         _ => (stored, seen),
     };
     let text = |json: &JsonText| match place {
-        EditIn::Panel => for_panel(json.as_str()),
         EditIn::Editor => pretty(json.as_str()) + "\n",
+        _ => for_panel(json.as_str()),
     };
     let edit = Edit {
         key: data.key.clone(),
         text: value.map(text).unwrap_or_default(),
         stored: stored.map(text),
+        lifetime: data.lifetime(ctx),
         expects,
     };
     if place == EditIn::Panel {
@@ -160,17 +173,28 @@ pub fn typable(json: &str) -> String {
 }
 
 pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
-    let Some(Edit { key, expects, .. }) = data.edit.clone() else {
+    let Some(Edit {
+        key,
+        lifetime,
+        expects,
+        ..
+    }) = data.edit.clone()
+    else {
         return Ok(());
     };
     // other text is probably JSON with a typing error, and must not become a string
     let value = JsonText::parse(text.trim())?;
     let value = value.ok_or("not valid JSON; a text needs quotes")?;
     let value = JsonText::parse(&compact(value.as_str()))?.unwrap_or(value);
+    let lifetime = match data.ttl.input.value().trim() {
+        "" => lifetime,
+        typed => Lifetime::Chosen(ttl::parse(ctx, typed)?),
+    };
     check_idle(data)?;
     let op = DataOp::Put {
         key,
         value,
+        lifetime,
         expects,
     };
     send(data, ctx, op)?;

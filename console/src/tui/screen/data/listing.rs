@@ -3,6 +3,8 @@
 //! Two passes read it. The names come first and page by page, as far as the operator moves. The counts follow, because
 //! they take longer. A page replaces the rows that it covers, so reading again does not empty the screen.
 
+mod deadlines;
+
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
@@ -10,6 +12,8 @@ use ringmaster_shared::{
     folder::folder_of,
 };
 
+use self::deadlines::Deadlines;
+use super::countdown::Countdown;
 use crate::tui::message::{DELIMITERS, Listed, NAMES_PAGE};
 
 /// Keys in the list. A search finds those behind them.
@@ -30,6 +34,18 @@ const RECOUNT_KEYS_PER_MS: u64 = 2;
 pub struct KeyRow {
     pub key: String,
     pub size: Option<u64>,
+    pub countdown: Option<Countdown>,
+}
+
+impl KeyRow {
+    /// Only its name is known.
+    pub fn unread(key: String) -> Self {
+        Self {
+            key,
+            size: None,
+            countdown: None,
+        }
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,9 +81,7 @@ impl Pass {
     }
 
     fn advance(&mut self, page: &ListResponse) -> Covered {
-        let lasts = page.folders.last().map(|f| &f.prefix).into_iter();
-        let last = lasts.chain(page.keys.last()).max().unwrap_or(&self.reached);
-        let last = last.clone();
+        let last = last_name(page).unwrap_or(&self.reached).clone();
         self.cursor.clone_from(&page.cursor);
         self.pages += 1;
         Covered {
@@ -75,6 +89,11 @@ impl Pass {
             last: page.cursor.is_some().then_some(last),
         }
     }
+}
+
+fn last_name(page: &ListResponse) -> Option<&String> {
+    let folder = page.folders.last().map(|folder| &folder.prefix);
+    folder.max(page.keys.last())
 }
 
 /// The names that a page covers.
@@ -112,6 +131,7 @@ pub struct Listing {
     old_sizes: BTreeMap<String, u64>,
     /// A new key was left out, because the list is full.
     has_overflowed: bool,
+    deadlines: Deadlines,
 }
 
 /// What decides whether a folder needs another page.
@@ -131,6 +151,7 @@ impl Listing {
             self.failure,
             self.old_sizes,
             self.has_overflowed,
+            self.deadlines,
         ) = Default::default();
         self.recount();
     }
@@ -216,9 +237,16 @@ impl Listing {
             }
         }
         let covered = self.names.advance(&page);
-        let sizes = page.sizes.into_iter().chain(std::iter::repeat(None));
-        let keys = page.keys.into_iter().zip(sizes);
-        let keys = keys.map(|(key, size)| KeyRow { key, size }).collect();
+        self.deadlines
+            .cursors
+            .extend(covered.last.clone().zip(page.cursor));
+        let (mut sizes, mut ttls) = (page.sizes.into_iter(), page.ttls.into_iter());
+        let keys = page.keys.into_iter().map(|key| KeyRow {
+            key,
+            size: sizes.next().flatten(),
+            countdown: Countdown::of(ttls.next().flatten(), self.read_ms),
+        });
+        let keys = keys.collect();
         covered.replace(&mut self.keys, |row| &row.key, keys);
         covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
     }
@@ -248,8 +276,8 @@ impl Listing {
             (Ok(at), None) => drop(self.keys.remove(at)),
             (Ok(at), Some(_)) => self.keys[at].size = size,
             (Err(at), Some(_)) => {
-                let key = key.to_owned();
-                self.keys.insert(at, KeyRow { key, size });
+                let row = KeyRow::unread(key.to_owned());
+                self.keys.insert(at, KeyRow { size, ..row });
             }
             (Err(_), None) => {}
         }
@@ -273,8 +301,7 @@ impl Listing {
                 self.has_overflowed = true;
                 return;
             }
-            let key = key.to_owned();
-            self.keys.insert(at, KeyRow { key, size: None });
+            self.keys.insert(at, KeyRow::unread(key.to_owned()));
         }
         self.old_sizes.entry(key.to_owned()).or_insert(now_ms);
     }
@@ -287,23 +314,30 @@ impl Listing {
         }
     }
 
-    /// The key within `reach` rows of `row` whose size has been outdated longest.
-    pub fn oldest_size(&self, row: usize, reach: usize) -> Option<&str> {
+    /// The keys within `reach` rows of `row`.
+    fn near(&self, row: usize, reach: usize) -> impl Iterator<Item = &KeyRow> {
         let near = self
             .keys
             .iter()
             .take((row + reach).saturating_sub(self.folders.len()));
-        let near = near.skip(row.saturating_sub(reach + self.folders.len()));
+        near.skip(row.saturating_sub(reach + self.folders.len()))
+    }
+
+    /// The key within `reach` rows of `row` whose size has been outdated longest.
+    pub fn oldest_size(&self, row: usize, reach: usize) -> Option<&str> {
+        let near = self.near(row, reach);
         let old = near.filter_map(|row| Some((self.old_sizes.get(&row.key)?, row.key.as_str())));
         old.min().map(|(_, key)| key)
     }
 
-    /// Takes the answer to [`Listed::Size`]. After a failure the size is unknown.
-    pub fn set_size(&mut self, key: &str, page: Option<&ListResponse>) {
+    /// Takes the answer to [`Listed::Size`]. After a failure size and deadline are unknown.
+    pub fn set_size(&mut self, key: &str, page: Option<&ListResponse>, now_ms: u64) {
         self.old_sizes.remove(key);
         let page = page.filter(|page| page.keys.first().is_some_and(|first| first == key));
         if let Ok(at) = self.key(key) {
             self.keys[at].size = page.and_then(|page| *page.sizes.first()?);
+            let ttl = page.and_then(|page| *page.ttls.first()?);
+            self.keys[at].countdown = Countdown::of(ttl, now_ms);
         }
     }
 

@@ -4,7 +4,6 @@
 //! changed since. A put of any other key is refused if the key exists. The console then reads the key
 //! and shows both values.
 
-use jiff::Timestamp;
 use ringmaster_client::{Outcome, admin::Condition};
 use ringmaster_ops::format;
 use ringmaster_shared::{
@@ -15,7 +14,7 @@ use ringmaster_shared::{
     key::Key,
 };
 
-use super::{Answered, Data, DataLine, FailedWrite, InFlight, edit};
+use super::{Answered, Data, DataLine, FailedWrite, InFlight, countdown, edit};
 use crate::tui::{
     action::ScreenId,
     context::{Confirm, ConfirmAction, Context, Tone},
@@ -71,18 +70,20 @@ impl Data {
     }
 
     /// Takes an answer into the list, and displays it if its key is still selected.
-    fn take(&mut self, answer: DataAnswer, at: Timestamp) {
+    fn take(&mut self, answer: DataAnswer, ctx: &Context) {
+        let answered = Answered::new(answer, ctx.utc, ctx.now_ms);
+        let (answer, key) = (&answered.answer, answered.answer.op.key());
         if answer.condition().is_some() {
-            let (key, is_written) = (answer.op.key(), answer.op.is_write());
-            self.browser.learn(key, size(&answer), is_written);
+            self.browser.learn(key, size(answer), answer.op.is_write());
+            let countdown = answered.deadline(0).map(|(_, countdown)| countdown);
+            self.browser.set_countdown(key, countdown);
         }
-        self.settle(&answer);
-        if answer.op.key() == self.key {
+        self.settle(answer);
+        if key == self.key {
             (self.sibling, self.scroll.top) = (0, 0);
-            self.answer = Some(Answered::new(answer, at));
+            self.answer = Some(answered);
         } else {
-            self.answer
-                .take_if(|older| older.answer.op.key() == answer.op.key());
+            self.answer.take_if(|older| older.answer.op.key() == key);
         }
     }
 
@@ -107,6 +108,8 @@ impl Data {
             }
         }
         match &answer.result {
+            // it has no text that the operator could lose
+            _ if matches!(answer.op, DataOp::SetTtl { .. }) => {}
             Ok(DataOutcome::Read(read)) => {
                 // the outcome was unknown, but the write took effect
                 let is_stored =
@@ -143,17 +146,26 @@ pub fn next_sibling(data: &mut Data, ctx: &mut Context) {
     }
 }
 
-/// Begins a typed operation. A delete asks first.
-pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
-    if op.is_write() {
-        ctx.may_write()?;
-    }
+/// Opens the screen on a key, unless no operation could begin.
+pub fn show(data: &mut Data, ctx: &mut Context, key: &str) -> Result<(), String> {
     ctx.link.target()?;
     check_idle(data)?;
     if ctx.open(ScreenId::Data) {
         data.browser.reload();
     }
-    data.reveal(op.key());
+    data.reveal(key);
+    Ok(())
+}
+
+/// Begins a typed operation. A delete asks first.
+pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
+    if op.is_write() {
+        ctx.may_write()?;
+    }
+    show(data, ctx, op.key())?;
+    if let DataOp::Put { lifetime, .. } = &mut op {
+        *lifetime = data.lifetime(ctx);
+    }
     let displayed = data.displayed();
     let condition = displayed.and_then(|answered| answered.answer.condition());
     if op.is_write() {
@@ -239,7 +251,9 @@ pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
         return;
     }
     data.following = None;
-    if displayed.is_none_or(|version| data.live.has_other_version(version.as_ref())) {
+    if displayed.is_none_or(|version| data.live.has_other_version(version.as_ref()))
+        || data.has_old_deadline(ctx)
+    {
         let (id, key) = (ctx.next_request(), data.key.clone());
         let (request, endpoint) = (
             DataRequest {
@@ -267,7 +281,7 @@ pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
     {
         // a value that changes under the operator's eyes keeps its place
         let top = data.scroll.top;
-        data.take(answer, ctx.utc);
+        data.take(answer, ctx);
         data.scroll.top = top;
     }
 }
@@ -291,7 +305,9 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     };
     let (tone, summary) = summary(&answer);
     let is_selected = answer.op.key() == data.key;
-    if !is_selected && tone != Tone::Info {
+    // the panel shows the other outcomes of the selected key
+    let is_ttl = matches!(answer.op, DataOp::SetTtl { .. });
+    if (!is_selected && tone != Tone::Info) || (is_ttl && answer.is_conflict()) {
         let (verb, key) = (answer.op.verb(), answer.op.key());
         ctx.notify(tone, format::printable(&format!("{verb} {key}: {summary}")));
     }
@@ -307,7 +323,7 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
         took_ms: answer.took_ms,
     });
     let is_conflict = answer.is_conflict();
-    data.take(answer, ctx.utc);
+    data.take(answer, ctx);
     if !is_selected {
         return;
     }
@@ -326,6 +342,13 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
 
 /// The line of the history.
 fn summary(answer: &DataAnswer) -> (Tone, String) {
+    if let (DataOp::SetTtl { ttl, .. }, Ok(_)) = (&answer.op, &answer.result) {
+        let expires = ttl.map(|ttl| format!("expires in {}", countdown::text(ttl)));
+        return (
+            Tone::Info,
+            expires.unwrap_or_else(|| "never expires".to_owned()),
+        );
+    }
     match &answer.result {
         Ok(DataOutcome::Read(read)) => {
             let versions = read.siblings.as_ref().map_or(1, Vec::len);

@@ -50,7 +50,7 @@ impl Search {
     fn take(&mut self, keys: impl IntoIterator<Item = String>) {
         for key in keys {
             if position(&key, &self.text).is_some() && self.seen.insert(key.clone()) {
-                self.found.push(KeyRow { key, size: None });
+                self.found.push(KeyRow::unread(key));
             }
         }
     }

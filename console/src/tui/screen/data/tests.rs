@@ -1,5 +1,6 @@
 //! Browsing, against a node that answers from a map.
 
+mod expiry;
 mod live;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};

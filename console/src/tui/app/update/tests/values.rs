@@ -1,5 +1,7 @@
 //! Reading, writing and deleting values.
 
+use ringmaster_ops::lifetime::Lifetime;
+
 use super::*;
 
 type Spoil = fn(&mut App);
@@ -120,7 +122,7 @@ fn condition(effects: &[Effect]) -> Option<Condition> {
     match effects {
         [Effect::Data { request, .. }] => match &request.op {
             DataOp::Put { expects, .. } | DataOp::Delete { expects, .. } => expects.clone(),
-            DataOp::Get { .. } => panic!("{request:?}"),
+            DataOp::Get { .. } | DataOp::SetTtl { .. } => panic!("{request:?}"),
         },
         _ => panic!("{effects:?}"),
     }
@@ -352,6 +354,7 @@ fn values_are_json_when_they_are_json() {
             DataOp::Put {
                 key,
                 value: want.into(),
+                lifetime: Lifetime::Unset,
                 expects: Some(Condition::Absent),
             }
         );

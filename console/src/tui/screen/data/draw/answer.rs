@@ -14,7 +14,7 @@ use super::code;
 use crate::tui::{
     memo::Memo,
     message::{DataAnswer, DataFailure, DataOp, DataOutcome},
-    screen::data::{Answered, Data, FailedWrite, edit::raw_bytes, json},
+    screen::data::{Answered, Data, FailedWrite, countdown::deadline_text, edit::raw_bytes, json},
     theme::{Theme, Tone},
     view::View,
 };
@@ -117,8 +117,8 @@ impl Text<'_> {
     /// The failed write of the operator, above the present version.
     fn own(&mut self, failed: &FailedWrite, is_read: bool) {
         let done = match failed.op {
-            DataOp::Put { .. } => "written",
-            DataOp::Get { .. } | DataOp::Delete { .. } => "deleted",
+            DataOp::Delete { .. } => "deleted",
+            _ => "written",
         };
         let text = match failed.left {
             _ if failed.is_conflict && failed.was_new => "▲ not written: the key exists",
@@ -146,8 +146,11 @@ impl Text<'_> {
             let sibling = &siblings[index];
             let time = format::event_time(sibling.written_at, self.view.utc);
             let (number, through) = (index + 1, &sibling.node_id);
+            let expires = sibling.expires_at.map_or_else(String::new, |deadline| {
+                format!(", expires {}", deadline_text(deadline, self.view.utc))
+            });
             self.quiet(&format!(
-                "{number} of {count}, written {time} through {through}"
+                "{number} of {count}, written {time} through {through}{expires}"
             ));
             self.version(sibling.value.as_ref(), sibling.raw);
         }

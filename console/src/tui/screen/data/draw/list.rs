@@ -1,5 +1,7 @@
 //! The subfolders and keys of one folder, or the results of the search.
 
+use std::time::Duration;
+
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
@@ -15,6 +17,7 @@ use crate::tui::{
     screen::data::{
         Data, LIST,
         browser::{Browser, Row, count_of},
+        countdown,
         live::{BUSY_POLL_MS, Mark},
         search::{self, Search},
     },
@@ -26,6 +29,13 @@ use crate::tui::{
 
 /// The column of `+` and `~`, with the gap before it.
 const MARK_WIDTH: u16 = 2;
+const EXPIRES: &str = "EXPIRES IN";
+/// With the gap before it.
+const EXPIRES_WIDTH: u16 = EXPIRES.len() as u16 + 2;
+/// In narrower rows, the sizes give way to the countdowns.
+const BOTH_WIDTH_MIN: u16 = 30;
+/// A shorter countdown stands out.
+const SOON: Duration = Duration::from_secs(60);
 
 fn keys(view: &View, browser: &Browser, has_tree: bool) -> Vec<KeyHint<'static>> {
     let (is_search, writes) = (browser.search.is_some(), !view.ctx.read_only);
@@ -88,9 +98,19 @@ pub fn draw(
     let rows = browser.rows();
     let [_, text] = beside(inside.text, 1);
     let [head, text] = above(text, 1);
+    let [head, _] = beside(head, head.width.saturating_sub(MARK_WIDTH));
+    let has_deadlines = rows.keys.iter().any(|row| row.countdown.is_some());
+    let has_sizes = browser.has_sizes() && (!has_deadlines || head.width >= BOTH_WIDTH_MIN);
+    let expires_width = if has_deadlines && has_sizes {
+        EXPIRES_WIDTH
+    } else {
+        0
+    };
+    let columns = |row: Rect| beside(row, row.width.saturating_sub(expires_width));
     let last = match (rows.keys, rows.folders) {
         ([], [_, ..]) => "KEYS",
-        _ if browser.has_sizes() => "SIZE",
+        _ if has_sizes => "SIZE",
+        _ if has_deadlines => EXPIRES,
         _ => "",
     };
     let first = if rows.folders.is_empty() {
@@ -98,9 +118,11 @@ pub fn draw(
     } else {
         "NAME"
     };
-    let [first, last] = [first, last].map(|title| Line::styled(title, theme.quiet()));
-    let [head, _] = beside(head, head.width.saturating_sub(MARK_WIDTH));
+    let [first, last, expires] =
+        [first, last, EXPIRES].map(|title| Line::styled(title, theme.quiet()));
+    let [head, for_expires] = columns(head);
     widget::draw_ends(buf, head, first, &last);
+    widget::draw_right(buf, for_expires, &expires, 0);
 
     let cursor = data.row();
     let is_near_end = cursor.unwrap_or_else(|row| row) + usize::from(text.height) >= rows.len();
@@ -130,19 +152,27 @@ pub fn draw(
         } else {
             theme.plain()
         };
-        let amount = amount(row, browser.has_sizes());
-        let room =
-            usize::from(place.width).saturating_sub(amount.len() + usize::from(!amount.is_empty()));
-        let name = match (&browser.search, row) {
-            (Some(search), Row::Key(row)) => result(view, &row.key, search, room, style),
-            _ => name(view, row, &browser.folder, room, style),
-        };
         let amount_style = if is_selected {
             theme.plain()
         } else {
             theme.quiet()
         };
-        widget::draw_ends(buf, place, name, &Line::styled(amount, amount_style));
+        let [place, for_expires] = columns(place);
+        let amount = Line::styled(amount(row, has_sizes), amount_style);
+        let amount = match time_left(view, row, amount_style) {
+            Some(left) if has_sizes => {
+                widget::draw_right(buf, for_expires, &left, 0);
+                amount
+            }
+            left => left.unwrap_or(amount),
+        };
+        let taken = amount.width() + usize::from(amount.width() > 0);
+        let room = usize::from(place.width).saturating_sub(taken);
+        let name = match (&browser.search, row) {
+            (Some(search), Row::Key(row)) => result(view, &row.key, search, room, style),
+            _ => name(view, row, &browser.folder, room, style),
+        };
+        widget::draw_ends(buf, place, name, &amount);
         let full = Rect {
             y: place.y,
             height: 1,
@@ -208,6 +238,17 @@ pub fn name(view: &View, row: Row, folder: &str, room: usize, style: Style) -> L
         Span::styled(mark, view.theme.quiet()),
         Span::styled(name, style),
     ])
+}
+
+fn time_left(view: &View, row: Row, usual: Style) -> Option<Line<'static>> {
+    let Row::Key(row) = row else { return None };
+    let left = row.countdown?.left(view.ctx);
+    let style = if left < SOON {
+        view.theme.bold()
+    } else {
+        usual
+    };
+    Some(Line::styled(countdown::text(left), style))
 }
 
 /// The size of a key, or the count of a folder.

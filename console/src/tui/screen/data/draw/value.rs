@@ -7,7 +7,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::format;
+use ringmaster_ops::{format, lifetime::Lifetime};
 use ringmaster_shared::json_text::JsonText;
 
 use super::{answer, code, count_text, list, replicas, short, track, window};
@@ -16,17 +16,28 @@ use crate::tui::{
     context::Prompt,
     message::{DataAnswer, DataOp, DataOutcome},
     panel::{KeyHint, Panel},
-    screen::data::{Answered, Data, VALUE},
+    screen::data::{Answered, Data, VALUE, countdown, ttl},
     theme::Tone,
     view::View,
-    widget::{self, Rows, above, cells},
+    widget::{
+        self, Rows, above,
+        bar::{Weight, bar},
+        beside, cells,
+    },
 };
 
 const EDIT: KeyHint = (Action::EditKey, "e", "edit");
 const EDITOR: KeyHint = (Action::EditFile, "E", "editor");
+const TTL: KeyHint = (Action::EditTtl, "t", "time to live");
 const COPY: KeyHint = (Action::Yank, "y", "copy");
 const READ: KeyHint = (Action::Enter, "Enter", "read again");
 const SIBLING: KeyHint = (Action::NextSibling, "v", "next sibling");
+
+/// The bar of the time left: its greatest width, and the least at which it is drawn.
+const BAR_MAX: usize = 40;
+const BAR_MIN: usize = 5;
+/// `in 21m 40s`. The bar keeps its width while this text shrinks.
+const LEFT_WIDTH: usize = 10;
 
 /// A title that leaves room for the figure.
 fn title(name: &str, figure: &Line, area: Rect) -> String {
@@ -58,7 +69,7 @@ pub fn draw(
     let figure = Line::raw(body.as_ref().map_or("", |body| body.kind.as_str()));
     let has_siblings = data.read().is_some_and(|read| read.siblings.is_some());
     let keys: &[KeyHint] = match (view.ctx.read_only, has_siblings) {
-        (false, false) => &[EDIT, EDITOR, COPY, READ],
+        (false, false) => &[EDIT, EDITOR, TTL, COPY, READ],
         (false, true) => &[SIBLING, EDIT, EDITOR, COPY],
         (true, false) => &[COPY, READ],
         (true, true) => &[SIBLING, COPY, READ],
@@ -68,7 +79,7 @@ pub fn draw(
     let inside = panel.keys(keys).scrolls(VALUE).draw(view, buf, area);
 
     let mut facts = shown
-        .map(|shown| facts(view, shown, width))
+        .map(|shown| facts(view, shown, data.sibling, width))
         .unwrap_or_default();
     if let Some(all) = shown
         .and_then(|s| s.answer.replicas.as_ref())
@@ -118,13 +129,13 @@ pub fn draw(
     }
 }
 
-/// When the value was written and read, or how a write ended.
-fn facts(view: &View, shown: &Answered, width: usize) -> Vec<Line<'static>> {
+/// When the value was written and read, or how a write ended; and when it expires.
+fn facts(view: &View, shown: &Answered, sibling: usize, width: usize) -> Vec<Line<'static>> {
     let (theme, answer) = (&view.theme, &shown.answer);
-    let fact = |label: &str, time, rest: String| {
+    let fact = |label: &str, time: String, rest: String| {
         Line::from(vec![
             Span::styled(format::left(label, 9), theme.quiet()),
-            Span::raw(format::event_time(time, view.utc)),
+            Span::raw(time),
             Span::styled(rest, theme.quiet()),
         ])
     };
@@ -132,6 +143,17 @@ fn facts(view: &View, shown: &Answered, width: usize) -> Vec<Line<'static>> {
         let lines = format::wrap(&text, width, 2, 3).into_iter();
         lines.map(move |line| Line::styled(line, theme.style(tone)))
     };
+    let replicas = answer.replicas.iter().flat_map(|all| &all.replicas);
+    let written = replicas.filter_map(|replica| replica.written_at).max();
+    let expires = shown.deadline(sibling).map(|(deadline, countdown)| {
+        let time = countdown::deadline_text(deadline, view.utc);
+        let mut line = fact("Expires", time, "  ".to_owned());
+        // both times are those of nodes
+        let whole = written.map(|written| format::between(written, deadline));
+        let room = width.saturating_sub(line.width());
+        line.extend(time_left(view, countdown.left(view.ctx), whole, room));
+        line
+    });
     let mut lines = Vec::new();
     match &answer.result {
         Ok(DataOutcome::Read(read)) => {
@@ -145,17 +167,17 @@ fn facts(view: &View, shown: &Answered, width: usize) -> Vec<Line<'static>> {
                     format!("The read repaired {}.", format::names(&result.repaired)),
                 ));
             }
-            let replicas = answer.replicas.iter().flat_map(|all| &all.replicas);
-            if let Some(written) = replicas.filter_map(|replica| replica.written_at).max() {
+            if let Some(written) = written {
                 lines.push(fact(
                     "Written",
-                    written,
+                    format::event_time(written, view.utc),
                     ago(format::between(written, view.utc)),
                 ));
             }
+            lines.extend(expires);
             lines.push(fact(
                 "Read",
-                shown.at,
+                format::event_time(shown.at, view.utc),
                 format!(" from {}", format::names(&result.nodes_responded)),
             ));
         }
@@ -172,6 +194,7 @@ fn facts(view: &View, shown: &Answered, width: usize) -> Vec<Line<'static>> {
                     format::names(&result.failed_nodes)
                 );
             }
+            lines.extend(expires);
             lines.extend(sentence(Tone::Good, text));
         }
         Err(_) => {}
@@ -179,10 +202,34 @@ fn facts(view: &View, shown: &Answered, width: usize) -> Vec<Line<'static>> {
     lines
 }
 
+/// `━━━━━━━───  in 21m 40s`. The bar is the share of the `whole` time from the write to the deadline.
+fn time_left(
+    view: &View,
+    left: Duration,
+    whole: Option<Duration>,
+    room: usize,
+) -> Vec<Span<'static>> {
+    let (theme, text) = (&view.theme, countdown::text(left));
+    let width = room
+        .saturating_sub(LEFT_WIDTH.max(text.len() + 3) + 2)
+        .min(BAR_MAX);
+    let mut spans = Vec::new();
+    if let Some(whole) = whole.filter(|_| width >= BAR_MIN) {
+        let share = left.div_duration_f64(whole);
+        spans.extend(bar(share, width, Weight::Thin, theme.focus(), theme));
+        spans.push(Span::raw("  "));
+    }
+    spans.extend([
+        Span::styled("in ", theme.quiet()),
+        Span::styled(text, theme.bold()),
+    ]);
+    spans
+}
+
 fn done(answer: &DataAnswer) -> &'static str {
     match answer.op {
         DataOp::Delete { .. } => "deleted",
-        DataOp::Get { .. } | DataOp::Put { .. } => "written",
+        _ => "written",
     }
 }
 
@@ -207,7 +254,7 @@ fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: R
     let inside = panel
         .keys(&[(Action::Enter, "Enter", "open")])
         .draw(view, buf, area);
-    let [text, _] = widget::beside(inside.text, 52);
+    let [text, _] = beside(inside.text, 52);
     let rows = browser.rows_of(folder);
     for (row, place) in (0..).map_while(|index| rows.get(index)).zip(text.rows()) {
         let amount = list::amount(row, browser.has_sizes());
@@ -266,7 +313,9 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
         .focused(true)
         .draw(view, buf, area);
 
-    let [rows, below] = above(inside.text, inside.text.height.saturating_sub(1));
+    let [rows, below] = above(inside.text, inside.text.height.saturating_sub(2));
+    let [below, field] = above(below, 1);
+    draw_ttl_field(view, data, buf, field);
     let width = usize::from(rows.width);
     let expects = data.edit.as_ref().and_then(|edit| edit.expects.as_ref());
     let conflict = data.live.has_other_version(expects);
@@ -288,12 +337,39 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
         1,
         1,
     );
-    buf.set_style(caret.intersection(rows), theme.selected());
+    if !data.ttl.has_focus {
+        buf.set_style(caret.intersection(rows), theme.selected());
+    }
     let beside_rows = Rect {
         height: rows.height,
         ..inside.full
     };
     widget::scroll_bar(buf, track(beside_rows), shown.start, total, theme);
+}
+
+fn draw_ttl_field(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
+    const LABEL: &str = "Time to live  ";
+    let (theme, field) = (&view.theme, &data.ttl);
+    let typed = format::printable(field.input.value());
+    let text = match data.edit.as_ref().map(|edit| edit.lifetime) {
+        _ if !typed.is_empty() => Span::raw(typed),
+        Some(Lifetime::Keep { .. }) => Span::styled("keeps its deadline", theme.quiet()),
+        Some(Lifetime::Chosen(Some(ttl))) => Span::styled(countdown::text(ttl), theme.quiet()),
+        _ => Span::styled("never expires", theme.quiet()),
+    };
+    let (label, hint) = if field.has_focus {
+        (theme.key(), Line::styled(ttl::SYNTAX, theme.quiet()))
+    } else {
+        let hint = [Span::styled("Tab", theme.key()), Span::raw(" change")];
+        (theme.quiet(), Line::from(hint.to_vec()))
+    };
+    let line = Line::from(vec![Span::styled(LABEL, label), text]);
+    widget::draw_line(buf, area, &line);
+    widget::draw_right(buf, area, &hint, line.width() + 2);
+    if field.has_focus {
+        let [_, rest] = beside(area, cells(LABEL.len() + field.input.visual_cursor()));
+        buf.set_style(beside(rest, 1)[0], theme.selected());
+    }
 }
 
 /// Why the text cannot be written.

@@ -43,19 +43,19 @@ impl Console {
         reports
     }
 
-    fn write(&mut self, key: &str, value: &str) {
+    pub(super) fn write(&mut self, key: &str, value: &str) {
         for report in self.write_unseen(key, value) {
             self.store.serve(&mut self.app, report);
         }
     }
 
-    fn wait(&mut self, ms: u64) {
+    pub(super) fn wait(&mut self, ms: u64) {
         self.app.ctx.now_ms += ms;
         self.store.serve(&mut self.app, Msg::Second);
     }
 
     /// Whether the screen has these words, whatever the blanks between them.
-    fn shows(&self, words: &str) -> bool {
+    pub(super) fn shows(&self, words: &str) -> bool {
         let text = self.text();
         text.split_whitespace()
             .collect::<Vec<_>>()
@@ -64,7 +64,7 @@ impl Console {
     }
 
     #[track_caller]
-    fn sees(&self, all: &[&str]) {
+    pub(super) fn sees(&self, all: &[&str]) {
         for words in all {
             assert!(self.shows(words), "{words:?} is missing:\n{}", self.text());
         }
@@ -79,7 +79,7 @@ impl Console {
 fn rows_sizes_and_counts_follow_and_are_marked_for_a_moment() {
     for size in [WIDE, COMPACT] {
         let mut console = Console::open(Store::of(["a", "b", "c", "d:1"]), size);
-        assert!(!console.shows("live"));
+        assert!(!console.shows("● live"));
         console.write("b", "1234");
         console.write("bb", "12");
         console.write("bb", "123");
@@ -180,7 +180,7 @@ fn the_watches_follow_the_cursor_and_end_with_the_screen() {
     console.press("←j");
     assert_eq!(console.watched(), both("b:", "b:1"));
     update(&mut console.app, late);
-    assert!(!console.shows("live"));
+    assert!(!console.shows("● live"));
     for (away, back) in [(" ", " "), ("1", "5")] {
         console.press(away);
         assert_eq!(console.watched(), []);
@@ -207,5 +207,5 @@ fn the_list_says_when_it_is_not_live() {
 
     console.report(Batch::of(Liveness::Unsupported));
     console.press("j");
-    assert!(console.watched().is_empty() && !console.shows("live"));
+    assert!(console.watched().is_empty() && !console.shows("● live"));
 }
