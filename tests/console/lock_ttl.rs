@@ -22,7 +22,7 @@ const LONG_TTL: &str = "1h";
 /// Prints its fencing number, the guard, itself, a child, and a daemon that has left its session. All outlive SIGTERM.
 const STUBBORN: &str = "trap '' TERM HUP; echo $RINGMASTER_FENCE; echo $PPID; echo $$; sleep 1000 & echo $!; \
                         (setsid sh -c 'echo $$; exec sleep 1000' &); trap 'echo TERM' TERM; echo ready; \
-                        while :; do wait; done";
+                        until wait; do :; done";
 
 struct Job {
     holder: Holder,
