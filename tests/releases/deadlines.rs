@@ -91,9 +91,13 @@ async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, 
 
     cluster.install(&old.ringd);
     let members = &endpoints(&cluster)[..3];
-    let back = ringmaster(members, &["restart", "--rolling", "--yes"]).await;
-    assert_ne!(back.code, Some(0), "{back:?}");
-    assert!(back.err.contains("format 4"), "{back:?}");
+    // the console refuses for another reason until gossip has spread the new epoch
+    eventually("the nodes refuse the old program", GENEROUS, async || {
+        let back = ringmaster(members, &["restart", "--rolling", "--yes"]).await;
+        assert_ne!(back.code, Some(0), "{back:?}");
+        holds(back.err.contains("format 4"), back.err)
+    })
+    .await;
     switch(&mut cluster, 2, old).await;
     cluster.nodes[2].exits_with(1).await;
     cluster.nodes[2].prints("by a newer ringd (format 4").await;

@@ -226,6 +226,7 @@ impl Client {
             (200, Action::Read) => (Action::Read, Some(found_in(&body, step.key))),
             (200, action) => (action, step.if_done),
             (404, _) => (Action::Read, Some(Saw::Nothing)),
+            (500, _) => panic!("{}: {body}", step.key),
             (412, _) => (Action::Read, step.if_failed),
             (_, Action::Read) => return None,
             _ if outcome(result, 0) == Outcome::Refused => return None,
