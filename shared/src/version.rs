@@ -215,13 +215,13 @@ impl Record {
     /// The context returned to the client whose write produced this record. `sent` is the context
     /// of that write.
     ///
-    /// A write without context superseded everything. After a write with context there may be
+    /// A write that left no sibling superseded everything. After a write with context there may be
     /// siblings that the client has not read, and the new context must not cover them: the next
     /// write would supersede them unseen. If the vector cannot cover the write without such a
     /// sibling of the same actor, the context stays as sent. Then the next write creates a sibling,
     /// which the client can resolve after a read.
     pub fn context_for_writer(&self, sent: Option<&VersionVector>) -> VersionVector {
-        let (Some(sent), Some(own)) = (sent, self.winner()) else {
+        let (Some(sent), Some(own), 2..) = (sent, self.winner(), self.siblings.len()) else {
             return self.clock.clone();
         };
         // without what tombstone GC has removed, or `If-Match` would never accept it

@@ -157,7 +157,7 @@ impl EventCode {
             ),
             Self::OrderReceived => ("An operator requested an action on this node.", NOTHING),
             Self::ClockSkew => (
-                "The clock of a node is or was far off, usually by more than a day.",
+                "The clock of a node is or was off: by more than a second where values expire, otherwise usually by more than a day.",
                 "[Wrong clock](../operations/runbook.md#wrong-clock).",
             ),
             Self::Overloaded => (

@@ -177,6 +177,15 @@ mod tests {
     }
 
     #[test]
+    fn a_write_with_a_context_from_before_the_expiry_learns_the_version() {
+        let read = written("a", 1, Some(100));
+        let expired = read.expired(100).expect("due");
+        let write = written("b", 2, None).siblings.remove(0);
+        let next = Record::after_write(&expired, &read.clock, write);
+        assert_eq!(next.context_for_writer(Some(&read.clock)), next.clock);
+    }
+
+    #[test]
     fn a_renewal_keeps_the_context_and_never_shortens() {
         let record = written("a", 1, Some(100));
         let renewed = record.renewed(200).expect("has a deadline");
