@@ -191,7 +191,7 @@ async fn an_expiry_is_a_delete_for_watchers_and_a_renewal_is_nothing() {
     assert_eq!(apis[2].value("s2").await.expect("read"), None);
     eventually("only s1 has a deadline", GENEROUS, async || {
         let count = apis[2].metric_sum("ringd_storage_expiring_keys").await?;
-        anyhow::ensure!(count as u64 == 1, "{count} keys");
+        anyhow::ensure!((count - 1.0).abs() < 0.5, "{count} keys");
         Ok(())
     })
     .await;
