@@ -20,7 +20,7 @@ pub struct Time {
 impl Time {
     /// The moment from which a `ttl` counts, or by how much the two clocks differ.
     pub fn for_deadlines(self) -> Result<u64, u64> {
-        match self.later - self.earlier {
+        match self.later.abs_diff(self.earlier) {
             difference if difference > DIFFERENCE_MAX => Err(difference),
             _ => Ok(self.later),
         }

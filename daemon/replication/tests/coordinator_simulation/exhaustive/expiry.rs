@@ -134,10 +134,17 @@ fn a_write_that_is_proposed_again_keeps_its_fencing_number() {
     );
 }
 
+fn a_lock(ballots_of_holder: u8, ballots_of_next: u8) -> Scenario {
+    let holder = expiring(Fenced).client(ballots_of_holder, &[Renew(Matches(First), LATER)]);
+    holder
+        .client(ballots_of_next, &[TAKE])
+        .at(DUE)
+        .writing_until(LATER)
+}
+
 #[test]
 fn a_lock_is_renewed_or_changes_hands() {
-    let holder = expiring(Fenced).client(2, &[Renew(Matches(First), LATER)]);
-    holds(holder.client(4, &[TAKE]).at(DUE).writing_until(LATER));
+    holds(a_lock(1, 3));
 }
 
 #[test]
@@ -180,6 +187,7 @@ fn read_only_replicas_take_an_expiry_but_no_renewal() {
 #[test]
 #[ignore = "takes minutes"]
 fn deep_renewals() {
+    holds(a_lock(2, 4));
     let two = || {
         expiring(Fenced)
             .client(2, &[RENEW])
