@@ -89,7 +89,7 @@ async fn bodies() {
         put(b"[]", BadBody),
         put(b"5", BadBody),
         put(b"{\"valeu\": 1}", BadBody),
-        put(b"{\"value\": 1, \"ttl\": 5}", BadBody),
+        put(b"{\"value\": 1, \"lease\": 5}", BadBody),
         put(b"{\"value\": 1, \"value\": 2}", BadBody),
         put(b"{\"value\": 1} tail", BadBody),
         put(b"{\"value\": 1e999}", BadBody),
