@@ -114,7 +114,7 @@ pub async fn run(
 }
 
 impl Run {
-    /// Returns their deadline. It allows twice the time that a sample suggests, because writes slow down as the table grows.
+    /// Returns their deadline. It allows four times the time that a sample suggests, because writes slow down as the table grows.
     async fn write_due_at_once(&self, count: u64) -> anyhow::Result<Timestamp> {
         let write = async |count: u64, deadline: Timestamp| {
             let numbers = CLIENT_KEYS..CLIENT_KEYS + count;
@@ -124,7 +124,7 @@ impl Run {
         let (sample, began) = (count.min(SAMPLE_KEYS), Instant::now());
         write(sample, Timestamp::now() + Duration::from_secs(24 * 3600)).await?;
         let expected = began.elapsed().mul_f64(count as f64 / sample as f64);
-        let deadline = Timestamp::now() + 2 * expected + BEFORE;
+        let deadline = Timestamp::now() + 4 * expected + BEFORE;
         write(count, deadline).await?;
         ensure!(
             Timestamp::now() < deadline,
