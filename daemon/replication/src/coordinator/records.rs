@@ -128,7 +128,7 @@ fn merge(parts: Vec<Part>) -> RecordPage {
             }
         }
     }
-    let present = |record: &Record| record.winner().is_some_and(|s| s.value.is_some());
+    let present = |record: &Record| record.presence().has_value();
     let records = merged.into_iter().filter(|(_, record)| present(record));
     RecordPage {
         records: records.collect(),

@@ -38,7 +38,7 @@ impl Found {
         Self {
             fingerprint: record.fingerprint(),
             version: version_of(record),
-            has_value: record.winner().is_some_and(|s| s.value.is_some()),
+            has_value: record.presence().has_value(),
             is_empty: record.siblings.is_empty(),
             content,
         }
