@@ -10,6 +10,7 @@ use reqwest::Method;
 use ringmaster_shared::{
     api::ring::{ApplyResponse, PlanResponse, RingResponse},
     error::ErrorCode,
+    event::EventCode,
     member::{Lifecycle, MemberStatus},
 };
 use serde_json::{Value, json};
@@ -17,6 +18,8 @@ use test_support::{
     campaign::{Clients, run_during},
     client::{Api, Reply},
     cluster::Cluster,
+    skip::skipped,
+    trace,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -196,6 +199,22 @@ async fn a_dead_node_is_removed_under_load() {
     let (history, ()) = run_during(removing, nodes, "remove", clients(2)).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
+}
+
+/// Between its join request and its first gossip, a node saves its identity.
+#[tokio::test]
+async fn a_candidate_with_a_slow_disk_does_not_join_without_a_plan() {
+    if let Some(why) = trace::impossible() {
+        return skipped(&why);
+    }
+    let mut cluster = Cluster::start(1).await;
+    let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
+    let wrapper = trace::with_slow_syncs(&cluster.data_dir(1));
+    let candidate = cluster.add_wrapped(&flags, wrapper, &[]).await;
+    cluster.nodes[candidate].logs(EventCode::NodeStarted).await;
+    let changes = cluster.nodes[0].logged(EventCode::RingChangeStarted);
+    assert!(changes.is_empty(), "{changes:?}");
+    cluster.api(candidate).becomes(Lifecycle::Candidate).await;
 }
 
 #[tokio::test]

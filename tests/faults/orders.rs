@@ -204,14 +204,7 @@ async fn a_key_change_completes_after_its_client_disconnects() {
     cluster.set_env("RINGD_GOSSIP_KEYRING_FILE", &file.display().to_string());
     // delays the node that receives the request when it writes its new keyring
     let written = cluster.data_dir(0).join("keyring.tmp");
-    let slowly = ["-D", "-f", "-qq", "-o", "/dev/null", "--trace=fsync", "-P"];
-    let mut wrapper: Vec<String> = ["strace"]
-        .into_iter()
-        .chain(slowly)
-        .map(Into::into)
-        .collect();
-    wrapper.push(written.display().to_string());
-    wrapper.push("--inject=fsync:delay_enter=1000000".to_owned());
+    let wrapper = trace::with_slow_syncs(&written);
     cluster.add_wrapped(&[], wrapper, &[]).await;
     let seed = cluster.seed(0);
     cluster.add(&seed).await;

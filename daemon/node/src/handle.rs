@@ -13,7 +13,10 @@ use ringd_base::{
     events::Events,
     failure::Failure,
     identity::IdentityStore,
-    lifecycle::{Control, LifecycleHandle, facts::ProcessPhase},
+    lifecycle::{
+        Control, LifecycleHandle,
+        facts::{ProcessPhase, introduced},
+    },
     time::unix_ms,
 };
 use ringd_gossip::encryption::Encryption;
@@ -320,7 +323,7 @@ impl Node {
             zone: self.facts.zone.clone(),
             version: self.facts.build.version.to_owned(),
             status: MemberStatus::Alive,
-            lifecycle: self.lifecycle.get(),
+            lifecycle: introduced(&self.control.facts()),
             generation: raised.unwrap_or(self.facts.generation),
             incarnation: 0,
             ring: self.ring_stamp(),

@@ -3,7 +3,10 @@
 //! Calls have start and end times of the system clock, so traces of several processes are
 //! comparable.
 
-use std::process::{Command, Stdio};
+use std::{
+    path::Path,
+    process::{Command, Stdio},
+};
 
 /// The traced process stays a child of the test (`-D`). The output has details of descriptors
 /// (`-yy`), start times (`-ttt`), durations (`-T`), and complete data (`-s`).
@@ -29,6 +32,14 @@ pub fn impossible() -> Option<String> {
         Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
         Err(error) => Some(format!("strace cannot be started: {error}")),
     }
+}
+
+/// A wrapper under which each `fsync` of this file takes a second.
+pub fn with_slow_syncs(file: &Path) -> Vec<String> {
+    let command =
+        "strace -D -f -qq -o /dev/null --trace=fsync --inject=fsync:delay_enter=1000000 -P";
+    let words = command.split(' ').map(str::to_owned);
+    words.chain([file.display().to_string()]).collect()
 }
 
 /// A completed system call.

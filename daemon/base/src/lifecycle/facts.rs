@@ -74,6 +74,16 @@ pub fn decide(facts: &Facts) -> LifecycleState {
     }
 }
 
+/// The lifecycle with which a node introduces itself. Members admit every node that is `joining`, so one that waits
+/// for a plan is a candidate to them from its join request on.
+pub fn introduced(facts: &Facts) -> Lifecycle {
+    let is_new = facts.phase == ProcessPhase::Starting && facts.place != RingPlace::Settled;
+    if is_new && facts.waits_for_plan {
+        return Lifecycle::Candidate;
+    }
+    decide(facts).lifecycle
+}
+
 /// Only a node that drains on an order does; not one that has failed or is no member.
 fn finishes_requests(facts: &Facts) -> bool {
     let is_ordered = match facts.phase {
