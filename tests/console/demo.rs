@@ -1,11 +1,11 @@
 //! `ringmaster demo`: a temporary cluster that stops with the console and deletes its data.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 use ringmaster_shared::api::{figures::FiguresResponse, membership::MembersResponse};
 use rustix::process::{Pid, Signal, test_kill_process};
 use test_support::{
-    binaries::{binaries, install},
+    binaries::{binaries, install, write_program},
     client::{Api, http},
     command::{self, LONG},
     dashboard::{COLUMNS, ROWS, connected_to, is_well, quits},
@@ -219,10 +219,8 @@ exec ./ringd "$@"
 #[tokio::test]
 async fn a_node_that_takes_the_first_port_is_left_alone() {
     let root = tempfile::tempdir().expect("a temporary directory");
-    let (source, script) = (root.path().join("source"), root.path().join("overtaken"));
-    fs::write(&source, OVERTAKEN).expect("written");
-    fs::set_permissions(&source, fs::Permissions::from_mode(0o755)).expect("executable");
-    install(&source, &script);
+    let script = root.path().join("overtaken");
+    write_program(OVERTAKEN, &script);
     std::os::unix::fs::symlink(&binaries().ringd, root.path().join("ringd")).expect("linked");
     let flag = format!("--ringd={}", script.display());
     let demo = Running::start(&[&flag, "--nodes=2"]).await;
@@ -272,7 +270,7 @@ async fn nodes_exit_with_the_dashboard() {
 async fn a_missing_daemon_is_reported_with_instructions() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let copy = root.path().join("ringmaster");
-    fs::copy(&binaries().ringmaster, &copy).expect("copied");
+    install(&binaries().ringmaster, &copy);
     let output = tokio::process::Command::new(&copy)
         .args(["demo", "--no-console"])
         .env("PATH", "/nowhere")

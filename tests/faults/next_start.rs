@@ -12,7 +12,7 @@ use ringmaster_shared::{api::health::StatusResponse, error::ErrorCode};
 use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
-    binaries::{binaries, install},
+    binaries::{binaries, install, write_program},
     cluster::Cluster,
     command::{endpoints, ringmaster},
     released::{FIRST, SECOND},
@@ -118,10 +118,8 @@ async fn a_misspelt_setting_does_not_end_the_cluster_at_a_restart() {
 
 /// Replaces a file in use, as a package manager does.
 fn replace(program: &Path, content: &[u8], mode: u32) {
-    let new = program.with_extension("new");
-    fs::write(&new, content).expect("written");
-    fs::set_permissions(&new, fs::Permissions::from_mode(mode)).expect("set");
-    fs::rename(&new, program).expect("replaced");
+    write_program(content, program);
+    fs::set_permissions(program, fs::Permissions::from_mode(mode)).expect("set");
 }
 
 #[tokio::test]

@@ -1,15 +1,11 @@
 //! Signals that end nothing, and signals that arrive while a node replaces its program.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use ringmaster_shared::event::EventCode;
 use rustix::process::Signal;
 use test_support::{
-    binaries::{binaries, install},
+    binaries::{binaries, install, write_program},
     cluster::Cluster,
     released::V0_2_0,
 };
@@ -34,10 +30,7 @@ fn run_first(program: &Path, script: &str, ringd: &Path) {
         "#!/bin/bash\n{script}\nexec -a \"$0\" '{}' \"$@\"\n",
         ringd.display()
     );
-    let source = program.with_extension("sh");
-    fs::write(&source, text).expect("written");
-    fs::set_permissions(&source, fs::Permissions::from_mode(0o755)).expect("set");
-    install(&source, program);
+    write_program(text, program);
 }
 
 #[tokio::test]

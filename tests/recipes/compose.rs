@@ -1,10 +1,10 @@
 //! Nodes with the settings of `compose.yaml`, and a console on the host: it reaches them only at forwarded ports.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 use ringmaster_shared::member::Lifecycle;
 use test_support::{
-    binaries::binaries,
+    binaries::{binaries, write_program},
     client::{Api, http},
     command::{Ended, LONG, flags, spawn_with, wait},
     containers::Containers,
@@ -66,8 +66,7 @@ impl Compose {
             lookup.display(),
             binaries().ringmaster.display()
         );
-        fs::write(&console, script).expect("written");
-        fs::set_permissions(&console, fs::Permissions::from_mode(0o755)).expect("executable");
+        write_program(script, &console);
         let compose = Self {
             _nodes: nodes,
             ports,

@@ -6,6 +6,8 @@
 
 use std::{
     ffi::OsStr,
+    fs,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
     sync::OnceLock,
@@ -30,14 +32,22 @@ pub fn binaries() -> &'static Binaries {
     })
 }
 
-/// Copies a program, also over one that runs. `cp` does it, as a file that this process has open for
-/// writing could not be executed.
+/// Copies a program, also over one that runs. `cp` does it: a child of another test could inherit
+/// this process's descriptor for a moment, and a file that is open for writing cannot be executed.
 pub fn install(program: &Path, to: &Path) {
     let copied = Command::new("cp")
         .arg("--remove-destination")
         .args([program, to])
         .status();
     assert!(copied.expect("cp runs").success());
+}
+
+/// [`install`] for a program with this content.
+pub fn write_program(content: impl AsRef<[u8]>, to: &Path) {
+    let source = tempfile::NamedTempFile::new().expect("a temporary file");
+    fs::write(&source, content).expect("written");
+    fs::set_permissions(&source, fs::Permissions::from_mode(0o755)).expect("executable");
+    install(source.path(), to);
 }
 
 /// The root of the repository.
