@@ -4,7 +4,12 @@
 use reqwest::Method;
 use ringmaster_shared::{api::watch::WatchEvent, error::ErrorCode};
 use serde_json::{Value, json};
-use test_support::{client::Api, cluster::Cluster, stream::NoStream};
+use test_support::{
+    client::Api,
+    cluster::Cluster,
+    stream::NoStream,
+    wait::{GENEROUS, eventually, holds},
+};
 
 const VALUE_BYTES: usize = 256 * 1024;
 /// Room for 16 values.
@@ -96,7 +101,12 @@ async fn a_prefix_beyond_the_memory_limit_ends_with_too_large_and_others_go_on()
     let (code, error) = first_error(&api, "prefix=large-").await;
     assert_eq!(code, ErrorCode::TooLarge, "{error}");
     assert!(error.contains("values=false"), "{error}");
-    assert!(cached_values(&api).await <= 16.0);
+    // another thread frees the cache
+    eventually("its memory is freed", GENEROUS, async || {
+        let held = cached_values(&api).await;
+        holds(held < 1.0, format!("{held} values are cached"))
+    })
+    .await;
 
     let keys_only = api.stream("prefix=large-&values=false", None).await;
     assert_eq!(
