@@ -29,6 +29,26 @@ const SCAN_STEPS: (usize, usize) = (8, 512);
 /// A key and its head.
 type Item = (IVec, IVec);
 
+/// Ordered as its bytes are. Most comparisons end at `start`, without a cache miss for the bytes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct MapKey {
+    /// The first 16 bytes, big-endian and padded with zeros.
+    start: u128,
+    bytes: Box<[u8]>,
+}
+
+impl MapKey {
+    fn new(key: &[u8]) -> Self {
+        let mut start = [0; size_of::<u128>()];
+        let len = key.len().min(start.len());
+        start[..len].copy_from_slice(&key[..len]);
+        Self {
+            start: u128::from_be_bytes(start),
+            bytes: key.into(),
+        }
+    }
+}
+
 struct Recent {
     head: IVec,
     /// LSN of the first write of this key that the tree may lack.
@@ -37,8 +57,18 @@ struct Recent {
 
 #[derive(Default)]
 struct Map {
-    heads: BTreeMap<IVec, Recent>,
+    heads: BTreeMap<MapKey, Recent>,
     bytes: usize,
+}
+
+impl Map {
+    fn head(&self, key: &MapKey) -> Option<IVec> {
+        self.heads.get(key).map(|recent| recent.head.clone())
+    }
+
+    fn range(&self, from: Bound<&[u8]>) -> impl Iterator<Item = (&MapKey, &Recent)> {
+        self.heads.range((from.map(MapKey::new), Bound::Unbounded))
+    }
 }
 
 fn size(key: &[u8], head: &[u8]) -> usize {
@@ -64,14 +94,13 @@ impl Memtable {
     }
 
     pub fn get(&self, key: &[u8]) -> Option<IVec> {
-        let map = self.map.read();
-        map.heads.get(key).map(|recent| recent.head.clone())
+        self.map.read().head(&MapKey::new(key))
     }
 
     pub fn insert(&self, key: &[u8], head: IVec, lsn: u64) {
         let mut map = self.map.write();
         map.bytes += size(key, &head);
-        match map.heads.entry(key.into()) {
+        match map.heads.entry(MapKey::new(key)) {
             Entry::Occupied(mut entry) => {
                 let old = std::mem::replace(&mut entry.get_mut().head, head);
                 map.bytes -= size(key, &old);
@@ -90,7 +119,7 @@ impl Memtable {
         let _writing = self.writing.lock();
         let stored = write()?;
         let mut map = self.map.write();
-        let Some(recent) = map.heads.remove(key) else {
+        let Some(recent) = map.heads.remove(&MapKey::new(key)) else {
             return Ok(stored);
         };
         map.bytes -= size(key, &recent.head);
@@ -133,36 +162,37 @@ impl Memtable {
         insert: &impl Fn(&[u8], IVec) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
         let from = cursor.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let keys: Vec<IVec> = {
+        let keys: Vec<MapKey> = {
             let map = self.map.read();
-            let rest = map.heads.range::<[u8], _>((from, Bound::Unbounded));
+            let rest = map.range(from);
             let due = rest.filter(|(_, recent)| recent.since <= through);
             due.take(FLUSH_STEP).map(|(key, _)| key.clone()).collect()
         };
-        for key in &keys {
+        let last = keys.get(FLUSH_STEP - 1).map(|key| IVec::from(&*key.bytes));
+        for key in keys {
             self.flush_one(key, insert)?;
         }
-        *cursor = keys.get(FLUSH_STEP - 1).cloned();
+        *cursor = last;
         Ok(())
     }
 
     fn flush_one(
         &self,
-        key: &IVec,
+        key: MapKey,
         insert: &impl Fn(&[u8], IVec) -> Result<(), TableError>,
     ) -> Result<(), TableError> {
         let writing = self.writing.lock();
-        let Some(head) = self.get(key) else {
+        let Some(head) = self.map.read().head(&key) else {
             return Ok(());
         };
-        insert(key, head.clone())?;
+        insert(&key.bytes, head.clone())?;
         let mut map = self.map.write();
         // it may have been replaced during the insert
-        if let Entry::Occupied(entry) = map.heads.entry(key.clone())
+        if let Entry::Occupied(entry) = map.heads.entry(key)
             && entry.get().head == head
         {
-            entry.remove();
-            map.bytes -= size(key, &head);
+            let (key, _) = entry.remove_entry();
+            map.bytes -= size(&key.bytes, &head);
         }
         drop(map);
         MutexGuard::unlock_fair(writing);
@@ -197,16 +227,16 @@ impl Memtable {
     /// At most `limit` heads, and the last of their keys if more may follow.
     fn copy(&self, from: Bound<&[u8]>, prefix: &[u8], limit: usize) -> (VecDeque<Item>, Cursor) {
         let map = self.map.read();
-        let rest = map.heads.range::<[u8], _>((from, Bound::Unbounded));
-        let wanted = rest.take_while(|(key, _)| key.starts_with(prefix));
+        let rest = map.range(from);
+        let wanted = rest.take_while(|(key, _)| key.bytes.starts_with(prefix));
         let items: VecDeque<Item> = wanted.take(limit).map(copied).collect();
         let resume = items.get(limit - 1).map(|(key, _)| key.clone());
         (items, resume)
     }
 }
 
-fn copied((key, recent): (&IVec, &Recent)) -> Item {
-    (key.clone(), recent.head.clone())
+fn copied((key, recent): (&MapKey, &Recent)) -> Item {
+    (IVec::from(&*key.bytes), recent.head.clone())
 }
 
 /// See [`Memtable::scan`]. It holds no lock between two items.
@@ -303,6 +333,19 @@ mod tests {
     }
 
     #[test]
+    fn keys_are_ordered_as_their_bytes() {
+        let ends: [&[u8]; 7] = [&[], &[0], &[0, 0], &[0, 1], &[1], &[1, 0], &[255]];
+        let keys: Vec<Vec<u8>> = (0..20)
+            .flat_map(|len| ends.map(|end| [&vec![1; len], end].concat()))
+            .collect();
+        for a in &keys {
+            for b in &keys {
+                assert_eq!(MapKey::new(a).cmp(&MapKey::new(b)), a.cmp(b), "{a:?} {b:?}");
+            }
+        }
+    }
+
+    #[test]
     fn a_scan_has_the_newest_head_of_each_key_whenever_a_flush_comes() {
         let expected = |n| item(n, if n % 3 == 0 { "old" } else { "new" });
         for flush_at in 0..=100 {
@@ -346,7 +389,7 @@ mod tests {
         let (key, newer) = item(1, "newer");
         let write = || both.insert()(&key, newer.clone()).map(|()| None);
         assert_eq!(both.memtable.bypass(&key, write), Ok(Some("older".into())));
-        for key in &step {
+        for key in step {
             assert_eq!(both.memtable.flush_one(key, &both.insert()), Ok(()));
         }
         assert_eq!(both.stored(), [item(0, "older"), item(1, "newer")]);
