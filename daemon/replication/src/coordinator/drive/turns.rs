@@ -12,13 +12,13 @@ const TURN_KEYS: usize = 32;
 /// Then the turn passes on, so that slow or distant replicas hold up no other batch.
 const TURN_TIME: Duration = Duration::from_millis(10);
 
-/// One for every two threads that serve requests.
+/// One for every two threads that serve requests. A permit is a key, so small batches share a turn.
 pub struct Turns(Semaphore);
 
 impl Default for Turns {
     fn default() -> Self {
         let threads = Handle::current().metrics().num_workers();
-        Self(Semaphore::new(threads.div_ceil(2)))
+        Self(Semaphore::new(threads.div_ceil(2) * TURN_KEYS))
     }
 }
 
@@ -31,7 +31,7 @@ impl Turns {
     ) -> Vec<T> {
         let mut results = Vec::with_capacity(requests.len());
         for some in requests.chunks(TURN_KEYS) {
-            let turn = self.0.acquire().await;
+            let turn = self.0.acquire_many(some.len() as u32).await;
             let mut writing = pin!(write(some));
             let in_time = timeout(TURN_TIME, &mut writing).await;
             drop(turn);
@@ -41,5 +41,33 @@ impl Turns {
             });
         }
         results
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+    use crate::testing::lab::plain;
+
+    #[tokio::test(start_paused = true)]
+    async fn small_batches_share_a_turn() {
+        const WRITE_TIME: Duration = Duration::from_millis(2);
+        for (batches, keys, expected) in [(16, 2, 1), (17, 2, 2), (3, 32, 3), (1, 33, 2)] {
+            let (turns, began) = (Turns::default(), Instant::now());
+            let requests = vec![plain("k", None); keys];
+            let write = |_| async {
+                sleep(WRITE_TIME).await;
+                vec![()]
+            };
+            join_all((0..batches).map(|_| turns.write(&requests, write))).await;
+            assert_eq!(
+                began.elapsed(),
+                WRITE_TIME * expected,
+                "{batches} of {keys} keys"
+            );
+        }
     }
 }
