@@ -51,18 +51,21 @@ impl SmallDisk {
         free_bytes(self.path()).expect("a file system")
     }
 
-    /// Another program takes all but `leave` bytes.
+    /// Another program takes all but `leave` bytes. It does not take the reserve, if the store releases that meanwhile.
     pub(crate) fn fill(&self, leave: u64) {
         let mut file = File::options()
             .create(true)
             .append(true)
             .open(self.filler())
             .expect("created");
-        while let Some(more) = self.free().checked_sub(leave).filter(|n| *n > 0) {
-            let block = vec![1; more.min(MIB) as usize];
-            if file.write_all(&block).is_err() {
+        let mut left = u64::MAX;
+        loop {
+            left = left.min(self.free().saturating_sub(leave));
+            let block = vec![1; left.min(MIB) as usize];
+            if block.is_empty() || file.write_all(&block).is_err() {
                 return;
             }
+            left -= block.len() as u64;
         }
     }
 

@@ -142,7 +142,10 @@ async fn a_full_memtable_fits_into_the_reserve_of_a_full_disk() {
     };
     let (store, _) = Store::open(config.clone()).expect("opens");
     store.inner.core.flusher.end();
-    write(&store, 0..2000).await;
+    write(&store, 0..600).await;
+    // or sled might write its buffer between the filling and the release of the reserve
+    store.inner.core.table.flush();
+    write(&store, 600..2000).await;
     store.inner.guard.look();
     assert!(memtable_bytes(&store) > 400_000);
     disk.fill(0);
