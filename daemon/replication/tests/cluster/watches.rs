@@ -44,10 +44,13 @@ fn prefix(text: &str) -> Subject {
     }
 }
 
+/// Around a whole loop over events, because heartbeats never end.
+async fn in_time<T>(what: &str, waiting: impl Future<Output = T>) -> T {
+    tokio::time::timeout(PATIENCE, waiting).await.expect(what)
+}
+
 async fn next(watcher: &mut Watcher) -> Event {
-    tokio::time::timeout(PATIENCE, watcher.next())
-        .await
-        .expect("an event")
+    in_time("an event", watcher.next()).await
 }
 
 /// The keys up to the next `Synced`, sorted.
@@ -66,6 +69,38 @@ async fn changes(watcher: &mut Watcher) -> Vec<String> {
     }
     keys.sort();
     keys
+}
+
+/// As [`changes`], but passes over heartbeats.
+async fn next_changes(watcher: &mut Watcher) -> Vec<String> {
+    in_time("a change", async {
+        loop {
+            let keys = changes(watcher).await;
+            if !keys.is_empty() {
+                return keys;
+            }
+        }
+    })
+    .await
+}
+
+/// Panics if the watcher gets neither.
+async fn is_sent_before_a_reset(watcher: &mut Watcher, name: &str) -> bool {
+    let either = async {
+        loop {
+            match watcher.next().await {
+                Event::Changed(state) => {
+                    if matches!(&state.content, Content::Encoded(sent) if sent == name) {
+                        return true;
+                    }
+                }
+                Event::Reset => return false,
+                Event::TooLarge => panic!("too large"),
+                Event::Synced { .. } | Event::Stale(_) => {}
+            }
+        }
+    };
+    in_time("the change or a reset", either).await
 }
 
 #[tokio::test]
@@ -116,7 +151,7 @@ async fn a_write_that_only_the_reporter_has_is_completed_and_sent() {
             .merge(key(name), record("x", 1, 1))
             .await
             .expect("stored");
-        while changes(&mut watcher).await != [name] {}
+        assert_eq!(next_changes(&mut watcher).await, [name]);
         let copies = lab.stored(name).into_values().filter(|found| *found != 0);
         assert!(copies.count() >= 2, "{name} is on a quorum");
     }
@@ -157,9 +192,12 @@ async fn the_largest_cache_ends_when_the_memory_is_full_and_the_others_go_on() {
         let store = &lab.node(replica).replica.store;
         store.merge_many(entries.clone()).await.expect("stored");
     }
-    while !matches!(next(&mut large).await, Event::TooLarge) {}
+    in_time("the end", async {
+        while !matches!(large.next().await, Event::TooLarge) {}
+    })
+    .await;
     lab.put("a", "small", 1).await.expect("written");
-    while changes(&mut small).await != ["small"] {}
+    assert_eq!(next_changes(&mut small).await, ["small"]);
     until("the memory is free", || watches.stats().bytes < 10_000).await;
 }
 
@@ -190,8 +228,14 @@ async fn without_state_a_cache_evicts_changes_before_the_memory_is_full() {
     changes(&mut watcher).await;
     for n in 0..60 {
         let name = format!("{n:01000}");
-        lab.put("a", &name, n).await.expect("written");
-        while !changes(&mut watcher).await.contains(&name) {}
+        // the cache holds two changes, so a replica that reports late can evict this one and cause a reset
+        for attempt in 0.. {
+            assert!(attempt < 100, "the watcher gets only resets");
+            lab.put("a", &name, n).await.expect("written");
+            if is_sent_before_a_reset(&mut watcher, &name).await {
+                break;
+            }
+        }
     }
 }
 
