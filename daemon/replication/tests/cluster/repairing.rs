@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ringd_base::time::unix_ms;
+use ringd_rpc::frames::Request;
 use ringmaster_shared::{clock::Hlc, event::EventCode, member::MemberStatus, version::Value};
 
 use ringmaster_shared::version::Record;
@@ -107,6 +108,8 @@ async fn a_record_too_large_to_send_does_not_block_other_hints() {
         sibling.value = Some(Value::Raw(Bytes::from(vec![n as u8; bytes])));
         alone(sibling)
     };
+    // anti-entropy could clear the dirty mark before it is reported
+    lab.hold(|_, request| matches!(request, Request::DigestRoots { .. }));
     lab.gossip("c", MemberStatus::Dead);
     for n in 1..=2 {
         let large = store.hint_add(&c, key("large"), sized(n, 17 << 20));

@@ -39,6 +39,23 @@ fn is_forgotten(lab: &TestCluster, k: &str) -> bool {
     lab.stored(k).values().all(|fingerprint| *fingerprint == 0)
 }
 
+/// Anti-entropy that runs during a drop can return a tombstone to some replicas. It then stays until the next round,
+/// so this starts rounds more often than once a minute.
+async fn until_collected(lab: &TestCluster, what: &str, condition: impl FnMut() -> bool) {
+    let rounds = async {
+        loop {
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            for node in lab.nodes.values() {
+                node.coordinator.repair_now();
+            }
+        }
+    };
+    tokio::select! {
+        () = until(what, condition) => {}
+        () = rounds => {}
+    }
+}
+
 fn floor_at(lab: &TestCluster, at: &str, k: &str) -> Hlc {
     let replica = &lab.node(at).replica;
     let topology = replica.topology.current().expect("a topology");
@@ -67,7 +84,10 @@ async fn late_messages_are_refused_after_a_tombstone_is_dropped() {
     let old = Record::clone(&lab.put("a", "k", 1).await.expect("written").record);
     let began = lab.node("b").replica.clock.next(Hlc(0), 0);
     lab.write("a", "k", None, None).await.expect("deleted");
-    until("no replica holds the tombstone", || is_forgotten(&lab, "k")).await;
+    until_collected(&lab, "no replica holds the tombstone", || {
+        is_forgotten(&lab, "k")
+    })
+    .await;
     for at in THREE {
         assert!(floor_at(&lab, at, "k") > old.max_hlc(), "{at}");
     }
@@ -136,7 +156,7 @@ async fn one_cycle_drops_many_pages_of_a_partition() {
     }
     // each cycle has a watermark of its own, for a grace period
     let mut watermarks = BTreeSet::from([Hlc(0)]);
-    until("all tombstones are dropped", || {
+    until_collected(&lab, "all tombstones are dropped", || {
         let is_done = stores.iter().all(|store| store.tombstones_in(0) == 0);
         watermarks.insert(stores[0].gc_watermark(0));
         is_done
@@ -169,7 +189,7 @@ async fn a_damaged_record_blocks_collection_only_in_its_partition() {
         lab.write("a", k, None, None).await.expect("deleted");
     }
     let elsewhere = |k: &&&str| partition(k) != partition("k0");
-    until("the other partitions drop their tombstones", || {
+    until_collected(&lab, "the other partitions drop their tombstones", || {
         others
             .iter()
             .filter(elsewhere)
@@ -204,11 +224,11 @@ async fn a_tombstone_waits_for_an_unreachable_replica() {
     assert!(held[&id("a")] != 0 && held[&id("a")] == held[&id("b")]);
     lab.wire("c", Wire::Up);
     lab.gossip("c", MemberStatus::Alive);
-    until("the tombstone is dropped after c returned", || {
+    until_collected(&lab, "the tombstone is dropped after c returned", || {
         is_forgotten(&lab, "gone")
     })
     .await;
-    until("no member blocks the collector", || {
+    until_collected(&lab, "no member blocks the collector", || {
         waited_for(&lab).is_empty()
     })
     .await;
@@ -255,7 +275,7 @@ async fn a_pending_hint_on_any_member_blocks_a_tombstone() {
     lab.wire("d", Wire::Up);
     lab.gossip("d", MemberStatus::Alive);
     // d drops hints for nodes outside the ring, so the tombstone is unblocked
-    until("the tombstone is dropped", || is_forgotten(&lab, &k)).await;
+    until_collected(&lab, "the tombstone is dropped", || is_forgotten(&lab, &k)).await;
     assert!(floor_at(&lab, target.as_str(), &k) > old.max_hlc());
 }
 
