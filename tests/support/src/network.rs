@@ -116,6 +116,8 @@ impl Network {
         };
         let (bridge, own) = (network.bridge(), network.address_of(OWN_HOST));
         must(ip(["link", "add", "name", &bridge, "type", "bridge"]));
+        // otherwise it takes the lowest address of its ports, and a new host makes the ARP entries of the others stale
+        must(ip(["link", "set", &bridge, "address", "02:00:00:00:00:01"]));
         must(ip(["address", "add", &format!("{own}/24"), "dev", &bridge]));
         must(ip(["link", "set", &bridge, "up"]));
         network
