@@ -90,7 +90,7 @@ fn escape_never_quits(console: &mut Terminal) {
 }
 
 fn resize(console: &mut Terminal) {
-    console.press_until("1", "the overview", GENEROUS, |s| s.contains("● HEALTHY"));
+    console.press_until("1", "the overview", GENEROUS, |s| is_well(s, 3));
     console.resize(10, 50);
     console.wait_for("the required size", GENEROUS, |s| {
         s.contains("need 60x16, have 50x10")
