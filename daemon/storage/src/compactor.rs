@@ -55,12 +55,14 @@ struct Trigger {
     /// The waste that the last compaction left. It does not count, so no compaction causes the next.
     left: u64,
     /// The live bytes at the last check.
-    live: u64,
+    live: Option<u64>,
 }
 
 impl Trigger {
     fn is_due(&mut self, usage: Usage, read_only: bool) -> bool {
-        let before = std::mem::replace(&mut self.live, usage.live);
+        let Some(before) = self.live.replace(usage.live) else {
+            return false;
+        };
         // during a mass delete, most of the copy would be deleted too
         let is_falling = usage.live < before - before / 64;
         let worthwhile = usage.compacted() / if read_only { 4 } else { 1 };
@@ -254,7 +256,9 @@ mod tests {
             (16, 0, false, true),
         ];
         for (file, live, read_only, due) in cases {
-            let found = Trigger::default().is_due(usage(file, live), read_only);
+            let mut trigger = Trigger::default();
+            trigger.is_due(usage(file, live), read_only);
+            let found = trigger.is_due(usage(file, live), read_only);
             assert_eq!(found, due, "{live} of {file}, read-only: {read_only}");
         }
     }
@@ -262,7 +266,7 @@ mod tests {
     #[test]
     fn a_compaction_waits_for_the_end_of_a_mass_delete() {
         let mut trigger = Trigger::default();
-        let due = [400, 200, 100, 50, 50].map(|live| trigger.is_due(usage(1000, live), false));
+        let due = [240, 200, 100, 50, 50].map(|live| trigger.is_due(usage(1000, live), false));
         assert_eq!(due, [false, false, false, false, true]);
     }
 
@@ -270,7 +274,7 @@ mod tests {
     fn a_compaction_that_frees_less_than_expected_is_not_repeated() {
         let mut trigger = Trigger {
             left: usage(500, 100).waste(),
-            live: 0,
+            live: Some(100 * MIB),
         };
         assert!(!trigger.is_due(usage(500, 100), true));
         assert!(trigger.is_due(usage(700, 100), false));

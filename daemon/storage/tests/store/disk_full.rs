@@ -51,7 +51,7 @@ impl SmallDisk {
         free_bytes(self.path()).expect("a file system")
     }
 
-    /// Another program takes all but `leave` bytes. It does not take the reserve, if the store releases that meanwhile.
+    /// Another program takes all but `leave` bytes. It does not take a reserve that the store releases while it writes.
     pub(crate) fn fill(&self, leave: u64) {
         let mut file = File::options()
             .create(true)
