@@ -199,6 +199,8 @@ async fn a_full_disk_makes_the_store_read_only_until_space_is_freed() {
     // below the limit, but far from full
     disk.fill(5 * MIB);
     until("read-only", async || store.read_only().is_some()).await;
+    // a store stops if the last byte goes during a checkpoint
+    until("its checkpoint", async || !store.inner.guard.is_dirty()).await;
     let refused = model.write(&store).await;
     let Err(StorageError::ReadOnly(why)) = refused else {
         panic!("{refused:?}");
