@@ -15,7 +15,7 @@ use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster, wait},
     contention::{check, check_acknowledged, increments, locks, union},
-    load::{Load, STRICT, STRICT_UNLESS_BUSY},
+    load::{Load, STRICT},
     markdown::{blocks_in, commands},
     released::{FIRST, Release, refuses_deadlines},
     restarts::{KEYS, restarted_with_data},
@@ -134,11 +134,7 @@ async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
     let mut cluster = machine.start().await;
     all_run(&cluster, &programs.ringd).await;
     let before = cluster.statuses().await;
-    let profile = match before[0].node.version.as_str() {
-        "0.1.0" => STRICT_UNLESS_BUSY,
-        _ => STRICT,
-    };
-    let load = Load::start(&cluster.apis(), profile);
+    let load = Load::start(&cluster.apis(), STRICT);
     let upgrade = machine.upgrade(&cluster);
     contend_during(&cluster.apis(), release.holds_elections, upgrade).await;
     let tally = load.stop().await;

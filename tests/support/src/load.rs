@@ -21,8 +21,6 @@ use crate::{
 
 /// Number of keys that each client reuses in turn.
 const KEYS: usize = 40;
-/// The `Retry-After` of a 429.
-const BUSY_PAUSE: Duration = Duration::from_secs(1);
 
 /// How the clients behave.
 #[derive(Debug, Clone, Copy)]
@@ -31,8 +29,6 @@ pub struct Profile {
     /// Pause after each write and its read, so that the nodes have processor time to start.
     pace: Duration,
     retry: Retry,
-    /// How often an attempt is repeated after a 429.
-    busy_retries: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,19 +44,12 @@ pub const STRICT: Profile = Profile {
     clients: 4,
     pace: Duration::from_millis(5),
     retry: Retry::AtOnce,
-    busy_retries: 0,
-};
-/// The same beside a backup of 0.1.0. On a busy machine, one of its batch reads takes all admission slots of a node.
-pub const STRICT_UNLESS_BUSY: Profile = Profile {
-    busy_retries: 10,
-    ..STRICT
 };
 /// For restarts by [`restart`], which waits only for the restarted node.
 pub const STEADY: Profile = Profile {
     clients: 6,
     pace: Duration::from_millis(10),
     retry: Retry::After(Duration::from_millis(250)),
-    busy_retries: 0,
 };
 /// The same for tests that last a minute beside others.
 pub const GENTLE: Profile = Profile {
@@ -186,15 +175,7 @@ impl Shared {
         let mut errors = Vec::new();
         for attempt in 0..2 {
             let api = &self.apis[(at + attempt) % self.apis.len()];
-            let mut sent = api.send(method.clone(), path, body).await;
-            for _ in 0..self.profile.busy_retries {
-                if !sent.as_ref().is_ok_and(|reply| reply.status == 429) {
-                    break;
-                }
-                sleep(BUSY_PAUSE).await;
-                sent = api.send(method.clone(), path, body).await;
-            }
-            let (error, is_unavailable) = match sent {
+            let (error, is_unavailable) = match api.send(method.clone(), path, body).await {
                 Ok(reply) if reply.status == 200 => {
                     tally.done += 1;
                     tally.retried += attempt;
