@@ -13,13 +13,14 @@ use test_support::{
     binaries::{Binaries, binaries, workspace},
     cluster::Cluster,
     command::endpoints,
+    process,
     released::Release,
     wait::GENEROUS,
     with_each_release,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
-    process::{Child, ChildStdout, Command},
+    process::{Child, ChildStdout},
     time::timeout,
 };
 
@@ -48,7 +49,7 @@ struct Counter {
 
 impl Counter {
     fn start(endpoints: &[String]) -> Self {
-        let mut command = Command::new(example("counter"));
+        let mut command = process::async_command(example("counter"));
         command
             .args(endpoints)
             .stdout(Stdio::piped())
@@ -150,7 +151,7 @@ async fn the_tour_of_the_first_page_runs_and_leaves_no_key() {
 with_each_release!(the_tour_runs_with_a_node_of);
 
 async fn the_tour_runs_with_a_node_of(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.add(&[]).await;
     run_tour(&cluster).await;
@@ -158,7 +159,7 @@ async fn the_tour_runs_with_a_node_of(_: Release, programs: &Binaries) {
 
 async fn run_tour(cluster: &Cluster) {
     let endpoints = endpoints(cluster);
-    let ran = Command::new(example("tour"))
+    let ran = process::async_command(example("tour"))
         .args(&endpoints)
         .kill_on_drop(true)
         .output()

@@ -1,8 +1,9 @@
-//! The guarantees of the README under process kills, pauses and network partitions.
+//! The guarantees of `docs/guarantees.md` under process kills, pauses and network partitions.
 
 mod adopt;
 #[cfg(debug_assertions)]
 mod bites;
+mod campaign;
 mod changes;
 mod compare_and_set;
 mod counter;
@@ -14,7 +15,6 @@ mod fairness;
 mod idle_clients;
 mod killed;
 mod linearizable;
-mod long;
 mod majority;
 mod next_start;
 mod no_request_lost;
@@ -26,7 +26,6 @@ mod recipes;
 mod resurrection;
 mod returning;
 mod signals;
-mod slow;
 mod space;
 mod synced;
 mod unread_log;

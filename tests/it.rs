@@ -1,6 +1,5 @@
 //! Tests with real processes: the operations guide, the API, and the guarantees under faults.
 
-mod alone;
 mod authorization;
 mod client;
 mod console;
@@ -8,5 +7,6 @@ mod contract;
 mod discovery;
 mod faults;
 mod guide;
+mod long_run;
 mod recipes;
 mod releases;

@@ -25,8 +25,8 @@ struct Company {
 
 impl Company {
     /// The nodes have a certificate of the issuing CA `old`, laid out as cert-manager does.
-    fn new(nodes: usize) -> Option<Self> {
-        let (openssl, files) = (Openssl::new()?, AccessFiles::create(nodes));
+    fn new(nodes: usize) -> Self {
+        let (openssl, files) = (Openssl::new(), AccessFiles::create(nodes));
         openssl.root("root", "");
         for ca in ["old", "new"] {
             openssl.intermediate(ca, "root", "-subj /CN=Issuing");
@@ -41,7 +41,7 @@ impl Company {
         company.install("ca.crt", "root.crt");
         company.install("tls.crt", "of-old.crt old.crt");
         company.install("tls.key", "of-old.key");
-        Some(company)
+        company
     }
 
     fn install(&self, name: &str, sources: &str) {
@@ -52,7 +52,7 @@ impl Company {
     }
 
     async fn start(&self) -> Cluster {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         for n in 1..=self.nodes {
             let seeds = cluster.first_seed();
             let index = cluster.prepare(1);
@@ -105,10 +105,9 @@ async fn reload(cluster: &Cluster, step: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn the_issuing_ca_is_replaced_without_a_failed_request() {
-    let Some(company) = Company::new(3) else {
-        return;
-    };
+    let company = Company::new(3);
     let cluster = company.start().await;
     let load = Load::start(&cluster.apis(), GENTLE);
     company.install("ca.crt", "root.crt old.crt new.crt");
@@ -125,10 +124,9 @@ async fn the_issuing_ca_is_replaced_without_a_failed_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_node_does_not_restart_into_a_certificate_that_the_others_would_refuse() {
-    let Some(company) = Company::new(1) else {
-        return;
-    };
+    let company = Company::new(1);
     let cluster = company.start().await;
     let (api, order) = (cluster.api(0), serde_json::json!({"check_only": true}));
     let preflight = async || {
@@ -149,10 +147,9 @@ async fn a_node_does_not_restart_into_a_certificate_that_the_others_would_refuse
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn an_expired_root_and_an_expired_token_in_use_are_named() {
-    let Some(company) = Company::new(1) else {
-        return;
-    };
+    let company = Company::new(1);
     let Company { openssl, files, .. } = &company;
     // only `openssl ca` sets dates in the past
     let config = "[ca]\ndefault_ca=d\n[d]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\n\

@@ -13,9 +13,10 @@ use test_support::{
     binaries::binaries,
     command::{Ended, ringmaster_with, succeeds},
     port::free_port,
+    process,
     wait::{GENEROUS, eventually, holds},
 };
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
 /// The desk, and a root directory for each machine.
 struct Site {
@@ -53,7 +54,7 @@ impl Site {
         succeeds(&[], &["install", &source, "--root", &self.path(node)]).await;
         if !rustix::process::geteuid().is_root() {
             // a node accepts a group only on the secrets of root
-            let private = Command::new("chmod")
+            let private = process::async_command("chmod")
                 .args(["-R", "g="])
                 .arg(etc)
                 .status()
@@ -64,7 +65,7 @@ impl Site {
 
     fn start(&self, node: &str) -> Child {
         let log = File::create(self.path(&format!("{node}/log"))).expect("created");
-        let mut ringd = Command::new(&binaries().ringd);
+        let mut ringd = process::async_command(&binaries().ringd);
         ringd
             .arg("--config")
             .arg(self.path(&format!("{node}/etc/ringd/ringd.toml")));

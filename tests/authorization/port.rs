@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::Write,
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 
 use reqwest::Method;
@@ -13,7 +13,7 @@ use test_support::{
     cluster::Cluster,
     node::Node,
     port::free_port,
-    skip::missing,
+    process::{self, require},
 };
 
 /// A node's first request. Without the identity of a node, the answer to one that may ask is 400.
@@ -21,7 +21,7 @@ const UPGRADE: &str = "GET /internal/peer HTTP/1.1\r\nHost: x\r\nConnection: Upg
 
 /// The status of the answer to a node's request, or what `openssl` printed.
 fn asks_as_node(files: &AccessFiles, port: u16, certificate: Option<&str>) -> Result<u16, String> {
-    let mut command = Command::new("openssl");
+    let mut command = process::command("openssl");
     command.args(["s_client", "-quiet", "-alpn", "ringmaster-node", "-connect"]);
     command.arg(format!("localhost:{port}"));
     command.arg("-CAfile").arg(files.path("certs/ca.crt"));
@@ -54,7 +54,7 @@ fn asks_as_node(files: &AccessFiles, port: u16, certificate: Option<&str>) -> Re
 /// A certificate of the same CA for another purpose.
 fn issue_other(files: &AccessFiles) {
     fs::create_dir(files.path("other")).expect("created");
-    let made = Command::new("openssl")
+    let made = process::command("openssl")
         .args([
             "req",
             "-x509",
@@ -81,10 +81,9 @@ fn issue_other(files: &AccessFiles) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn each_connection_may_use_its_own_paths() {
-    if missing("openssl") {
-        return;
-    }
+    require("openssl");
     let files = AccessFiles::create(1);
     issue_other(&files);
     let cluster = Cluster::start_secure(1, &files).await;
@@ -118,7 +117,7 @@ struct Impostor(Child);
 
 impl Impostor {
     fn start(files: &AccessFiles, port: u16) -> Self {
-        let server = Command::new("openssl")
+        let server = process::command("openssl")
             .args([
                 "s_server",
                 "-alpn",
@@ -150,10 +149,9 @@ impl Drop for Impostor {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_relay_that_decrypts_gets_nothing() {
-    if missing("openssl") {
-        return;
-    }
+    require("openssl");
     let files = AccessFiles::create(1);
     files.issue("theirs", 1);
     let port = free_port();

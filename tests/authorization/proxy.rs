@@ -1,6 +1,6 @@
 //! nginx in front of a node, with its usual settings for web sockets.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use reqwest::Method;
 use test_support::{
@@ -8,8 +8,8 @@ use test_support::{
     client::{Api, http},
     cluster::Cluster,
     port::free_port,
+    process::{self, require},
     program::Program,
-    skip::missing,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -40,17 +40,16 @@ fn nginx(files: &AccessFiles, port: u16, node: u16) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn a_proxy_passes_on_clients_but_no_nodes() {
-    if missing("nginx") {
-        return;
-    }
+    require("nginx");
     let files = AccessFiles::create(1);
     let cluster = Cluster::start_secure(1, &files).await;
     let port = free_port();
     let config = files.path("nginx.conf");
     fs::write(&config, nginx(&files, port, cluster.nodes[0].port)).expect("written");
     let log = files.path("output.log");
-    let _nginx = Program::start(Command::new("nginx").arg("-c").arg(config), &log);
+    let _nginx = Program::start(process::command("nginx").arg("-c").arg(config), &log);
 
     let api = Api::new(http(), port);
     let token = fs::read_to_string(files.path("admin.token")).expect("the token");

@@ -67,7 +67,7 @@ impl Switching {
 async fn access_is_turned_on_and_off_without_a_failed_request() {
     let files = AccessFiles::create(NODES);
     let mut switching = Switching {
-        cluster: Cluster::empty().await,
+        cluster: Cluster::empty(),
         files,
     };
     for i in 0..NODES {

@@ -24,7 +24,7 @@ impl Secure {
         let files = AccessFiles::create(3);
         fs::copy(files.path("tokens.toml"), files.path("without-old.toml")).expect("copied");
         files.add_token("old", &["--operate"]);
-        let cluster = Cluster::empty().await;
+        let cluster = Cluster::empty();
         let mut secure = Self { cluster, files };
         for n in 1..=3 {
             secure.install("tokens.toml", &format!("tokens-{n}.toml"));

@@ -7,12 +7,13 @@ use serde_json::Value;
 use test_support::{
     cluster::Cluster,
     command::{endpoints, succeeds},
+    process,
     proxy::CuttableProxy,
     wait::{GENEROUS, eventually, holds, same},
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
-    process::{Child, Command},
+    process::Child,
     time::timeout,
 };
 
@@ -213,7 +214,7 @@ async fn the_leader_of_the_first_page_vanishes_with_its_process() {
     let cluster = Cluster::start(1).await;
     let client = Client::new(endpoints(&cluster)).expect("a client");
     let start = |name: &str| {
-        let mut command = Command::new(example("leader"));
+        let mut command = process::async_command(example("leader"));
         let command = command.arg(name).args(endpoints(&cluster));
         command
             .stdout(Stdio::piped())

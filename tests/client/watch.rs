@@ -7,13 +7,13 @@ use test_support::{
     binaries::Binaries,
     cluster::Cluster,
     command::{LONG, endpoints},
+    process,
     released::Release,
     wait::{GENEROUS, eventually, same},
     with_each_release,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
-    process::Command,
     sync::oneshot,
     time::timeout,
 };
@@ -188,7 +188,7 @@ async fn a_blocking_read_waits_for_a_value_a_change_and_a_delete() {
 async fn the_live_map_of_the_first_page_prints_each_state() {
     let cluster = Cluster::start(1).await;
     let client = Client::new(endpoints(&cluster)).expect("a client");
-    let mut command = Command::new(example("config"));
+    let mut command = process::async_command(example("config"));
     command.args(client.endpoints()).stdout(Stdio::piped());
     let mut process = command.kill_on_drop(true).spawn().expect("it starts");
     let mut lines = BufReader::new(process.stdout.take().expect("piped")).lines();
@@ -204,7 +204,7 @@ async fn the_live_map_of_the_first_page_prints_each_state() {
 with_each_release!(waiting_is_unsupported_by_a_node_of);
 
 async fn waiting_is_unsupported_by_a_node_of(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.add(&[]).await;
     let client = Client::new(endpoints(&cluster)).expect("a client");

@@ -4,7 +4,6 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -22,6 +21,7 @@ use test_support::{
     cluster::Cluster,
     command::{endpoints, interrupt, ringmaster, spawn, succeeds, wait},
     disk::SmallDisk,
+    process,
     wait::{GENEROUS, eventually, holds},
 };
 use tokio::time::sleep;
@@ -353,11 +353,10 @@ async fn an_interrupted_run_leaves_nothing_that_counts() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_leaves_earlier_backups_alone() {
     let root = tempfile::tempdir().expect("temp dir");
-    let Some(disk) = SmallDisk::mount(root.path().join("disk"), 2) else {
-        return;
-    };
+    let disk = SmallDisk::mount(root.path().join("disk"), 2);
     let cluster = Cluster::start(1).await;
     let (all, api) = (endpoints(&cluster), cluster.api(0));
     let path = disk.path.to_str().expect("UTF-8");
@@ -422,7 +421,7 @@ impl Acknowledged {
 fn numbers(dir: &Path) -> BTreeMap<String, u64> {
     let latest = backups(dir).pop().expect("a backup");
     let file = latest.join("00001.jsonl.gz");
-    let text = Command::new("zcat")
+    let text = process::command("zcat")
         .arg(file)
         .output()
         .expect("zcat runs")

@@ -9,6 +9,7 @@ use test_support::{
     client::{Api, http},
     command::{self, LONG},
     dashboard::{COLUMNS, ROWS, connected_to, is_well, quits},
+    process,
     pty::Terminal,
     wait::{GENEROUS, eventually, holds},
 };
@@ -169,7 +170,7 @@ async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart(
     assert_eq!(limits.expect("stored")["timeout_ms"], 1_500);
 
     // as the doctor suggests
-    let mut by_hand = tokio::process::Command::new(&binaries().ringd)
+    let mut by_hand = process::async_command(&binaries().ringd)
         .args(flags)
         .arg(format!("--seed-node={}", demo.endpoints[0]))
         .stdout(std::process::Stdio::null())
@@ -271,7 +272,7 @@ async fn a_missing_daemon_is_reported_with_instructions() {
     let root = tempfile::tempdir().expect("a temporary directory");
     let copy = root.path().join("ringmaster");
     install(&binaries().ringmaster, &copy);
-    let output = tokio::process::Command::new(&copy)
+    let output = process::async_command(&copy)
         .args(["demo", "--no-console"])
         .env("PATH", "/nowhere")
         .output();

@@ -1,12 +1,12 @@
 //! `ringmaster import` with what etcd and Consul export.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use anyhow::Context;
 use test_support::{
     cluster::Cluster,
     command::{Ended, endpoints, ringmaster, succeeds},
-    registry,
+    process, registry,
     wait::{GENEROUS, eventually},
 };
 
@@ -14,7 +14,10 @@ use test_support::{
 async fn tool(program: &str, args: &[&str]) -> Vec<u8> {
     let what = format!("{program} {}", args.join(" "));
     eventually(&what, GENEROUS, async || {
-        let ended = Command::new(program).args(args).output().expect("it runs");
+        let ended = process::command(program)
+            .args(args)
+            .output()
+            .expect("it runs");
         let is_done = ended.status.success();
         is_done
             .then_some(ended.stdout)
@@ -78,10 +81,9 @@ impl Target {
 const CONF: &str = r#"{"key":"app/conf","value":{"a":1}}"#;
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn keys_of_etcd_are_imported() {
-    let Some(etcd) = registry::etcd(None) else {
-        return;
-    };
+    let etcd = registry::etcd(None);
     let endpoint = format!("--endpoints={}", etcd.address());
     for (key, value) in [
         ("app/binary", "\x01\x02"),
@@ -136,10 +138,9 @@ async fn keys_of_etcd_are_imported() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul"]
 async fn keys_of_consul_are_imported() {
-    let Some(consul) = registry::consul("") else {
-        return;
-    };
+    let consul = registry::consul("");
     let address = format!("-http-addr={}", consul.address());
     for (key, value) in [
         ("app/", ""),

@@ -173,7 +173,7 @@ async fn a_split_cluster_is_merged_whole() {
 
 #[tokio::test]
 async fn one_merge_unites_three_clusters() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for i in 0..3 {
         cluster.add(&[]).await;
         cluster.sees_quorum(i, true).await;
@@ -199,10 +199,9 @@ async fn one_merge_unites_three_clusters() {
 
 /// Its messages reach the others, but nothing that they begin reaches it.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_node_that_no_other_reaches_is_named() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &[]).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &[]).await;
     let mut console = open(&[cluster.nodes[0].address()]);
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     for other in [0, 1] {

@@ -241,7 +241,7 @@ async fn a_lock_that_another_client_takes_ends_the_command() {
 with_each_release!(a_ttl_is_refused_by_a_node_of);
 
 async fn a_ttl_is_refused_by_a_node_of(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(1).await;
     let all = endpoints(&cluster);

@@ -30,10 +30,9 @@ async fn verdict(all: &[String]) -> (String, [Ended; 3]) {
 
 /// A clean restart would end the service that two of three nodes still give.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_cut_network_is_named_and_heals_without_a_restart() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_DETECTION).await;
     let all = endpoints(&cluster);
     let mut before = open(&all);
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
@@ -72,10 +71,9 @@ async fn a_cut_network_is_named_and_heals_without_a_restart() {
 
 /// Only one path is cut: gossip reaches both nodes through the third.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_single_cut_path_is_named() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_DETECTION).await;
     let all = endpoints(&cluster);
     let mut before = open(&all);
     before.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
@@ -216,7 +214,7 @@ async fn a_slow_disk_is_named() {
 /// The terminal of the operator was closed after the first node.
 #[tokio::test]
 async fn an_interrupted_upgrade_is_continued() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.install(&binaries().ringd);
     cluster.form(3).await;
     let all = endpoints(&cluster);

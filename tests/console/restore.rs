@@ -1,6 +1,6 @@
 //! `ringmaster restore` on a bad day: which backup and cluster it takes, what it leaves alone, and its way back.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::symlink, path::Path, process::Command};
+use std::{collections::BTreeMap, fs, os::unix::fs::symlink, path::Path};
 
 use proptest::{
     collection::btree_map,
@@ -16,6 +16,7 @@ use test_support::{
     cluster::Cluster,
     command::{Ended, endpoints, ringmaster, ringmaster_with, spawn_with, succeeds, wait},
     disk::SmallDisk,
+    process,
 };
 
 type Keys = BTreeMap<String, Value>;
@@ -139,16 +140,15 @@ async fn a_backup_is_named_in_any_way() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_undo_backup_of_read_only_backups_goes_elsewhere() {
     let root = tempfile::tempdir().expect("temp dir");
-    let Some(disk) = SmallDisk::mount(root.path().join("disk"), 2) else {
-        return;
-    };
+    let disk = SmallDisk::mount(root.path().join("disk"), 2);
     let cluster = Cluster::start(1).await;
     let (all, path) = (endpoints(&cluster), text(&disk.path));
     put(&all, [("k", json!("saved"))]).await;
     back_up(&all, &disk.path).await;
-    let remounted = Command::new("mount")
+    let remounted = process::command("mount")
         .args(["-o", "remount,ro", path])
         .status();
     assert!(remounted.expect("mount runs").success());

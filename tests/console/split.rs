@@ -18,7 +18,7 @@ fn names_all(text: &str, ids: &[String], all: &[String], ended: &Ended) {
 
 #[tokio::test]
 async fn check_and_restart_refuse_three_separate_clusters() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for i in 0..3 {
         cluster.add(&[]).await;
         cluster.sees_quorum(i, true).await;

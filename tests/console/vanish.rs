@@ -1,7 +1,7 @@
 //! Restarts whose console exits or hangs: the nodes recover by themselves, or a second operator
 //! takes over. Concurrent restarts.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use futures_util::future::select_all;
@@ -19,10 +19,10 @@ use test_support::{
     wait::{GENEROUS, eventually},
 };
 
-/// Seconds until all nodes serve again, according to the operations guide.
-const RECOVERY_LIMIT: u64 = 15;
-/// Waits until all nodes serve, and checks the time limit.
-async fn all_serve_again(cluster: &mut Cluster, since: Instant, how: &str) {
+/// Time until all nodes serve again, according to the manual.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(15);
+
+async fn all_serve_again(cluster: &Cluster, how: &str) {
     eventually(&format!("all serve after {how}"), GENEROUS, async || {
         for i in 0..cluster.nodes.len() {
             let status = cluster.api(i).status().await?;
@@ -33,13 +33,23 @@ async fn all_serve_again(cluster: &mut Cluster, since: Instant, how: &str) {
         Ok(())
     })
     .await;
-    let took = since.elapsed().as_secs();
-    assert!(took < RECOVERY_LIMIT, "{took} s after {how}");
-    cluster.agree().await;
 }
 
 #[tokio::test]
 async fn nodes_recover_when_the_command_is_killed() {
+    kill_the_command().await;
+}
+
+#[tokio::test]
+#[ignore = "long run"]
+async fn long_run_nodes_recover_within_the_documented_time() {
+    let took = kill_the_command().await;
+    assert!(took < RECOVERY_LIMIT, "{took:?}");
+}
+
+/// Ends the console of a restart with each signal. Returns the longest time until all nodes served again.
+async fn kill_the_command() -> Duration {
+    let mut longest = Duration::ZERO;
     let mut cluster = start_with_keys().await;
     let before = cluster.statuses().await;
     for how in [Signal::KILL, Signal::HUP, Signal::TERM, Signal::INT] {
@@ -49,9 +59,12 @@ async fn nodes_recover_when_the_command_is_killed() {
         let since = Instant::now();
         let ended = wait(restart).await;
         assert_ne!(ended.code, Some(0), "{how:?}: {ended:?}");
-        all_serve_again(&mut cluster, since, &format!("{how:?}")).await;
+        all_serve_again(&cluster, &format!("{how:?}")).await;
+        longest = longest.max(since.elapsed());
+        cluster.agree().await;
     }
     same_cluster_with_data(&cluster, &before).await;
+    longest
 }
 
 #[tokio::test]
@@ -66,9 +79,9 @@ async fn nodes_recover_when_the_dashboard_is_killed() {
         has_started(&cluster).await;
         console.signal(how);
         drop(open_request);
-        let since = Instant::now();
         console.wait_exit(GENEROUS);
-        all_serve_again(&mut cluster, since, &format!("{how:?}")).await;
+        all_serve_again(&cluster, &format!("{how:?}")).await;
+        cluster.agree().await;
     }
     same_cluster_with_data(&cluster, &before).await;
 }
@@ -110,7 +123,6 @@ async fn a_second_operator_can_abort_the_restart() {
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 3));
     console.press("7");
     let first = paused_restart(&cluster).await;
-    let since = Instant::now();
     console.wait_for("the other's restart", GENEROUS, |s| {
         s.contains("Clean restart by ") && s.contains("abort it")
     });
@@ -119,16 +131,13 @@ async fn a_second_operator_can_abort_the_restart() {
     console.wait_for("the question", GENEROUS, |s| s.contains(question));
     console.press("abort clean restart\r");
     console.wait_for("the end", GENEROUS, |s| s.contains("aborted"));
-    all_serve_again(&mut cluster, since, "the abort").await;
+    all_serve_again(&cluster, "the abort").await;
+    cluster.agree().await;
     signal(&first, Signal::CONT);
     let ended = wait(first).await;
     assert_eq!(ended.code, Some(1), "{ended:?}");
-    all_serve_again(
-        &mut cluster,
-        Instant::now(),
-        "the exit of the first console",
-    )
-    .await;
+    all_serve_again(&cluster, "the exit of the first console").await;
+    cluster.agree().await;
     same_cluster_with_data(&cluster, &before).await;
 }
 

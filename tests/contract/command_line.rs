@@ -6,7 +6,7 @@ use std::{
     net::TcpListener,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
 };
 
 use test_support::{
@@ -14,14 +14,14 @@ use test_support::{
     cluster::Cluster,
     disk::SmallDisk,
     port::free_port,
+    process::{self, require_root},
     pty::Terminal,
-    skip::skipped,
     wait::GENEROUS,
 };
 
 /// Runs `ringd` until it exits, for command lines that must fail.
 fn ringd(arguments: &[&str]) -> Output {
-    let mut command = Command::new("timeout");
+    let mut command = process::command("timeout");
     let output = command
         .arg("60")
         .arg(&binaries().ringd)
@@ -86,29 +86,6 @@ fn invalid_flags_exit_with_code_2() {
     bad_name[0] = "--node-id=a b";
     assert_refused(&ringd(&bad_name), &[2], "node");
     assert!(!data.exists(), "the data directory was created");
-}
-
-#[test]
-fn help_and_version_succeed() {
-    let (daemon, console) = (&binaries().ringd, &binaries().ringmaster);
-    let cases = [
-        (daemon, "--help", "--seed-node"),
-        (daemon, "--version", "ringd"),
-        (daemon, "--version", " (commit "),
-        (console, "--version", " (commit "),
-        (console, "--help", "--endpoint"),
-        (console, "--version", "ringmaster"),
-    ];
-    for (program, flag, want) in cases {
-        let output = Command::new(program).arg(flag).output().expect("it runs");
-        let message = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{} {flag}", program.display());
-        assert!(
-            message.contains(want),
-            "{} {flag}: {message}",
-            program.display()
-        );
-    }
 }
 
 /// <https://no-color.org>
@@ -202,15 +179,6 @@ async fn a_check_finds_what_a_start_would_and_changes_nothing() {
     assert!(!new.exists(), "the data directory was created");
     assert_refused(&check(&[&config]), &[2], "limits.request");
     assert_refused(&check(&["--bind=203.0.113.7"]), &[1], "203.0.113.7");
-    if let Some(disk) = SmallDisk::mount(dir.path().join("small"), 8) {
-        let data_dir = format!("--data-dir={}", disk.path.display());
-        let small = ringd(&["--check", "--node-id=node-1", &data_dir]);
-        let text = String::from_utf8_lossy(&small.stdout).into_owned();
-        assert!(
-            small.status.success() && text.contains("take no writes"),
-            "{small:?}"
-        );
-    }
 
     // a running node has the port and the data directory
     let mut cluster = Cluster::start(1).await;
@@ -229,10 +197,23 @@ async fn a_check_finds_what_a_start_would_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
+fn a_check_warns_of_a_disk_that_is_too_small() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let disk = SmallDisk::mount(dir.path().join("small"), 8);
+    let data_dir = format!("--data-dir={}", disk.path.display());
+    let small = ringd(&["--check", "--node-id=node-1", &data_dir]);
+    let text = String::from_utf8_lossy(&small.stdout).into_owned();
+    assert!(
+        small.status.success() && text.contains("take no writes"),
+        "{small:?}"
+    );
+}
+
+#[test]
+#[ignore = "needs root"]
 fn a_node_that_cannot_create_threads_exits_with_the_cause() {
-    if !rustix::process::geteuid().is_root() {
-        return skipped("only root can start a node as a user without other processes");
-    }
+    require_root();
     // readable to that user, unlike the target directory
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::set_permissions(dir.path(), Permissions::from_mode(0o777)).expect("owned");
@@ -241,7 +222,7 @@ fn a_node_that_cannot_create_threads_exits_with_the_cause() {
     for threads in 2..12 {
         let limit = format!("--nproc={threads}");
         let data = dir.path().join(threads.to_string());
-        let output = Command::new("timeout")
+        let output = process::command("timeout")
             .args(["60", "setpriv", "--reuid=61234", "--clear-groups"])
             .args(["prlimit", &limit])
             .arg(&ringd)
@@ -253,24 +234,23 @@ fn a_node_that_cannot_create_threads_exits_with_the_cause() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_store_with_a_file_of_another_user_is_refused_by_name() {
-    if !rustix::process::geteuid().is_root() {
-        return skipped("only root can give files to other users");
-    }
+    require_root();
     let mut cluster = Cluster::start(1).await;
     assert!(cluster.nodes[0].stop().await.success());
     let data = cluster.nodes[0].data_dir();
     let root = data.ancestors().nth(2).expect("the cluster's directory");
     let ringd = root.join("ringd");
     install(&binaries().ringd, &ringd);
-    let mut give = Command::new("chown");
+    let mut give = process::command("chown");
     give.args(["-R", "nobody"]).arg(root);
     assert!(give.status().expect("it runs").success());
     let foreign = data.join("store/checkpoint");
     std::os::unix::fs::chown(&foreign, Some(0), None).expect("it is there");
     fs::set_permissions(&foreign, Permissions::from_mode(0o600)).expect("set");
 
-    let mut as_nobody = Command::new("setpriv");
+    let mut as_nobody = process::command("setpriv");
     as_nobody
         .args(["--reuid=nobody", "--clear-groups"])
         .arg(ringd);

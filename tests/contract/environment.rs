@@ -1,7 +1,7 @@
 //! The environment of a process: variables, Kubernetes, home directory, loopback addresses, and
 //! child processes of an entry point.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use test_support::{
     binaries::binaries,
@@ -9,6 +9,7 @@ use test_support::{
     cluster::Cluster,
     node::Node,
     port::free_port,
+    process,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -17,7 +18,7 @@ fn an_empty_seed_variable_is_rejected_like_the_flag() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
     let start = |flag: &str, variable: &str| {
-        let mut command = Command::new("timeout");
+        let mut command = process::command("timeout");
         command.arg("60").arg(&binaries().ringd);
         command.arg("--node-id=node-1").arg(flag);
         command.arg(format!("--port={}", free_port()));
@@ -47,7 +48,7 @@ fn an_empty_seed_variable_is_rejected_like_the_flag() {
 
 #[tokio::test]
 async fn variables_of_kubernetes_services_are_ignored() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_env("RINGD_PORT", "tcp://10.0.0.9:8081");
     cluster.set_env("RINGD_SERVICE_HOST", "10.0.0.9");
     cluster.set_env("RINGD_SEEDS", "localhost:1");
@@ -71,7 +72,7 @@ async fn variables_of_kubernetes_services_are_ignored() {
 fn the_console_warns_about_misspelt_variables_only() {
     let port = free_port().to_string();
     let stderr = |variable: &str, value: &str| {
-        let mut command = Command::new(&binaries().ringmaster);
+        let mut command = process::command(&binaries().ringmaster);
         command.args(["status", "-e", &port]).env(variable, value);
         let output = command.output().expect("it runs");
         assert_eq!(output.status.code(), Some(3), "no node responds");
@@ -135,7 +136,7 @@ async fn another_loopback_address_is_another_node() {
 
 #[tokio::test]
 async fn children_of_the_entry_point_are_reaped() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("pid");
     let script = format!(

@@ -4,26 +4,21 @@ use std::{
     fs::{self, Permissions},
     os::unix::fs::{PermissionsExt, chown},
     path::Path,
-    process::Command,
 };
 
 use test_support::{
-    access::AccessFiles, binaries::binaries, cluster::Cluster, port::free_port, skip::skipped,
+    access::AccessFiles,
+    binaries::binaries,
+    cluster::Cluster,
+    port::free_port,
+    process::{self, require_root},
 };
 
 const SERVICE: u32 = 61235;
 
-fn is_root() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        skipped("only root can give files to other users");
-    }
-    is_root
-}
-
 /// The exit code and the output of `ringd` as root.
 fn ringd(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
-    let output = Command::new("timeout")
+    let output = process::command("timeout")
         .arg("60")
         .arg(&binaries().ringd)
         .args(["--node-id=node-1", &format!("--port={}", free_port())])
@@ -36,22 +31,21 @@ fn ringd(data: &Path, flags: &[&str]) -> (Option<i32>, String) {
 }
 
 fn give_to_service(dir: &Path) {
-    let mut give = Command::new("chown");
+    let mut give = process::command("chown");
     give.args(["-R", &format!("{SERVICE}:{SERVICE}")]).arg(dir);
     assert!(give.status().expect("it runs").success());
 }
 
 fn listing(dir: &Path) -> Vec<u8> {
-    let mut find = Command::new("find");
+    let mut find = process::command("find");
     find.arg(dir).args(["-printf", "%p %u %m %s %C@\n"]);
     find.output().expect("it runs").stdout
 }
 
 #[test]
+#[ignore = "needs root"]
 fn root_refuses_the_new_data_directory_of_another_user() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let dir = tempfile::tempdir().expect("a temporary directory");
     give_to_service(dir.path());
     let before = listing(dir.path());
@@ -63,10 +57,9 @@ fn root_refuses_the_new_data_directory_of_another_user() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn root_checks_every_file_as_the_user_of_the_data_directory() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let files = AccessFiles::create(1);
     let mut cluster = Cluster::start_secure(1, &files).await;
     assert!(cluster.nodes[0].stop().await.success());
@@ -125,10 +118,9 @@ async fn root_checks_every_file_as_the_user_of_the_data_directory() {
 
 /// As in a container that runs as root, on a volume of the host's user.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_node_that_ran_as_root_goes_on_in_a_directory_of_another_user() {
-    if !is_root() {
-        return;
-    }
+    require_root();
     let mut cluster = Cluster::start(1).await;
     assert!(cluster.nodes[0].stop().await.success());
     let data = cluster.data_dir(0);

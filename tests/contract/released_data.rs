@@ -2,9 +2,9 @@
 //!
 //! Each `format-N.tar.xz` contains the data of three nodes, of which node-3 had missed the last 40 writes.
 //! In format 1, node-1 was stopped and the others were killed. `files-0.2.0.tar.xz` has a backup and a bundle
-//! of the cluster of format 3.
+//! of the cluster of format 3, and `files-0.3.0.tar.xz` of that of format 4.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use reqwest::Method;
 use ringmaster_shared::{
@@ -20,6 +20,7 @@ use test_support::{
     command::{endpoints, ringmaster},
     dashboard::{COLUMNS, ROWS},
     node::Node,
+    process,
     pty::Terminal,
     wait::{GENEROUS, eventually, same},
 };
@@ -34,7 +35,7 @@ const SMALL: [&str; 3] = [
 fn unpack(archive: &str) -> TempDir {
     let root = tempfile::tempdir().expect("a temporary directory");
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("contract/released_data");
-    let mut tar = Command::new("tar");
+    let mut tar = process::command("tar");
     tar.arg("-xJf")
         .arg(archives.join(archive))
         .arg("-C")
@@ -86,6 +87,17 @@ async fn check_counter(api: &Api) {
     );
 }
 
+/// `session:long` was renewed until December 2035, and the deadline of `session:short` has passed.
+async fn check_sessions(api: &Api) {
+    let long: serde_json::Value = api
+        .get("/api/v1/data/session:long")
+        .await
+        .expect("a quorum");
+    let deadline = long["expires_at"].as_str().unwrap_or_default();
+    assert!(deadline.starts_with("2035-12-"), "{long}");
+    assert_eq!(api.value("session:short").await.expect("a quorum"), None);
+}
+
 /// Looks at the replicas, because a read would repair them.
 async fn missed_writes_arrive(api: &Api) {
     for n in 0..40 {
@@ -101,7 +113,7 @@ async fn missed_writes_arrive(api: &Api) {
 
 /// Starts three nodes on the directories of an archive, and checks their data.
 async fn open(archive: &str) -> Cluster {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(3);
     let archive = unpack(archive);
     let addresses: Vec<_> = cluster.nodes.iter().map(Node::address).collect();
@@ -139,8 +151,25 @@ async fn data_directories_of_format_3_are_complete() {
 }
 
 #[tokio::test]
-async fn the_released_backup_restores() {
-    let files = unpack("files-0.2.0.tar.xz");
+async fn data_directories_of_format_4_are_complete() {
+    let cluster = open("format-4.tar.xz").await;
+    check_counter(&cluster.api(2)).await;
+    check_sessions(&cluster.api(2)).await;
+}
+
+#[tokio::test]
+async fn the_backup_of_0_2_0_restores() {
+    restore("files-0.2.0.tar.xz").await;
+}
+
+#[tokio::test]
+async fn the_backup_of_0_3_0_restores() {
+    let cluster = restore("files-0.3.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+}
+
+async fn restore(archive: &str) -> Cluster {
+    let files = unpack(archive);
     let backups = files.path().join("backups").display().to_string();
     let cluster = Cluster::start(3).await;
     for args in [&["verify", &backups][..], &["restore", &backups, "--yes"]] {
@@ -149,11 +178,17 @@ async fn the_released_backup_restores() {
     }
     check_values(&cluster.api(1)).await;
     check_counter(&cluster.api(2)).await;
+    cluster
 }
 
 #[test]
-fn the_released_bundle_opens() {
-    let files = unpack("files-0.2.0.tar.xz");
+fn the_released_bundles_open() {
+    open_bundle("files-0.2.0.tar.xz");
+    open_bundle("files-0.3.0.tar.xz");
+}
+
+fn open_bundle(archive: &str) {
+    let files = unpack(archive);
     let bundle = files.path().join("bundle").display().to_string();
     let mut console = Terminal::spawn(&binaries().ringmaster, &["open", &bundle], ROWS, COLUMNS);
     console.wait_for("the cluster", GENEROUS, |s| s.contains("2 of 3 serve"));

@@ -169,9 +169,10 @@ async fn values_keep_their_text_in_both_formats_and_bad_requests_are_refused() {
 async fn without_a_quorum_watches_are_stale_or_refused_and_a_drain_ends_them() {
     let mut cluster = Cluster::start(3).await;
     let api = cluster.api(0);
+    // in this order, the first scan of node-2 has ended, and its next one counts as a gap
+    cluster.nodes[2].kill9();
     let mut stream = api.synced_stream("prefix=").await;
     cluster.nodes[1].kill9();
-    cluster.nodes[2].kill9();
     let refused = api.refused_stream("prefix=").await;
     assert_eq!(refused.code, ErrorCode::QuorumNotMet);
     assert!(

@@ -10,7 +10,7 @@ use test_support::{
 
 /// Starts three nodes at once, and returns their flags too.
 async fn start_three(registry: &Registry) -> (Cluster, Vec<String>) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(3);
     let flags = vec![format!("--discovery-service={}", registry.service("ring"))];
     for node in &mut cluster.nodes {
@@ -35,19 +35,16 @@ async fn form_one_cluster(mut registry: Registry) {
 }
 
 #[tokio::test]
+#[ignore = "needs consul and etcd"]
 async fn three_identical_command_lines_form_one_cluster() {
-    for start in [|| registry::consul(""), || registry::etcd(None)] as [fn() -> _; 2] {
-        if let Some(registry) = start() {
-            form_one_cluster(registry).await;
-        }
-    }
+    form_one_cluster(registry::consul("")).await;
+    form_one_cluster(registry::etcd(None)).await;
 }
 
 #[tokio::test]
+#[ignore = "needs consul"]
 async fn a_node_that_lost_its_data_directory_founds_no_second_cluster() {
-    let Some(mut registry) = registry::consul("") else {
-        return;
-    };
+    let mut registry = registry::consul("");
     let (mut cluster, flags) = start_three(&registry).await;
     cluster.write(0, "k", &json!(1), GENEROUS).await;
     // the registry loses its data, and a member restores the founding record
@@ -83,10 +80,10 @@ async fn a_node_that_lost_its_data_directory_founds_no_second_cluster() {
 }
 
 /// Starts a name server with these records, which only the nodes ask.
-fn ask_dns(cluster: &mut Cluster, records: &[&str]) -> Option<(Registry, TempDir)> {
+fn ask_dns(cluster: &mut Cluster, records: &[&str]) -> (Registry, TempDir) {
     let port = cluster.nodes[0].port;
     let address = format!("127.53.{}.{}", port / 256, port % 256);
-    let server = registry::dns_at(&address, 53, records)?;
+    let server = registry::dns_at(&address, 53, records);
     let dir = tempfile::tempdir().expect("a temporary directory");
     let resolver = dir.path().join("resolv.conf");
     std::fs::write(&resolver, format!("nameserver {address}\n")).expect("written");
@@ -101,13 +98,14 @@ fn ask_dns(cluster: &mut Cluster, records: &[&str]) -> Option<(Registry, TempDir
                 .into(),
         );
     }
-    Some((server, dir))
+    (server, dir)
 }
 
 /// DNS only lists the nodes; they decide among themselves which one founds the cluster.
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn nodes_listed_by_dns_form_one_cluster() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(3);
     let records = cluster.nodes.iter().map(|node| {
         let port = node.port;
@@ -117,9 +115,7 @@ async fn nodes_listed_by_dns_form_one_cluster() {
         .chain(["--address=/node.test/127.0.0.1".to_owned()])
         .collect();
     let records: Vec<&str> = records.iter().map(String::as_str).collect();
-    let Some((_server, _resolver)) = ask_dns(&mut cluster, &records) else {
-        return;
-    };
+    let (_server, _resolver) = ask_dns(&mut cluster, &records);
     // a misspelled name resolves to no node, so the node must not found a cluster
     cluster.nodes[0].start(&["--discovery-service=dns://rnig.test".to_owned()]);
     let api = cluster.api(0);
@@ -141,13 +137,11 @@ async fn nodes_listed_by_dns_form_one_cluster() {
 
 /// Without DNS, no name resolves in the new process.
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn a_member_that_restarts_without_dns_reaches_the_others() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(3);
-    let Some((mut server, _resolver)) = ask_dns(&mut cluster, &["--address=/node.test/127.0.0.1"])
-    else {
-        return;
-    };
+    let (mut server, _resolver) = ask_dns(&mut cluster, &["--address=/node.test/127.0.0.1"]);
     let names: Vec<String> = cluster
         .nodes
         .iter()

@@ -1,8 +1,7 @@
 //! Invalid discovery services are rejected at the start, with a message without passwords.
 
-use std::process::Command;
-
 use test_support::binaries::binaries;
+use test_support::process;
 
 #[test]
 fn an_invalid_service_is_rejected_without_showing_its_password() {
@@ -19,7 +18,7 @@ fn an_invalid_service_is_rejected_without_showing_its_password() {
             (Some(&flag), "", "--discovery-service"),
             (None, service, "RINGD_DISCOVERY_SERVICE"),
         ] {
-            let output = Command::new("timeout")
+            let output = process::command("timeout")
                 .arg("60")
                 .arg(&binaries().ringd)
                 .arg("--node-id=node-1")

@@ -1,5 +1,5 @@
 //! Verifies the checks: in the same scenario, each must pass with correct nodes, and fail with
-//! nodes that violate its property on purpose (`RINGD_BREAK`, only with the feature `failpoints`).
+//! nodes that violate its property on purpose (`RINGD_BREAK`).
 
 use std::{
     sync::Arc,
@@ -117,7 +117,8 @@ async fn lose_one_replica(cluster: &mut Cluster, attempt: usize) -> (Arc<Recorde
 }
 
 #[tokio::test]
-async fn acknowledgements_before_the_quorum_are_detected() {
+#[ignore = "long run"]
+async fn long_run_acknowledgements_before_the_quorum_are_detected() {
     let checks = [Check::NothingLost, Check::Sessions, Check::Durability];
     let (recorder, end) = lose_one_replica(&mut cluster(None).await, 0).await;
     recorder.must_hold(&end, &checks);

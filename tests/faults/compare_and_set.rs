@@ -19,7 +19,7 @@ async fn no_increment_is_lost() {
     check(&ledger, &end);
 }
 
-/// `RINGD_BREAK` has replicas accept conditional writes whatever they have promised. Only with the feature `failpoints`.
+/// `RINGD_BREAK` has replicas accept conditional writes whatever they have promised.
 #[cfg(debug_assertions)]
 #[tokio::test]
 async fn broken_promises_are_detected() {

@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::bail;
-use rand::Rng;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use ringmaster_shared::api::data::ReadResponse;
 use serde_json::{Value, json};
@@ -48,6 +48,7 @@ struct Client {
 impl Client {
     async fn run(self) {
         let mut round = self.number as u64;
+        let mut random = StdRng::seed_from_u64(round);
         while !self.tally.over.load(SeqCst) {
             round += 1;
             if round.is_multiple_of(LOCK_EVERY) {
@@ -55,7 +56,7 @@ impl Client {
             } else {
                 self.count().await;
             }
-            let pause = rand::rng().random_range(1..20);
+            let pause = random.random_range(1..20);
             sleep(Duration::from_millis(pause)).await;
         }
     }
@@ -173,6 +174,7 @@ async fn a_counter_and_a_lock_are_exact_while_nodes_are_killed_and_paused() {
         clients.spawn(Client { number, api, tally }.run());
     }
     let goal = increments();
+    let mut random = StdRng::seed_from_u64(goal);
     let steps = (goal / 100).clamp(3, 100);
     for (step, kills) in (1..=steps).zip([true, false].into_iter().cycle()) {
         let wanted = goal * step / steps;
@@ -181,13 +183,13 @@ async fn a_counter_and_a_lock_are_exact_while_nodes_are_killed_and_paused() {
             holds(counted >= wanted, format!("{counted} of {wanted}"))
         })
         .await;
-        let victim = rand::rng().random_range(0..3);
+        let victim = random.random_range(0..3);
         if kills {
             cluster.nodes[victim].kill9();
         } else {
             cluster.nodes[victim].pause();
         }
-        let down = rand::rng().random_range(100..3000);
+        let down = random.random_range(100..3000);
         sleep(Duration::from_millis(down)).await;
         if kills {
             let seed = cluster.seed((victim + 1) % 3);

@@ -23,8 +23,8 @@ async fn all_read(api: &Api, written: &BTreeMap<String, Value>) {
 }
 
 /// Three nodes, each on a disk of 32 MiB that is read-only below 6.
-async fn on_small_disks() -> Option<(Cluster, Vec<SmallDisk>)> {
-    let mut cluster = Cluster::empty().await;
+async fn on_small_disks() -> (Cluster, Vec<SmallDisk>) {
+    let mut cluster = Cluster::empty();
     for (name, bytes) in [
         ("RINGD_STORAGE_SEGMENT_BYTES", MIB / 4),
         ("RINGD_STORAGE_CACHE_BYTES", 2 * MIB),
@@ -36,19 +36,18 @@ async fn on_small_disks() -> Option<(Cluster, Vec<SmallDisk>)> {
     cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "1s");
     let mut disks = Vec::new();
     for i in 0..3 {
-        disks.push(SmallDisk::mount(cluster.data_dir(i), 32)?);
+        disks.push(SmallDisk::mount(cluster.data_dir(i), 32));
         let seeds = cluster.first_seed();
         cluster.add(&seeds).await;
     }
     cluster.agree().await;
-    Some((cluster, disks))
+    (cluster, disks)
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn two_full_disks_refuse_values_without_effect_and_take_deletes() {
-    let Some((cluster, disks)) = on_small_disks().await else {
-        return;
-    };
+    let (cluster, disks) = on_small_disks().await;
     let (apis, all) = (cluster.apis(), endpoints(&cluster));
     let keys = ["plain", "conditional", "kept"].map(str::to_owned);
     for key in &keys {
@@ -95,10 +94,9 @@ async fn two_full_disks_refuse_values_without_effect_and_take_deletes() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_disk_gets_the_deletes_that_it_missed() {
-    let Some((mut cluster, disks)) = on_small_disks().await else {
-        return;
-    };
+    let (mut cluster, disks) = on_small_disks().await;
     cluster.write(1, "deleted", &json!(1), GENEROUS).await;
     cluster.replicas_converge(1, &["deleted".to_owned()]).await;
     disks[0].fill(3 * MIB);
@@ -118,10 +116,9 @@ async fn a_full_disk_gets_the_deletes_that_it_missed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn deleting_large_values_makes_full_disks_writable() {
-    let Some((cluster, disks)) = on_small_disks().await else {
-        return;
-    };
+    let (cluster, disks) = on_small_disks().await;
     let (apis, value) = (cluster.apis(), json!("x".repeat(500_000)));
     let mut keys = Vec::new();
     eventually("the disks stay full", GENEROUS, async || {
@@ -152,10 +149,9 @@ async fn deleting_large_values_makes_full_disks_writable() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn full_disks_stop_only_writes() {
-    let Some((mut cluster, disks)) = on_small_disks().await else {
-        return;
-    };
+    let (mut cluster, disks) = on_small_disks().await;
     let apis = cluster.apis();
     let mut written = BTreeMap::new();
     for n in 0..60 {

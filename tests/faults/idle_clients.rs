@@ -28,7 +28,7 @@ async fn idle_client(port: u16) -> (TcpStream, bool) {
 
 #[tokio::test]
 async fn replicas_reach_each_other_when_clients_use_all_connections() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     // idle connections must stay open during the whole test
     cluster.set_env("RINGD_LIMITS_HEADER_TIMEOUT", "10m");
     let few_files = ["sh", "-c", "ulimit -n 1024; exec \"$0\" \"$@\""].map(str::to_owned);

@@ -79,8 +79,7 @@ async fn linearizable_during_short_pauses() {
     }
 }
 
-/// `RINGD_BREAK` skips a round. Only with the feature `failpoints`.
-#[cfg(debug_assertions)]
+/// `RINGD_BREAK` skips a round.
 async fn assert_detected(skipped: &str) {
     let mut cluster = Cluster::start_with(1, &[("RINGD_BREAK", skipped)]).await;
     // two replicas take each write late, so many reads fall between
@@ -104,14 +103,14 @@ async fn assert_detected(skipped: &str) {
     panic!("{ATTEMPTS} campaigns did not detect the missing {skipped}");
 }
 
-#[cfg(debug_assertions)]
 #[tokio::test]
-async fn a_missing_write_back_is_detected() {
+#[ignore = "long run"]
+async fn long_run_a_missing_write_back_is_detected() {
     assert_detected("write-back").await;
 }
 
-#[cfg(debug_assertions)]
 #[tokio::test]
-async fn a_missing_version_query_is_detected() {
+#[ignore = "long run"]
+async fn long_run_a_missing_version_query_is_detected() {
     assert_detected("version-query").await;
 }

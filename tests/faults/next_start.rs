@@ -34,7 +34,7 @@ impl Installed {
     async fn start() -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let files = ["1", "2", "3"].map(|n| dir.path().join(n).with_extension("toml"));
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         let program = cluster.install(&binaries().ringd);
         for file in &files {
             fs::write(file, GOOD).expect("written");
@@ -141,10 +141,9 @@ async fn a_damaged_program_does_not_end_the_cluster_at_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_restart() {
-    let (Some(first), Some(second)) = (FIRST.programs(), SECOND.programs()) else {
-        return;
-    };
+    let (first, second) = (FIRST.programs(), SECOND.programs());
     let mut nodes = Installed::start().await;
     let before = nodes.cluster.statuses().await;
     for release in [first, second] {

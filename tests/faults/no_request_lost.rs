@@ -33,7 +33,7 @@ async fn writes_and_reads(api: &Api, key: &str) {
 
 #[tokio::test]
 async fn a_node_coordinates_as_soon_as_it_responds() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for i in 0..3 {
         let seeds = cluster.first_seed();
         // returns when the node responds

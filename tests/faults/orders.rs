@@ -27,7 +27,6 @@ use test_support::{
     node::Node,
     pty::Controlling,
     raw::start_incomplete_request,
-    skip::skipped,
     trace,
     wait::{GENEROUS, eventually, holds, same},
 };
@@ -65,7 +64,7 @@ async fn a_second_signal_stops_a_node_at_once_without_data_loss() {
 /// A node that is signalled during a restart request must not start again.
 #[tokio::test]
 async fn a_signal_during_a_restart_stops_the_node() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     let terminal = Controlling::open();
     let wrapper = terminal.wrapper();
     cluster.add_wrapped(&[], wrapper, &PATIENT).await;
@@ -113,7 +112,7 @@ async fn sighup_is_ignored_without_a_terminal() {
     *run = run.replace("--ctty", "--ctty nohup");
     let supervised = ["env", "--default-signal=HUP", "setsid"].map(String::from);
     for wrapper in [under_nohup, supervised.to_vec()] {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         cluster.add_wrapped(&[], wrapper, &[]).await;
         cluster.agree().await;
         let api = cluster.api(0);
@@ -131,7 +130,7 @@ async fn sighup_is_ignored_without_a_terminal() {
 
 #[tokio::test]
 async fn a_restart_uses_the_new_binary() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     let program = cluster.install(&binaries().ringd);
     cluster.add(&[]).await;
     let (node, api) = (&cluster.nodes[0], cluster.api(0));
@@ -190,17 +189,15 @@ fn gossip_key(byte: u8) -> String {
     base64::engine::general_purpose::STANDARD.encode([byte; 32])
 }
 
-/// Uses `strace` to delay disk syncs of one node. Skipped if it does not work.
+/// Uses `strace` to delay disk syncs of one node.
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_key_change_completes_after_its_client_disconnects() {
-    if let Some(why) = trace::impossible() {
-        return skipped(&why);
-    }
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("key");
     fs::write(&file, gossip_key(1)).expect("written");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).expect("set");
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_env("RINGD_GOSSIP_KEYRING_FILE", &file.display().to_string());
     // delays the node that receives the request when it writes its new keyring
     let written = cluster.data_dir(0).join("keyring.tmp");

@@ -44,9 +44,7 @@ enum Kind {
 }
 
 async fn isolate_one_node(kind: Kind) {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2], "before").await;
     let before = cluster_and_ring(&cluster.api(2)).await;
@@ -89,20 +87,21 @@ async fn isolate_one_node(kind: Kind) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_isolated_node_rejects_requests_when_senders_get_errors() {
     isolate_one_node(Kind::Rejected).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_isolated_node_rejects_requests_when_packets_are_dropped() {
     isolate_one_node(Kind::Dropped).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn nodes_that_marked_each_other_dead_reconnect() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_DETECTION).await;
     let before = cluster_and_ring(&cluster.api(0)).await;
     let mut ledger = Ledger::default();
     // isolates one node, another one, and then all
@@ -137,10 +136,9 @@ const CLIENTS: Clients = Clients {
 };
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn one_way_links_do_not_split_the_cluster() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let before = cluster_and_ring(&cluster.api(0)).await;
     for (what, lost) in [
         ("node-3 receives nothing", [(0, 2), (1, 2)]),
@@ -179,10 +177,9 @@ async fn one_way_links_do_not_split_the_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_third_node_bridges_a_lost_link() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let nodes = cluster.named_apis();
     let disturbance = async {
         cluster.network().cut(0, 2, Traffic::All);
@@ -200,10 +197,9 @@ async fn a_third_node_bridges_a_lost_link() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_node_without_udp_stays_a_member_and_is_reported() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let mut ledger = Ledger::default();
     cluster.network().isolate(2, Traffic::Udp);
     let warned = async {
@@ -266,10 +262,9 @@ async fn blocked(cluster: &Cluster, index: usize, want: bool) -> anyhow::Result<
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn linearizable_while_links_are_cut() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_DETECTION).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_DETECTION).await;
     let nodes = cluster.named_apis();
     let mut random = StdRng::seed_from_u64(3);
     let disturbance = async |recorder: &Recorder| {

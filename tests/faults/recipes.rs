@@ -7,9 +7,10 @@ use ringmaster_shared::api::data::ReadResponse;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
+    process,
     wait::{GENEROUS, eventually, holds},
 };
-use tokio::{process::Command, task::JoinSet, time::timeout};
+use tokio::{task::JoinSet, time::timeout};
 
 const PAGE: &str = include_str!("../../docs/reference/api.md");
 const CLIENTS: usize = 6;
@@ -29,7 +30,7 @@ fn functions() -> &'static str {
 /// Runs `script` after the functions, as a client of the node at this port; its output.
 async fn client(port: u16, number: usize, script: String) -> String {
     let script = format!("{}\n{script}", functions());
-    let child = Command::new("bash")
+    let child = process::async_command("bash")
         .args(["-c", &script])
         .env("N", format!("http://localhost:{port}"))
         .env("me", format!("client-{number}"))

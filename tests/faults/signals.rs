@@ -16,7 +16,7 @@ async fn service() -> (Cluster, PathBuf) {
 }
 
 async fn service_of(ringd: &Path) -> (Cluster, PathBuf) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     let program = cluster.install(ringd);
     let supervised = ["env", "--default-signal=HUP", "setsid"].map(String::from);
     cluster.add_wrapped(&[], supervised.to_vec(), &[]).await;
@@ -79,10 +79,9 @@ async fn a_signal_during_the_last_check_stops_the_node() {
 
 /// That version would never unblock a signal.
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn a_node_that_went_back_to_0_2_0_can_be_stopped() {
-    let Some(earlier) = V0_2_0.programs() else {
-        return;
-    };
+    let earlier = V0_2_0.programs();
     // a cluster that today's version founds has no way back
     let (mut cluster, program) = service_of(&earlier.ringd).await;
     install(&binaries().ringd, &program);

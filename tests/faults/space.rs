@@ -60,11 +60,10 @@ async fn after_partitions_have_moved_away() {
 }
 
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn after_mass_deletes_in_a_directory_that_the_last_release_wrote_and_opens_again() {
-    let Some(release) = V0_2_0.programs() else {
-        return;
-    };
-    let mut cluster = Cluster::empty().await;
+    let release = V0_2_0.programs();
+    let mut cluster = Cluster::empty();
     cluster.set_program(&release.ringd);
     cluster.form(1).await;
     write_all(&cluster).await;

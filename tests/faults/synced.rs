@@ -9,7 +9,6 @@ use serde_json::json;
 use tempfile::TempDir;
 use test_support::{
     cluster::Cluster,
-    skip::skipped,
     trace::{self, Call},
     wait::{GENEROUS, eventually, holds},
 };
@@ -141,7 +140,7 @@ async fn traced_values(
 ) -> Vec<Vec<Call>> {
     let dir = TempDir::new().expect("a temporary directory");
     let file = |i: usize| dir.path().join(format!("node-{}", i + 1));
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for i in 0..count {
         let mut wrapper = vec!["strace".to_owned()];
         wrapper.extend(trace::FLAGS.map(str::to_owned));
@@ -173,19 +172,9 @@ async fn traced_values(
     traces.collect()
 }
 
-fn can_trace() -> bool {
-    let problem = trace::impossible();
-    if let Some(why) = &problem {
-        skipped(&format!("strace does not work: {why}"));
-    }
-    problem.is_none()
-}
-
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn a_sync_on_a_quorum_comes_before_each_acknowledgement() {
-    if !can_trace() {
-        return;
-    }
     let (traces, markers) = traced(3, &[]).await;
     let examined = check_order(&traces, &markers);
     eprintln!("{examined:?}");
@@ -213,10 +202,8 @@ async fn a_sync_on_a_quorum_comes_before_each_acknowledgement() {
 
 /// Otherwise a power failure could remove the directory with everything in it.
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn the_entry_of_a_new_data_directory_is_synced_before_the_first_acknowledgement() {
-    if !can_trace() {
-        return;
-    }
     let (traces, markers) = traced(1, &[]).await;
     let answer = acknowledged(&traces[0], &markers[0]).expect("traced");
     // the data directory is `node-1/data`
@@ -289,10 +276,8 @@ fn bodies_before_checkpoint(calls: &[Call]) -> Result<usize, String> {
 }
 
 #[tokio::test]
+#[ignore = "needs strace"]
 async fn large_values_are_synced_before_the_checkpoint() {
-    if !can_trace() {
-        return;
-    }
     let values: Vec<String> = (0..5).map(|n| n.to_string().repeat(100_000)).collect();
     let traces = traced_values(1, &[], &values).await;
     assert_eq!(bodies_before_checkpoint(&traces[0]), Ok(values.len()));

@@ -6,7 +6,6 @@ use std::{
     io::{ErrorKind, Read, Write},
     net::TcpListener,
     path::Path,
-    process::Command,
 };
 
 use reqwest::Method;
@@ -17,6 +16,7 @@ use test_support::{
     client::Api,
     cluster::Cluster,
     port::free_port,
+    process,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -121,7 +121,7 @@ fn a_failed_start_exits_although_its_message_is_not_read() {
     let output = || File::options().write(true).open(&path).expect("it opens");
     let taken = TcpListener::bind(("127.0.0.1", free_port())).expect("free");
     let port = taken.local_addr().expect("bound").port();
-    let mut command = Command::new("timeout");
+    let mut command = process::command("timeout");
     command.arg("60").arg(&binaries().ringd);
     command
         .arg("--node-id=node-1")

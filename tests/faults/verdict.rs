@@ -158,6 +158,7 @@ async fn trial(site: &mut Site, faults: &[(Fault, usize)]) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_verdict_agrees_with_the_clients() {
     let number = |name, usual| std::env::var(name).map_or(usual, |n| n.parse().expect("a number"));
     let seed = number("RINGD_CAMPAIGN_SEED", 1);
@@ -173,29 +174,26 @@ async fn the_verdict_agrees_with_the_clients() {
     }
     trials.shuffle(&mut random);
     let share = async |trials: &[Vec<(Fault, usize)>]| {
-        let mut site = Site::start().await?;
+        let mut site = Site::start().await;
         let mut settled = 0;
         for faults in trials {
             settled += usize::from(trial(&mut site, faults).await);
         }
-        Some(settled)
+        settled
     };
     let shares = join_all(trials.chunks(trials.len().div_ceil(SITES)).map(share)).await;
-    if let Some(settled) = shares.into_iter().sum::<Option<usize>>() {
-        let all = trials.len();
-        assert!(
-            2 * settled > all,
-            "only {settled} of {all} verdicts settled"
-        );
-    }
+    let (settled, all) = (shares.into_iter().sum::<usize>(), trials.len());
+    assert!(
+        2 * settled > all,
+        "only {settled} of {all} verdicts settled"
+    );
 }
 
 /// It cannot rejoin, so gossip has no sign that it runs.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_dead_node_that_returns_with_a_wrong_certificate_is_named() {
-    let Some(mut site) = Site::start().await else {
-        return;
-    };
+    let mut site = Site::start().await;
     for (fault, code) in [
         (Fault::Kill, "MEMBER_DEAD"),
         (Fault::Certificate, "HANDSHAKE_REFUSED"),

@@ -11,7 +11,7 @@ use test_support::{
 
 #[tokio::test]
 async fn three_nodes_in_sequence() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for count in 1..=3 {
         let seeds = cluster.first_seed();
         cluster.add(&seeds).await;
@@ -64,7 +64,7 @@ async fn data_is_replicated_to_later_members() {
 
 #[tokio::test]
 async fn a_node_waits_for_its_seed_and_reports_it() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     let seed_port = free_port();
     let waiting = cluster
         .add(&[format!("--seed-node=localhost:{seed_port}")])
@@ -116,7 +116,7 @@ async fn seed_lists_may_contain_dead_nodes_and_the_node_itself() {
 
 #[tokio::test]
 async fn all_at_once() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.add(&[]).await;
     let seeds = cluster.seed(0);
     for _ in 0..3 {

@@ -23,7 +23,7 @@ async fn cluster_id(cluster: &Cluster, node: usize) -> String {
 #[tokio::test]
 async fn the_same_seed_list_on_all_nodes_forms_one_cluster() {
     for count in [1, 2, 3, 5, 7] {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         cluster.prepare(count);
         let all: Vec<usize> = (0..count).collect();
         let list = cluster.seeds(&all);
@@ -38,7 +38,7 @@ async fn the_same_seed_list_on_all_nodes_forms_one_cluster() {
 
 #[tokio::test]
 async fn nodes_wait_for_missing_seeds_and_report_them() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(3);
     let list = cluster.seeds(&[0, 1, 2]);
     for started in 0..2 {
@@ -58,7 +58,7 @@ async fn nodes_wait_for_missing_seeds_and_report_them() {
 /// A load balancer may lead a new node to itself first, and to the cluster later.
 #[tokio::test]
 async fn a_node_behind_a_load_balancer_founds_no_second_cluster() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.add(&[]).await;
     cluster.prepare(1);
     let balancer = CuttableProxy::to(cluster.nodes[1].port).await;
@@ -73,7 +73,7 @@ async fn a_node_behind_a_load_balancer_founds_no_second_cluster() {
 /// Each connection to a load balancer can lead to another node, so what two of them learn need not overlap.
 #[tokio::test]
 async fn new_nodes_behind_a_load_balancer_wait_for_one_without_a_seed() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.prepare(5);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.port).collect();
     let balancer = CuttableProxy::to(ports[0]).await;
@@ -99,7 +99,7 @@ async fn overlapping_seed_lists_form_one_cluster() {
         &[&[1], &[0], &[0], &[2]],
     ];
     for lists in cases {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         cluster.prepare(lists.len());
         for (node, list) in lists.iter().enumerate() {
             let list = cluster.seeds(list);
@@ -112,7 +112,7 @@ async fn overlapping_seed_lists_form_one_cluster() {
 /// The procedure of the guide for nodes that founded separate clusters.
 #[tokio::test]
 async fn separately_founded_nodes_form_one_cluster_after_a_restart() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for _ in 0..3 {
         cluster.add(&[]).await;
     }
@@ -217,7 +217,7 @@ async fn members_serve_although_their_only_seed_founded_another_cluster() {
 
 #[tokio::test]
 async fn a_node_with_data_does_not_join_another_cluster_by_itself() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for node in 0..2 {
         cluster.add(&[]).await;
         cluster.write(node, "mine", &json!(node), GENEROUS).await;

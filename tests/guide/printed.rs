@@ -5,8 +5,8 @@
 use serde_json::{Deserializer, Value};
 use test_support::{
     markdown::{block, blocks, commands},
+    process::require,
     shell::Machine,
-    skip::missing,
     wait::{GENEROUS, eventually, holds, same},
 };
 
@@ -18,13 +18,13 @@ fn documents(text: &str) -> Vec<Value> {
 }
 
 /// Starts three nodes with the commands of the quick reference.
-async fn three_nodes() -> Option<Machine> {
-    let mut machine = Machine::start().await?;
+async fn three_nodes() -> Machine {
+    let mut machine = Machine::start();
     machine
         .open_each(&commands(block("Fresh Cluster Startup")))
         .await;
     machine.wait_for_members(3).await;
-    Some(machine)
+    machine
 }
 
 /// The guide says: "All should return: 3".
@@ -34,10 +34,9 @@ async fn all_return_three(machine: &Machine) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn bootstrap_verification_and_clean_restart() {
-    let Some(mut machine) = Machine::start().await else {
-        return;
-    };
+    let mut machine = Machine::start();
     for heading in [
         "Step 1: Start Bootstrap Node",
         "Step 2: Add Second Node",
@@ -72,10 +71,9 @@ async fn bootstrap_verification_and_clean_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn every_node_returns_through_every_seed() {
-    let Some(mut machine) = three_nodes().await else {
-        return;
-    };
+    let mut machine = three_nodes().await;
     let recovery = ["Restarting Node-1:", "Node Recovery (any node as seed)"];
     let recovery: Vec<String> = recovery.map(|h| commands(block(h))).concat();
     assert_eq!(recovery.len(), 5);
@@ -89,27 +87,25 @@ async fn every_node_returns_through_every_seed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_fourth_node_joins_through_every_seed() {
     let mut starts = commands(block("Dynamic Seed Selection:"));
     assert_eq!(starts.len(), 3);
     let other_seed = blocks("Problem 2: Node Won't Join Cluster")[2];
     starts.push(other_seed.to_owned());
     for command in starts {
-        let Some(mut machine) = three_nodes().await else {
-            return;
-        };
+        let mut machine = three_nodes().await;
         machine.open(&command);
         machine.wait_for_members(4).await;
     }
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn the_startup_script_uses_the_first_reachable_seed() {
     let script = block("Seed Node Selection Strategy");
     for (down, seed) in [(None, 8081), (Some("node-1"), 8082)] {
-        let Some(mut machine) = three_nodes().await else {
-            return;
-        };
+        let mut machine = three_nodes().await;
         if let Some(id) = down {
             machine.kill(id);
         }
@@ -124,20 +120,17 @@ async fn the_startup_script_uses_the_first_reachable_seed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn some_seeds_may_be_down() {
     let first = &commands(block("Fresh Cluster Startup"))[..1];
-    let Some(mut machine) = Machine::start().await else {
-        return;
-    };
+    let mut machine = Machine::start();
     machine.open_each(first).await;
     // node-3, its second seed, does not run
     machine.open(block("Multiple Seed Nodes (Production Pattern)"));
     machine.wait_for_members(2).await;
     drop(machine);
 
-    let Some(mut machine) = Machine::start().await else {
-        return;
-    };
+    let mut machine = Machine::start();
     machine.open_each(first).await;
     for line in commands(block("Pattern 2: Round-Robin Seeds")) {
         let (node, seed) = line.split_once(':').expect("NODE_N: FLAG");
@@ -154,10 +147,9 @@ fn node_command(number: &str, flag: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn health_checks_report_nodes_and_quorum() {
-    let Some(mut machine) = three_nodes().await else {
-        return;
-    };
+    let mut machine = three_nodes().await;
     let shown = machine.run(block("Essential Health Checks")).await.out;
     let want = "Node 8081:\n3\nNode 8082:\n3\nNode 8083:\n3\n\
         Node 8081 quorum:\ntrue\nNode 8082 quorum:\ntrue\nNode 8083 quorum:\ntrue\n";
@@ -195,10 +187,9 @@ async fn health_checks_report_nodes_and_quorum() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_restart_in_order_resolves_a_split_brain() {
-    let Some(mut machine) = Machine::start().await else {
-        return;
-    };
+    let mut machine = Machine::start();
     let start = commands(block("Fresh Cluster Startup"));
     let without_seed = |command: &String| {
         let seed = command.find(" --seed-node=").unwrap_or(command.len());
@@ -224,6 +215,7 @@ async fn a_restart_in_order_resolves_a_split_brain() {
 
 /// Consul and etcd run at the addresses of the page. The DNS name resolves to this machine.
 #[tokio::test]
+#[ignore = "needs root, consul, etcd and dnsmasq"]
 async fn nodes_find_each_other_through_a_discovery_service() {
     for flag in commands(block("Pattern 3: Service Discovery")) {
         let (_, service) = flag.split_once('=').expect("--discovery-service=URL");
@@ -242,12 +234,8 @@ async fn nodes_find_each_other_through_a_discovery_service() {
             other => panic!("the page names another service: {other}"),
         };
         let (program, _) = server.split_once(' ').expect("a program with arguments");
-        if missing(program) {
-            continue;
-        }
-        let Some(mut machine) = Machine::start().await else {
-            return;
-        };
+        require(program);
+        let mut machine = Machine::start();
         machine.open(server);
         eventually(server, GENEROUS, async || {
             let shown = machine.run(is_up).await;

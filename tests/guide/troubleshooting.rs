@@ -94,7 +94,7 @@ async fn views_converge_after_a_paused_node() {
 /// Problem 1: each node founded its own cluster and accepted writes.
 #[tokio::test]
 async fn a_split_brain_is_resolved_by_a_restart_with_seeds() {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     for i in 0..3 {
         cluster.add(&[]).await;
         let key = format!("of-{i}");

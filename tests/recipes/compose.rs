@@ -39,9 +39,8 @@ struct Compose {
 }
 
 impl Compose {
-    /// `None` skips the test.
-    async fn up() -> Option<Self> {
-        let mut containers = Containers::create(3).await?;
+    async fn up() -> Self {
+        let mut containers = Containers::create(3).await;
         let (mut nodes, mut ports) = (Vec::new(), Vec::new());
         for (host, environment) in lists("environment").iter().enumerate() {
             let name = format!("node-{}", host + 1);
@@ -74,7 +73,7 @@ impl Compose {
             _containers: containers,
         };
         compose.succeeds("wait --members 3 --timeout 90").await;
-        Some(compose)
+        compose
     }
 
     fn endpoints(&self) -> Vec<String> {
@@ -99,10 +98,9 @@ impl Compose {
 }
 
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn orders_reach_nodes_at_forwarded_ports() {
-    let Some(compose) = Compose::up().await else {
-        return;
-    };
+    let compose = Compose::up().await;
     eventually("the check passes", GENEROUS, async || {
         let check = compose.run(&compose.endpoints(), "check").await;
         holds(check.code == Some(0), format!("{check:?}"))
@@ -139,10 +137,9 @@ async fn orders_reach_nodes_at_forwarded_ports() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root and dnsmasq"]
 async fn the_dashboard_restarts_nodes_at_forwarded_ports() {
-    let Some(compose) = Compose::up().await else {
-        return;
-    };
+    let compose = Compose::up().await;
     let before = compose.api(2).status().await.expect("response").node;
     let endpoints = compose.endpoints();
     let mut console = Terminal::spawn(&compose.console, &flags(&endpoints), ROWS, COLUMNS);

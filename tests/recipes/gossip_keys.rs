@@ -8,16 +8,16 @@ use test_support::{
     cluster::Cluster,
     command::endpoints,
     markdown::{commands, fenced},
+    process,
     wait::{GENEROUS, eventually, holds},
 };
-use tokio::process::Command;
 
 const PAGE: &str = include_str!("../../docs/operations/gossip-encryption.md");
 
 /// The output of a line of the page, if it succeeds.
 async fn run(line: &str, dir: &Path, endpoints: &[String]) -> anyhow::Result<String> {
     let script = format!("ringmaster() {{ \"$RINGMASTER\" \"$@\"; }}\n{line}");
-    let mut bash = Command::new("bash");
+    let mut bash = process::async_command("bash");
     bash.args(["-c", &script])
         .env("RINGMASTER", &binaries().ringmaster)
         .envs((!endpoints.is_empty()).then(|| ("RINGMASTER_ENDPOINTS", endpoints.join(","))))

@@ -4,7 +4,6 @@
 use std::{
     env, fs,
     net::SocketAddr,
-    process::Command,
     time::{Duration, Instant},
 };
 
@@ -17,9 +16,9 @@ use test_support::{
     containers::Containers,
     markdown::fenced,
     network::Traffic,
+    process::{self, require},
     program::Program,
     prometheus::Prometheus,
-    skip::missing,
     wait::{GENEROUS, eventually, holds, same},
 };
 
@@ -70,11 +69,11 @@ struct StatefulSet {
 }
 
 impl StatefulSet {
-    /// A cold start, at first without names in DNS. `None` skips the test.
-    async fn create() -> Option<Self> {
-        let containers = Containers::create(MONITOR + 1).await?;
+    /// A cold start, at first without names in DNS.
+    async fn create() -> Self {
+        let containers = Containers::create(MONITOR + 1).await;
         let script = format!("{TOOLS}{}", fenced(PAGE, "Kubernetes", "sh")[0]);
-        let made = Command::new("bash")
+        let made = process::command("bash")
             .args(["-euc", &script])
             .env("RINGMASTER", &binaries().ringmaster)
             .current_dir(containers.dir())
@@ -95,7 +94,7 @@ impl StatefulSet {
         }
         set.containers.publish(SERVICE, &PODS);
         set.all_become_ready().await;
-        Some(set)
+        set
     }
 
     fn start(&mut self, pod: usize) {
@@ -209,13 +208,12 @@ impl StatefulSet {
 }
 
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn an_update_never_stops_writes_while_dns_is_behind() {
     for setting in ["type: OnDelete", "maxUnavailable: 1"] {
         assert!(MANIFEST.contains(setting), "this test plays {setting}");
     }
-    let Some(mut set) = StatefulSet::create().await else {
-        return;
-    };
+    let mut set = StatefulSet::create().await;
     // the name has the old address, at which no host answers
     set.evict(2).await;
     set.recreate(2, 12).await;
@@ -234,10 +232,9 @@ async fn an_update_never_stops_writes_while_dns_is_behind() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn a_pod_that_only_gossips_keeps_no_other_from_being_ready() {
-    let Some(mut set) = StatefulSet::create().await else {
-        return;
-    };
+    let mut set = StatefulSet::create().await;
     set.containers.network.isolate(2, Traffic::Tcp);
     set.pods[0] = None;
     set.start(0);
@@ -248,10 +245,9 @@ async fn a_pod_that_only_gossips_keeps_no_other_from_being_ready() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and dnsmasq"]
 async fn pods_return_after_an_outage_with_each_others_addresses() {
-    let Some(mut set) = StatefulSet::create().await else {
-        return;
-    };
+    let mut set = StatefulSet::create().await;
     set.write(&PODS).await;
     set.pods = [None, None, None];
     set.containers.network.renumber(&[(0, 2), (1, 3), (2, 1)]);
@@ -276,13 +272,10 @@ async fn pods_return_after_an_outage_with_each_others_addresses() {
 }
 
 #[tokio::test]
+#[ignore = "needs root, prometheus and dnsmasq"]
 async fn the_certificate_serves_clients_further_replicas_and_prometheus() {
-    if missing("prometheus") {
-        return;
-    }
-    let Some(set) = StatefulSet::create().await else {
-        return;
-    };
+    require("prometheus");
+    let set = StatefulSet::create().await;
     let allowed = arguments(0).find_map(|a| Some(a.strip_prefix("--allowed-hosts=")?.to_owned()));
     let allowed = allowed.expect("the flag");
     for host in allowed.split(',').chain([name(0).as_str()]) {

@@ -1,11 +1,13 @@
 //! The scrape config of the monitoring page, with the alerts and the dashboard, while all nodes go away.
 
-use std::process::Command;
-
 use serde_json::Value;
 use test_support::{
-    access::AccessFiles, cluster::Cluster, markdown::fenced, port::free_port,
-    prometheus::Prometheus, skip::missing,
+    access::AccessFiles,
+    cluster::Cluster,
+    markdown::fenced,
+    port::free_port,
+    process::{self, require},
+    prometheus::Prometheus,
 };
 
 const PAGE: &str = include_str!("../../docs/operations/monitoring.md");
@@ -42,10 +44,9 @@ fn alert(name: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs prometheus"]
 async fn alerts_and_dashboard_show_that_all_nodes_are_gone() {
-    if missing("prometheus") {
-        return;
-    }
+    require("prometheus");
     let files = AccessFiles::create(1);
     files.add_token("ringd", &[]);
     let mut cluster = Cluster::start_secure(1, &files).await;
@@ -55,7 +56,7 @@ async fn alerts_and_dashboard_show_that_all_nodes_are_gone() {
         .replace("/etc/prometheus/", "");
     let target = format!(r#""127.0.0.1:{}""#, cluster.nodes[0].port);
     let prometheus = Prometheus::start(
-        Command::new("prometheus"),
+        process::command("prometheus"),
         &files.path(""),
         &format!("127.0.0.1:{}", free_port()),
         &printed.replace(TARGETS, &target),

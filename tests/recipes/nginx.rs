@@ -30,10 +30,9 @@ async fn readable(api: &Api) -> Vec<usize> {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn two_nodes_down_cost_no_more_keys_than_without_nginx() {
-    let Some(mut site) = Balanced::start(5).await else {
-        return;
-    };
+    let mut site = Balanced::start(5).await;
     for down in [3, 4] {
         site.cluster.nodes[down].kill9();
     }
@@ -46,10 +45,9 @@ async fn two_nodes_down_cost_no_more_keys_than_without_nginx() {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn a_paused_node_delays_requests_but_no_write_is_repeated() {
-    let Some(mut site) = Balanced::start(3).await else {
-        return;
-    };
+    let mut site = Balanced::start(3).await;
     // so that nginx keeps a connection to each node
     readable(&site.api).await;
     site.cluster.nodes[2].pause();
@@ -72,10 +70,9 @@ async fn a_paused_node_delays_requests_but_no_write_is_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx"]
 async fn clients_and_a_console_work_while_nodes_drain_and_restart() {
-    let Some(site) = Balanced::start(3).await else {
-        return;
-    };
+    let site = Balanced::start(3).await;
     let path = |name| site.files.path(name).display().to_string();
     let (ca, token) = (path("certs/ca.crt"), path("admin.token"));
     let login = ["--ca-file", &ca, "--token-file", &token];
@@ -111,10 +108,9 @@ async fn clients_and_a_console_work_while_nodes_drain_and_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx"]
 async fn streams_and_blocking_reads_pass() {
-    let Some(site) = Balanced::start(1).await else {
-        return;
-    };
+    let site = Balanced::start(1).await;
     let seconds = std::env::var("RINGD_TEST_WAIT_SECONDS");
     let seconds = seconds.map_or(WAIT_SECONDS, |text| text.parse().expect("a number"));
     let blocking_read = async |key: &str, seconds: u64| {

@@ -11,7 +11,7 @@ use test_support::{
     balancer::Balanced,
     markdown::{blocks_in, fenced},
     port::free_port,
-    skip::missing,
+    process::require,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -21,7 +21,7 @@ const PAGE: &str = include_str!("../../docs/recipes.md");
 const HEADING: &str = "A live page in a browser";
 
 /// Three nodes behind nginx, which serves the page at this port too, without TLS.
-async fn site(port: u16) -> Option<Balanced> {
+async fn site(port: u16) -> Balanced {
     let files = AccessFiles::create(3);
     let create: Vec<&str> = blocks_in(PAGE, HEADING)[0].split_whitespace().collect();
     let token = files.ringmaster(&create[1..]);
@@ -36,14 +36,11 @@ async fn site(port: u16) -> Option<Balanced> {
 }
 
 #[tokio::test]
+#[ignore = "needs chromium and nginx"]
 async fn a_page_follows_a_prefix_across_restarts() {
-    if missing("chromium") {
-        return;
-    }
+    require("chromium");
     let port = free_port();
-    let Some(mut site) = site(port).await else {
-        return;
-    };
+    let mut site = site(port).await;
     let cluster = &mut site.cluster;
     for key in ["config%2Fa", "config%2Fb", "secret"] {
         cluster.write(0, key, &json!(1), GENEROUS).await;

@@ -8,13 +8,13 @@ use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster, spawn_with, succeeds, wait},
     released::{Release, V0_2_0},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
-with_each_release!(its_nodes_get_no_value_that_expires);
+with_releases_before_0_3_0!(its_nodes_get_no_value_that_expires);
 
 async fn its_nodes_get_no_value_that_expires(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(1).await;
     let all = endpoints(&cluster);
@@ -42,10 +42,9 @@ async fn its_nodes_get_no_value_that_expires(_: Release, programs: &Binaries) {
 
 /// The consoles of 0.1.0 have no backups.
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn the_console_of_0_2_0_refuses_files_with_deadlines() {
-    let Some(programs) = V0_2_0.programs() else {
-        return;
-    };
+    let programs = V0_2_0.programs();
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);
     let old = async |args: &[&str]| wait(spawn_with(&programs.ringmaster, &all, args, &[])).await;

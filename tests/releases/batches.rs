@@ -8,13 +8,13 @@ use test_support::{
     command::{endpoints, ringmaster},
     released::Release,
     wait::{GENEROUS, eventually},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
-with_each_release!(its_replicas_get_single_requests);
+with_releases_before_0_3_0!(its_replicas_get_single_requests);
 
 async fn its_replicas_get_single_requests(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
     let seed = cluster.seed(0);

@@ -30,7 +30,7 @@ async fn its_console_drives_todays_nodes(_: Release, programs: &Binaries) {
 }
 
 async fn drive(ringmaster: &Path, ringd: &Path) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(ringd);
     cluster.form(3).await;
     cluster.seed_keys(KEYS).await;

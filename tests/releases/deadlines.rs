@@ -11,10 +11,10 @@ use test_support::{
     released::{Release, V0_2_0, refuses_deadlines},
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds, same},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
-with_each_release!(they_are_accepted_after_the_upgrade_and_close_the_way_back);
+with_releases_before_0_3_0!(they_are_accepted_after_the_upgrade_and_close_the_way_back);
 
 /// Takes the hour after an upgrade away.
 const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
@@ -55,7 +55,7 @@ async fn versions(cluster: &Cluster) -> Vec<[Value; 2]> {
 }
 
 async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, old: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_env(NO_HOUR.0, NO_HOUR.1);
     cluster.install(&old.ringd);
     cluster.form(3).await;
@@ -117,11 +117,10 @@ async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, 
 
 /// The node gets the data directory that it had before that epoch, as if it had gone back at the last moment.
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded() {
-    let Some(old) = V0_2_0.programs() else {
-        return;
-    };
-    let mut cluster = Cluster::empty().await;
+    let old = V0_2_0.programs();
+    let mut cluster = Cluster::empty();
     cluster.set_program(&old.ringd);
     cluster.form(3).await;
     let identity = cluster.data_dir(2).join("identity.json");
@@ -160,11 +159,10 @@ async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded
 
 /// The first node has no seeds, so it founds a cluster that accepts deadlines when it starts without its data.
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn an_upgraded_node_that_lost_its_disk_returns_to_a_cluster_of_0_2_0() {
-    let Some(old) = V0_2_0.programs() else {
-        return;
-    };
-    let mut cluster = Cluster::empty().await;
+    let old = V0_2_0.programs();
+    let mut cluster = Cluster::empty();
     cluster.set_program(&old.ringd);
     cluster.form(3).await;
     cluster.seed_keys(KEYS).await;
@@ -182,10 +180,9 @@ async fn an_upgraded_node_that_lost_its_disk_returns_to_a_cluster_of_0_2_0() {
 }
 
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn values_with_deadlines_do_not_merge_into_a_cluster_of_0_2_0() {
-    let Some(old) = V0_2_0.programs() else {
-        return;
-    };
+    let old = V0_2_0.programs();
     let mut cluster = Cluster::start(1).await;
     cluster.set_program(&old.ringd);
     let kept = cluster.add(&[]).await;

@@ -17,7 +17,7 @@ const UNDOCUMENTED: [&str; 2] = ["get /api/v1/openapi.json", "get /ws"];
 with_each_release!(every_difference_is_a_feature);
 
 async fn inputs_of(ringd: &Path) -> BTreeSet<String> {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(ringd);
     cluster.add(&[]).await;
     let document: Value = cluster.api(0).get(DOCUMENT_PATH).await.expect("served");

@@ -6,16 +6,16 @@ use test_support::{
     cluster::{Cluster, id},
     released::Release,
     wait::{GENEROUS, eventually, same},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
-with_each_release!(an_upgraded_node_counts_its_old_keys_and_leaves_out_older_members);
+with_releases_before_0_3_0!(an_upgraded_node_counts_its_old_keys_and_leaves_out_older_members);
 
 async fn an_upgraded_node_counts_its_old_keys_and_leaves_out_older_members(
     _: Release,
     programs: &Binaries,
 ) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
     cluster.seed_keys(25).await;

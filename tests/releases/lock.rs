@@ -63,11 +63,10 @@ async fn compete(cluster: &Cluster, name: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs the released binaries"]
 async fn no_lock_sticks_before_or_right_after_an_upgrade_from_7b37152() {
-    let Some(programs) = SECOND.programs() else {
-        return;
-    };
-    let mut cluster = Cluster::empty().await;
+    let programs = SECOND.programs();
+    let mut cluster = Cluster::empty();
     cluster.install(&programs.ringd);
     cluster.form(3).await;
     compete(&cluster, "before").await;

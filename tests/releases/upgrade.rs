@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::Context;
+use serde_json::Value;
 use tempfile::TempDir;
 use test_support::{
     binaries::{Binaries, binaries, install},
@@ -17,12 +18,12 @@ use test_support::{
     contention::{check, check_acknowledged, increments, locks, union},
     load::{Load, STRICT},
     markdown::{blocks_in, commands},
+    process,
     released::{FIRST, Release, refuses_deadlines},
     restarts::{KEYS, restarted_with_data},
     wait::{GENEROUS, eventually, holds},
     with_each_release,
 };
-use tokio::process::Command;
 
 const CHANGELOG: &str = include_str!("../../CHANGELOG.md");
 /// Where the changelog installs the programs, below the root of a [`Machine`].
@@ -31,7 +32,7 @@ const BIN: &str = "usr/local/bin";
 with_each_release!(
     by_the_changelog_under_load,
     nodes_of_both_versions_serve_together,
-    the_way_back_is_as_the_changelog_says
+    a_rollback_keeps_the_data
 );
 
 /// A temporary directory that stands for `/`, with installed programs.
@@ -55,7 +56,7 @@ impl Machine {
 
     /// Three nodes of the installed program, with some keys.
     async fn start(&self) -> Cluster {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         cluster.set_program(&self.ringd());
         cluster.form(3).await;
         cluster.seed_keys(KEYS).await;
@@ -68,7 +69,7 @@ impl Machine {
         let path = std::env::var("PATH").expect("PATH is set");
         let downloads = binaries().ringd.parent().expect("in a directory");
         for line in commands(blocks_in(CHANGELOG, "Upgrade")[0]) {
-            let shell = Command::new("sh")
+            let shell = process::async_command("sh")
                 .args(["-c", &line.replace(" /", &format!(" {root}/"))])
                 .current_dir(downloads)
                 .env("PATH", format!("{root}/{BIN}:{path}"))
@@ -86,7 +87,10 @@ impl Machine {
 
 /// Asserts that all nodes run the build in this file.
 async fn all_run(cluster: &Cluster, ringd: &Path) {
-    let printed = Command::new(ringd).arg("--version").output().await;
+    let printed = process::async_command(ringd)
+        .arg("--version")
+        .output()
+        .await;
     let printed = String::from_utf8(printed.expect("it runs").stdout).expect("text");
     for status in cluster.statuses().await {
         let node = status.node;
@@ -146,7 +150,7 @@ async fn by_the_changelog_under_load(release: Release, programs: &Binaries) {
 
 /// A whole counter with one and with two new nodes. Clients also go on while the cluster begins to hold elections.
 async fn nodes_of_both_versions_serve_together(release: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     // elections begin with the last new node, not an hour later
     cluster.set_env("RINGD_BREAK", "way-back");
     cluster.set_program(&programs.ringd);
@@ -179,13 +183,18 @@ async fn nodes_of_both_versions_serve_together(release: Release, programs: &Bina
     check(&ledger, &end);
 }
 
-async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Binaries) {
+async fn a_rollback_keeps_the_data(release: Release, programs: &Binaries) {
     let machine = Machine::with(programs);
     let mut cluster = machine.start().await;
     machine.upgrade(&cluster).await;
     let (ledger, _) = increments(&cluster.apis(), "counter").await;
     for api in cluster.apis() {
-        refuses_deadlines(&api).await;
+        if release.has_deadlines {
+            let reply = api.put_expiring("session", 3600).await.expect("response");
+            assert_eq!(reply.status, 200, "{}", reply.text());
+        } else {
+            refuses_deadlines(&api).await;
+        }
     }
     let before = cluster.statuses().await;
     install(&programs.ringd, &machine.ringd());
@@ -202,5 +211,13 @@ async fn the_way_back_is_as_the_changelog_says(release: Release, programs: &Bina
     all_run(&cluster, &programs.ringd).await;
     let kept = cluster.api(0).get("/api/v1/data/counter").await;
     check_acknowledged(&ledger, &union(&kept.expect("a quorum")));
+    if release.has_deadlines {
+        let session: Value = cluster
+            .api(0)
+            .get("/api/v1/data/session")
+            .await
+            .expect("kept");
+        assert!(session["ttl"].is_number(), "{session}");
+    }
     contend(&cluster.apis(), 0, release.holds_elections).await;
 }

@@ -8,10 +8,10 @@ use test_support::{
     cluster::Cluster,
     released::Release,
     wait::{GENEROUS, eventually},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
-with_each_release!(watches_need_a_quorum_of_new_nodes);
+with_releases_before_0_3_0!(watches_need_a_quorum_of_new_nodes);
 
 async fn upgrade(cluster: &mut Cluster, index: usize) {
     let seeds = cluster.seed(0);
@@ -23,7 +23,7 @@ async fn upgrade(cluster: &mut Cluster, index: usize) {
 }
 
 async fn watches_need_a_quorum_of_new_nodes(_: Release, programs: &Binaries) {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
     cluster.write(0, "k", &json!(1), GENEROUS).await;

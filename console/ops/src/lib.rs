@@ -16,7 +16,6 @@ pub mod delete;
 pub mod diagnosis;
 pub mod doctor;
 pub mod events;
-#[cfg(any(test, feature = "fixtures"))]
 pub mod fixture;
 pub mod format;
 pub mod key_lines;

@@ -315,7 +315,6 @@ impl Plan {
     }
 }
 
-#[cfg(any(test, feature = "fixtures"))]
 pub mod fixture;
 #[cfg(test)]
 mod tests;

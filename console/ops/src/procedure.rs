@@ -6,7 +6,6 @@
 
 pub mod clean;
 mod findings;
-#[cfg(any(test, feature = "fixtures"))]
 pub mod fixture;
 pub mod gate_timeout;
 pub mod lease;

@@ -1,32 +1,38 @@
 //! Rules that a test can make a node break, to prove that its checks notice.
 //!
-//! Only builds with the feature `failpoints` can break any; in others [`broken`] is always false.
+//! Only debug builds can break any; in release builds [`broken`] is always false.
 
 /// Whether the rule behind this word is broken.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(debug_assertions))]
 pub const fn broken(_: &str) -> bool {
     false
 }
 
-#[cfg(not(feature = "failpoints"))]
+/// Lets the tests compile in a release build, where those that break a rule fail.
+#[cfg(not(debug_assertions))]
+pub fn while_broken<T>(word: &'static str, _: impl FnOnce() -> T) -> T {
+    panic!("only a debug build can break the rule {word}")
+}
+
+#[cfg(not(debug_assertions))]
 pub const fn log_broken_rules() {}
 
 /// Milliseconds to add to the wall clock.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(debug_assertions))]
 pub const fn clock_skew_ms() -> i64 {
     0
 }
 
 /// Further milliseconds to add to the wall clock, which change while the process runs.
-#[cfg(not(feature = "failpoints"))]
+#[cfg(not(debug_assertions))]
 pub const fn clock_jump_ms() -> i64 {
     0
 }
 
-#[cfg(feature = "failpoints")]
+#[cfg(debug_assertions)]
 pub use self::active::{broken, clock_jump_ms, clock_skew_ms, log_broken_rules, while_broken};
 
-#[cfg(feature = "failpoints")]
+#[cfg(debug_assertions)]
 mod active {
     use std::{
         cell::Cell,

@@ -14,6 +14,5 @@ pub mod list;
 pub mod permissions;
 pub mod plural;
 pub mod secret;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod time;

@@ -199,7 +199,6 @@ impl Encryption {
         }
     }
 
-    #[cfg(any(test, feature = "testing"))]
     pub fn for_tests(keys: &[u8], verify: Verify, generation: Generation) -> Self {
         let ring = Keyring::of(keys.iter().map(|n| GossipKey::new([*n; 32])));
         let ring = ring.expect("a key").expect("not too many");

@@ -36,7 +36,6 @@ mod driver_tests;
 #[cfg(test)]
 #[path = "../tests/simulation/mod.rs"]
 mod simulation;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 use std::{

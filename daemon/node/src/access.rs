@@ -365,10 +365,9 @@ mod tests {
     use crate::config::tests::config;
 
     #[test]
+    #[ignore = "needs openssl"]
     fn a_new_issuing_ca_is_loaded_only_after_it_was_listed() {
-        let Some(openssl) = Openssl::new() else {
-            return;
-        };
+        let openssl = Openssl::new();
         openssl.root("root", "");
         for ca in ["old", "new"] {
             openssl.intermediate(ca, "root", "-subj /CN=issuing");

@@ -35,7 +35,7 @@ pub struct Admission {
     refusals: Mutex<Refusals>,
     started: Instant,
     events: Events,
-    /// `admission` in `RINGD_BREAK` (feature `failpoints`): nothing is refused.
+    /// `admission` in `RINGD_BREAK` (debug builds): nothing is refused.
     open: bool,
 }
 

@@ -18,7 +18,6 @@ pub mod restart;
 pub mod stage;
 pub mod start;
 pub mod status;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
 pub use build_info::Build;

@@ -282,7 +282,6 @@ impl Coordinator {
     }
 
     /// [`Self::write_then`] without a callback.
-    #[cfg(any(test, feature = "testing"))]
     pub async fn write(&self, request: WriteRequest) -> WriteResult {
         self.write_then(request, |_| {}).await
     }

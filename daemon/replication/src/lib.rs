@@ -21,7 +21,6 @@ mod replica_client;
 mod rounds;
 pub mod settings;
 pub mod single_writes;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 #[path = "../tests/cluster/mod.rs"]

@@ -131,7 +131,7 @@ pub fn start(ctx: Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
     collector
 }
 
-/// `gc-without-acks` in `RINGD_BREAK` (feature `failpoints`) drops old tombstones without any check, to show
+/// `gc-without-acks` in `RINGD_BREAK` (debug builds) drops old tombstones without any check, to show
 /// that the tests detect resurrected keys.
 fn skips_checks() -> bool {
     broken("gc-without-acks")

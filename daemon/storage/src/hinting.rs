@@ -59,7 +59,6 @@ impl Store {
     }
 
     /// The first hints for `target`; fails if one is damaged.
-    #[cfg(any(test, feature = "testing"))]
     pub fn hints_for(
         &self,
         target: &NodeId,

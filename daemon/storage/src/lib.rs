@@ -35,7 +35,6 @@ mod summary;
 mod table;
 mod threads;
 
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 #[path = "../tests/store/mod.rs"]
@@ -256,13 +255,11 @@ impl Store {
     }
 
     /// [`Self::merge_issued`] that is never stale.
-    #[cfg(any(test, feature = "testing"))]
     pub async fn merge(&self, key: Key, incoming: Record) -> Result<bool, StorageError> {
         self.merge_issued(key, incoming, Hlc(u64::MAX)).await
     }
 
     /// [`Self::merge_many_issued`] that is never stale.
-    #[cfg(any(test, feature = "testing"))]
     pub async fn merge_many(&self, entries: Vec<(Key, Record)>) -> Result<usize, StorageError> {
         let merged = self.merge_many_issued(entries, Hlc(u64::MAX)).await?;
         Ok(merged.changed)

@@ -148,7 +148,6 @@ impl Table {
     }
 
     /// What the flusher and sled do in time: hands all data to the kernel and syncs no bodies.
-    #[cfg(any(test, feature = "testing"))]
     pub fn flush(&self) {
         self.records.flush_through(u64::MAX).expect("flushed");
         self.db.current().db.flush().expect("flushed");

@@ -8,12 +8,12 @@ use super::*;
 const P521: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-521";
 
 /// `root` above `issuing` above `node`.
-fn company() -> Option<Openssl> {
-    let openssl = Openssl::new()?;
+fn company() -> Openssl {
+    let openssl = Openssl::new();
     openssl.root("root", "");
     openssl.intermediate("issuing", "root", "");
     openssl.node("node", "issuing", "");
-    Some(openssl)
+    openssl
 }
 
 /// `files` has the sources of `tls.crt`, `tls.key` and `ca.crt`, separated by ` | `.
@@ -42,8 +42,9 @@ fn chain(openssl: &Openssl, files: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn the_chain_is_found_wherever_its_certificates_are() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     let usual = "node tls.crt, issuing tls.crt, root ca.crt";
     for (files, want) in [
         ("node.crt issuing.crt | node.key | root.crt", usual),
@@ -77,8 +78,9 @@ fn the_chain_is_found_wherever_its_certificates_are() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn another_issuing_ca_below_the_same_root_makes_no_node() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     openssl.node("peer", "issuing", "");
     openssl.intermediate("other", "root", "");
     openssl.node("stranger", "other", "");
@@ -102,8 +104,9 @@ fn another_issuing_ca_below_the_same_root_makes_no_node() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_chain_ends_with_its_first_certificate_and_not_with_one_that_is_only_listed() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     openssl.root("old", "-days 2");
     openssl.root("namesake", "-days 3 -subj /CN=root");
     openssl.root("root-5", "-days 5 -subj /CN=root -key root.key");
@@ -130,8 +133,9 @@ fn a_chain_ends_with_its_first_certificate_and_not_with_one_that_is_only_listed(
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn files_that_do_not_belong_together_are_named() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     openssl.node("direct", "root", "");
     openssl.node("alone", "", "");
     openssl.root("rekeyed", "-subj /CN=root");
@@ -188,8 +192,9 @@ fn files_that_do_not_belong_together_are_named() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn other_formats_are_refused_with_the_command_that_converts_them() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     for (make, file) in [
         ("x509 -in node.crt -outform der", CERTIFICATE),
         ("x509 -in issuing.crt -outform der", CA),
@@ -243,8 +248,9 @@ fn other_formats_are_refused_with_the_command_that_converts_them() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn algorithms_work_or_are_named() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     openssl.root("rsa", "-newkey rsa:2048");
     openssl.root("p521", P521);
     openssl.root("weak", "-newkey rsa:1024");
@@ -287,8 +293,9 @@ fn algorithms_work_or_are_named() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn missing_and_forbidding_extensions_are_named() {
-    let Some(openssl) = company() else { return };
+    let openssl = company();
     let files = "n.crt | n.key | ca.crt";
     let make = |of_ca: &str, of_node: &str| {
         openssl.root("ca", of_ca);

@@ -131,10 +131,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs openssl"]
     fn certificate_files_may_have_a_byte_order_mark_and_comments() {
-        let Some(openssl) = Openssl::new() else {
-            return;
-        };
+        let openssl = Openssl::new();
         openssl.root("root", "");
         let read = certificates;
         let one = openssl.read("root.crt").replace('\n', "\r\n");

@@ -2,6 +2,6 @@
 
 pub mod openssl;
 pub mod port;
+pub mod process;
 pub mod registry;
-pub mod skip;
 pub mod wait;

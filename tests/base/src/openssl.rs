@@ -2,9 +2,11 @@
 //!
 //! Each method writes `NAME.crt` and `NAME.key`. Its options are words for `openssl req`, and replace the defaults.
 
-use std::{fs, path::PathBuf, process::Command};
+use std::{fs, path::PathBuf};
 
 use tempfile::TempDir;
+
+use crate::process::{command, require};
 
 const OF_CA: [&str; 2] = [
     "basicConstraints=critical,CA:TRUE",
@@ -20,10 +22,10 @@ const OF_NODE: [&str; 4] = [
 pub struct Openssl(TempDir);
 
 impl Openssl {
-    /// `None`, and the test is skipped, if `openssl` is not installed.
-    pub fn new() -> Option<Self> {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        (!crate::skip::missing("openssl")).then_some(Self(dir))
+    #[expect(clippy::new_without_default, reason = "it panics without openssl")]
+    pub fn new() -> Self {
+        require("openssl");
+        Self(tempfile::tempdir().expect("a temporary directory"))
     }
 
     pub fn root(&self, name: &str, options: &str) {
@@ -62,7 +64,7 @@ impl Openssl {
 
     /// Panics if `openssl` fails with these words.
     pub fn run(&self, words: &str) {
-        let ran = Command::new("openssl")
+        let ran = command("openssl")
             .args(words.split_whitespace())
             .current_dir(self.0.path())
             .output()

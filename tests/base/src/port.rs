@@ -3,38 +3,42 @@
 use std::{
     net::Ipv4Addr,
     ops::Range,
-    sync::atomic::{AtomicUsize, Ordering},
+    os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    sync::{Mutex, PoisonError},
 };
 
 use tokio::net::TcpSocket;
 
-/// A port that is free for TCP and UDP, and returned only once. It is below the range for outgoing
-/// connections, which could otherwise take it while a node restarts.
+/// Below the range for outgoing connections, which could otherwise take a port while its node restarts.
+const PORTS: Range<u16> = 10_000..32_000;
+/// A process reserves so many ports at a time.
+const BLOCK: u16 = 50;
+
+/// A port that is free for TCP and UDP. No other test gets it while this process runs.
 pub fn free_port() -> u16 {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    let ports = range();
-    // other test processes start at other ports
-    let offset = std::process::id() as usize % 997 * 20;
-    for _ in ports.clone() {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed);
-        let port = ports.start + ((offset + step) % ports.len()) as u16;
-        if is_free(port) {
-            return port;
+    static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+    let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        match unused.find(|port| is_free(*port)) {
+            Some(port) => return port,
+            None => *unused = reserve_block(),
         }
     }
-    panic!("no port is free in {ports:?}");
 }
 
-/// Unit tests run beside the process tests, and must not take the port of a node that is down.
-fn range() -> Range<u16> {
-    let program = std::env::current_exe().expect("the test knows its own path");
-    let name = program.file_name().unwrap_or_default().to_string_lossy();
-    // Cargo names the process tests `it-HASH`
-    if name.starts_with("it-") || name == "bench" {
-        10_000..30_000
-    } else {
-        30_000..32_000
-    }
+/// The lock is an abstract socket: all users of the network see it, and it ends with the process.
+fn reserve_block() -> Range<u16> {
+    let lock = |first: &u16| {
+        let name = SocketAddr::from_abstract_name(format!("ringd-test-ports-{first}"));
+        let socket = UnixDatagram::bind_addr(&name.expect("a short name"));
+        socket.map(std::mem::forget).is_ok()
+    };
+    let first = PORTS.step_by(BLOCK.into()).find(lock);
+    let first = first.unwrap_or_else(|| panic!("no port is free in {PORTS:?}"));
+    first..first + BLOCK
 }
 
 /// Opens no socket that could block the port. A process that another thread is starting has a copy of

@@ -1,18 +1,20 @@
 //! Real service registries: Consul, etcd and a DNS server.
 //!
-//! Each uses free ports on localhost and a temporary directory, and stops when dropped. If a
-//! program is not installed, the functions log that and return `None`.
+//! Each uses free ports on localhost and a temporary directory, and stops when dropped.
 
 use std::{
     fs::File,
     io::ErrorKind,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Stdio},
 };
 
 use tempfile::TempDir;
 
-use super::{port::free_port, skip::missing};
+use super::{
+    port::free_port,
+    process::{command, require},
+};
 
 pub struct Registry {
     scheme: &'static str,
@@ -25,7 +27,7 @@ pub struct Registry {
 }
 
 /// A Consul agent in development mode, which keeps its data in memory. `settings` is HCL.
-pub fn consul(settings: &str) -> Option<Registry> {
+pub fn consul(settings: &str) -> Registry {
     let port = free_port();
     consul_agent(
         port,
@@ -34,7 +36,7 @@ pub fn consul(settings: &str) -> Option<Registry> {
 }
 
 /// Like [`consul`], with HTTPS only.
-pub fn consul_https(files: &Certificates) -> Option<Registry> {
+pub fn consul_https(files: &Certificates) -> Registry {
     let port = free_port();
     let pair = format!(
         r#"cert_file = "{}" key_file = "{}""#,
@@ -45,7 +47,7 @@ pub fn consul_https(files: &Certificates) -> Option<Registry> {
     consul_agent(port, [format!("-hcl={pair}"), format!("-hcl={ports}")])
 }
 
-fn consul_agent(port: u16, more: [String; 2]) -> Option<Registry> {
+fn consul_agent(port: u16, more: [String; 2]) -> Registry {
     let mut arguments = vec![
         "agent".into(),
         "-dev".into(),
@@ -62,10 +64,8 @@ fn consul_agent(port: u16, more: [String; 2]) -> Option<Registry> {
 }
 
 /// A single etcd member; with certificates, HTTPS only. Tests may use `etcdctl` on it.
-pub fn etcd(files: Option<&Certificates>) -> Option<Registry> {
-    if missing("etcd") || missing("etcdctl") {
-        return None;
-    }
+pub fn etcd(files: Option<&Certificates>) -> Registry {
+    require("etcdctl");
     let port = free_port();
     let peer = format!("http://127.0.0.1:{}", free_port());
     let scheme = files.map_or("http", |_| "https");
@@ -86,12 +86,12 @@ pub fn etcd(files: Option<&Certificates>) -> Option<Registry> {
 }
 
 /// A DNS server for names below `test.` only. `records` are flags of dnsmasq.
-pub fn dns(records: &[&str]) -> Option<Registry> {
+pub fn dns(records: &[&str]) -> Registry {
     dns_at("127.0.0.1", free_port(), records)
 }
 
 /// Like [`dns`], at a given address: programs that use `/etc/resolv.conf` need port 53.
-pub fn dns_at(address: &str, port: u16, records: &[&str]) -> Option<Registry> {
+pub fn dns_at(address: &str, port: u16, records: &[&str]) -> Registry {
     let mut arguments: Vec<String> = [
         "--keep-in-foreground",
         "--conf-file=/dev/null",
@@ -117,7 +117,7 @@ impl Registry {
         program: &'static str,
         port: u16,
         arguments: Vec<String>,
-    ) -> Option<Self> {
+    ) -> Self {
         let mut registry = Self {
             scheme,
             port,
@@ -126,18 +126,16 @@ impl Registry {
             dir: tempfile::tempdir().expect("a temporary directory"),
             child: None,
         };
-        if missing(program) {
-            return None;
-        }
+        require(program);
         if let Err(error) = registry.spawn() {
             panic!("{program} does not start: {error}");
         }
-        Some(registry)
+        registry
     }
 
     fn spawn(&mut self) -> std::io::Result<()> {
         let log = File::create(self.dir.path().join("output.log"))?;
-        let child = Command::new(self.program)
+        let child = command(self.program)
             .args(&self.arguments)
             .current_dir(self.dir.path())
             .stdin(Stdio::null())
@@ -196,24 +194,22 @@ pub struct Certificates {
 }
 
 /// Creates the files in `directory` with Consul's tool.
-pub fn certificates(dir: &Path) -> Option<Certificates> {
-    if missing("consul") {
-        return None;
-    }
+pub fn certificates(dir: &Path) -> Certificates {
+    require("consul");
     for arguments in [
         &["tls", "ca", "create"][..],
         &["tls", "cert", "create", "-server"],
     ] {
-        let made = Command::new("consul")
+        let made = command("consul")
             .args(arguments)
             .current_dir(dir)
             .output()
             .expect("consul runs");
         assert!(made.status.success(), "{made:?}");
     }
-    Some(Certificates {
+    Certificates {
         ca: dir.join("consul-agent-ca.pem"),
         certificate: dir.join("dc1-server-consul-0.pem"),
         key: dir.join("dc1-server-consul-0-key.pem"),
-    })
+    }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::ensure;
+use tokio::time::timeout;
 
 /// Timeout for conditions that normally take seconds. Long enough for a busy machine.
 pub const GENEROUS: Duration = Duration::from_secs(90);
@@ -21,7 +22,10 @@ pub async fn eventually<T>(
     let began = Instant::now();
     loop {
         let looked = Instant::now();
-        let pause = match look().await {
+        let Ok(seen) = timeout(GENEROUS.max(limit), look()).await else {
+            panic!("a single check hangs while waiting for: {what}");
+        };
+        let pause = match seen {
             Ok(found) => return found,
             Err(why) => next_pause(what, &why, limit, began, looked),
         };

@@ -130,7 +130,7 @@ pub async fn run(programs: &[&Path], value_bytes: usize) -> anyhow::Result<()> {
 
 async fn count_nodes(ringd: &Path, value_bytes: usize) -> anyhow::Result<Vec<Counted>> {
     let callgrind = Callgrind::prepare().await?;
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(ringd);
     cluster.form(NODES).await;
     keys::preload(&ringd::target_of(&cluster), STORED, value_bytes).await?;

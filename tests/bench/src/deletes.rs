@@ -64,7 +64,7 @@ pub async fn run(
 }
 
 pub async fn cluster_with_grace(program: &Path, grace: Duration) -> Cluster {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(program);
     cluster.set_env(
         "RINGD_STORAGE_TOMBSTONE_GRACE",

@@ -16,6 +16,11 @@
 //! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `expiries.rs`, `flood.rs`,
 //! `gossip.rs` and `watch.rs`.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "its programs may be tuned through the environment"
+)]
+
 mod access;
 mod backup;
 mod client;

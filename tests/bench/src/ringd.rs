@@ -53,7 +53,7 @@ impl Ringd {
         ringd: &Path,
         access: Option<(Access, AccessFiles)>,
     ) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::empty().await;
+        let mut cluster = Cluster::empty();
         cluster.set_program(ringd);
         let mut agreed_after_s = 0.0;
         for i in 0..NODES {

@@ -16,10 +16,9 @@ use test_support::{
 };
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_joining_node_uses_the_reachable_seed() {
-    let Some(mut cluster) = Cluster::in_namespaces(2, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(2, &FAST_PROBES).await;
     let before = cluster_and_ring(&cluster.api(0)).await;
     let joiner = cluster.prepare(1);
     cluster.network().cut(joiner, 0, Traffic::All);
@@ -59,10 +58,9 @@ async fn a_joining_node_uses_the_reachable_seed() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_isolated_node_catches_up_with_ring_changes() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2], "before").await;
     let before = cluster_and_ring(&cluster.api(2)).await;
@@ -86,10 +84,9 @@ async fn an_isolated_node_catches_up_with_ring_changes() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_node_with_a_new_address_is_found() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2], "before").await;
     let (old, before) = (

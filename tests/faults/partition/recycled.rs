@@ -42,20 +42,20 @@ async fn reports(api: &Api, theirs: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_foreign_node_at_the_address_of_a_dead_member_does_not_merge() {
     does_not_merge("node-9").await;
 }
 
 /// Without data, the foreign node would join this cluster.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_foreign_node_with_the_id_of_a_dead_member_does_not_merge() {
     does_not_merge("node-3").await;
 }
 
 async fn does_not_merge(name: &str) {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &SHORT_INTERVALS).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &SHORT_INTERVALS).await;
     let ours = cluster_and_ring(&cluster.api(0)).await;
     let members = listed(&cluster.api(0)).await;
     let elsewhere = cluster.network().add_host();

@@ -15,10 +15,9 @@ use test_support::{
 const LONG: u64 = 80;
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn two_halves_reconnect_after_a_long_partition() {
-    let Some(mut cluster) = Cluster::in_namespaces(4, &SHORT_INTERVALS).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(4, &SHORT_INTERVALS).await;
     let before = cluster_and_ring(&cluster.api(0)).await;
     let mut ledger = Ledger::default();
     ledger.write(&cluster, &[0, 1, 2, 3], "before").await;
@@ -59,10 +58,9 @@ async fn finds(cluster: &Cluster, by: usize, about: usize) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn nodes_reconnect_after_a_total_failure_with_new_addresses_and_without_the_seed() {
-    let Some(mut cluster) = Cluster::in_namespaces(4, &SHORT_INTERVALS).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(4, &SHORT_INTERVALS).await;
     let before = cluster_and_ring(&cluster.api(0)).await;
     for node in &mut cluster.nodes {
         node.kill9();
@@ -92,15 +90,14 @@ async fn nodes_reconnect_after_a_total_failure_with_new_addresses_and_without_th
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn an_undetected_restart_is_reported() {
     let slow = [
         SHORT_INTERVALS.as_slice(),
         &[("RINGD_GOSSIP_SUSPICION_MULT", "60")],
     ]
     .concat();
-    let Some(mut cluster) = Cluster::in_namespaces(3, &slow).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &slow).await;
     let generation = async |by: usize| {
         let members = cluster.api(by).members().await.expect("response");
         members.cluster_members[&id(2)].generation

@@ -19,7 +19,7 @@ const DEFAULT_PROBES: [(&str, &str); 2] = [
 /// Long enough for several probes of every member.
 const MESSAGES: u64 = 20;
 
-/// Checks that no member was suspected or marked dead. Only for preferred nodes: a busy machine makes others late.
+/// Checks that no member was suspected or marked dead. These tests run alone, because a busy machine makes nodes late.
 async fn no_suspicions(cluster: &Cluster) {
     let events = reported(
         cluster,
@@ -79,10 +79,9 @@ async fn sees_generation(
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn updates_spread_in_both_directions_without_udp() {
-    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &DEFAULT_PROBES).await;
     let mut ledger = Ledger::default();
     cluster.network().isolate(2, Traffic::Udp);
     all_report_blocked_udp(&cluster, 1).await;
@@ -117,10 +116,9 @@ async fn updates_spread_in_both_directions_without_udp() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn udp_blocked_in_one_direction_is_reported_but_one_bad_link_is_tolerated() {
-    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &DEFAULT_PROBES).await;
     let mut ledger = Ledger::default();
     let ways = [
         ("no-receive", [(0, 2), (1, 2)]),
@@ -165,10 +163,9 @@ async fn lists_udp(cluster: &Cluster, by: usize, about: usize, listed: bool) {
 
 /// Nothing fails, because the third node forwards the probes.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn udp_cut_between_two_nodes_is_in_their_status() {
-    let Some(mut cluster) = Cluster::preferred_in_namespaces(3, &DEFAULT_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &DEFAULT_PROBES).await;
     cluster.network().cut(0, 1, Traffic::Udp);
     lists_udp(&cluster, 0, 1, true).await;
     lists_udp(&cluster, 1, 0, true).await;

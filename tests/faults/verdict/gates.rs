@@ -20,28 +20,25 @@ async fn standby_of_the_last_link_is_refused(mut cluster: Cluster) {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_standby_is_refused_right_after_a_cut() {
-    if let Some(cluster) = Cluster::in_namespaces(3, &[]).await {
-        standby_of_the_last_link_is_refused(cluster).await;
-    }
+    let cluster = Cluster::in_namespaces(3, &[]).await;
+    standby_of_the_last_link_is_refused(cluster).await;
 }
 
 #[tokio::test]
-async fn so_it_is_among_nodes_of_the_last_release() {
-    let (Some(mut cluster), Some(old)) = (Cluster::empty_in_namespaces().await, V0_2_0.programs())
-    else {
-        return;
-    };
+#[ignore = "needs root and the released binaries"]
+async fn so_it_is_among_nodes_of_0_2_0() {
+    let (mut cluster, old) = (Cluster::empty_in_namespaces(), V0_2_0.programs());
     cluster.set_program(&old.ringd);
     cluster.form(3).await;
     standby_of_the_last_link_is_refused(cluster).await;
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_candidate_that_a_member_does_not_reach_is_not_joined() {
-    let Some(mut cluster) = Cluster::in_namespaces(3, &FAST_PROBES).await else {
-        return;
-    };
+    let mut cluster = Cluster::in_namespaces(3, &FAST_PROBES).await;
     let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
     let candidate = cluster.add(&flags).await;
     for member in 0..3 {

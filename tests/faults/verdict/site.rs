@@ -96,9 +96,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// `None` skips the test.
-    pub async fn start() -> Option<Self> {
-        let mut cluster = Cluster::empty_in_namespaces().await?;
+    pub async fn start() -> Self {
+        let mut cluster = Cluster::empty_in_namespaces();
         cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "3s");
         for (name, bytes) in [
             ("RINGD_STORAGE_SEGMENT_BYTES", MIB / 4),
@@ -118,7 +117,7 @@ impl Site {
         }
         let mut disks = Vec::new();
         for node in 0..NODES {
-            disks.push(SmallDisk::mount(cluster.data_dir(node), DISK_MIB)?);
+            disks.push(SmallDisk::mount(cluster.data_dir(node), DISK_MIB));
             cluster.nodes[node].enforce_access(&files, node + 1);
             let seed = if node == 0 {
                 Vec::new()
@@ -144,7 +143,7 @@ impl Site {
             })
             .await;
         }
-        Some(site)
+        site
     }
 
     pub async fn console(&self, args: &[&str]) -> Ended {

@@ -1,6 +1,6 @@
 //! Headless Chromium with one page, driven through its `DevTools` protocol.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use anyhow::{Context, ensure};
 use futures_util::{SinkExt, StreamExt};
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::{
     client::{Api, http},
+    process,
     program::Program,
     wait::{GENEROUS, eventually, same},
 };
@@ -39,7 +40,7 @@ impl Browser {
     pub async fn open(url: &str) -> Self {
         let profile = tempfile::tempdir().expect("a temporary directory");
         let dir = profile.path();
-        let mut command = Command::new("chromium");
+        let mut command = process::command("chromium");
         command
             .args(FLAGS)
             // Chromium refuses to start its sandbox as root

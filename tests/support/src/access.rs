@@ -3,7 +3,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use reqwest::{
@@ -12,7 +11,7 @@ use reqwest::{
 };
 use tempfile::TempDir;
 
-use crate::{binaries::binaries, client::builder};
+use crate::{binaries::binaries, client::builder, process};
 
 /// Certificates of `node-1` and so on, a tokens file with the token `admin`, and a keyring.
 pub struct AccessFiles {
@@ -60,7 +59,7 @@ impl AccessFiles {
 
     /// Runs a command in the directory of the files; returns its output.
     pub fn ringmaster(&self, args: &[&str]) -> String {
-        let ran = Command::new(&self.ringmaster)
+        let ran = process::command(&self.ringmaster)
             .args(args)
             .current_dir(self.root.path())
             .output()

@@ -1,6 +1,6 @@
 //! A cluster with TLS and a login behind a real nginx, with the settings of the deploy page.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use crate::{
     access::AccessFiles,
@@ -8,8 +8,8 @@ use crate::{
     cluster::Cluster,
     markdown::fenced,
     port::free_port,
+    process::{self, require},
     program::Program,
-    skip::missing,
     wait::{GENEROUS, eventually},
 };
 
@@ -56,32 +56,29 @@ fn settings(cluster: &Cluster, dir: &str, port: u16, more: &str) -> String {
 }
 
 impl Balanced {
-    /// `None` skips the test.
-    pub async fn start(count: usize) -> Option<Self> {
+    pub async fn start(count: usize) -> Self {
         Self::start_with(count, AccessFiles::create(count), "").await
     }
 
     /// With these files, and `more` lines in the `server` of nginx.
-    pub async fn start_with(count: usize, files: AccessFiles, more: &str) -> Option<Self> {
-        if missing("nginx") {
-            return None;
-        }
-        let mut cluster = Cluster::empty().await;
+    pub async fn start_with(count: usize, files: AccessFiles, more: &str) -> Self {
+        require("nginx");
+        let mut cluster = Cluster::empty();
         cluster.set_env("RINGD_ALLOWED_HOSTS", "ring");
         cluster.form_secure(count, &files).await;
         let (port, config) = (free_port(), files.path("nginx.conf"));
         let dir = files.path("").display().to_string();
         fs::write(&config, settings(&cluster, &dir, port, more)).expect("written");
-        let mut command = Command::new("nginx");
+        let mut command = process::command("nginx");
         let nginx = Program::start(command.arg("-c").arg(config), &files.path("nginx.log"));
         let api = Api::secure_at(files.admin(), &format!("127.0.0.1:{port}"));
         eventually("nginx answers", GENEROUS, async || api.status().await).await;
-        Some(Self {
+        Self {
             _nginx: nginx,
             port,
             api,
             cluster,
             files,
-        })
+        }
     }
 }

@@ -8,7 +8,6 @@ mod keys;
 use std::{
     collections::BTreeSet,
     path::{Path, PathBuf},
-    sync::Arc,
     time::Duration,
 };
 
@@ -19,7 +18,6 @@ use crate::{
     access::AccessFiles,
     binaries::install,
     client::Api,
-    machine::{Place, beside_others},
     network::Network,
     node::{Node, copy_dir},
     wait::{GENEROUS, eventually, holds, same},
@@ -31,8 +29,6 @@ pub use agreement::agreement;
 const PORT_ATTEMPTS: usize = 5;
 /// In namespaces, all nodes listen on the same port, each at its own address.
 const NAMESPACE_PORT: u16 = 8080;
-/// Prefix of a command that the scheduler runs before most others.
-const PREFERRED: [&str; 3] = ["nice", "-n", "-15"];
 
 /// Gossip settings that detect failures about four times faster than the defaults. Not for tests
 /// that check that no healthy node is suspected: a busy machine causes false suspicions.
@@ -53,21 +49,19 @@ pub const FAST_PROBES: [(&str, &str); 5] = [
 ];
 
 pub struct Cluster {
-    // first, so that processes end before their namespaces are deleted
+    // first, so that processes end before their data is deleted
     pub nodes: Vec<Node>,
     network: Option<Network>,
     root: TempDir,
     environment: Vec<(String, String)>,
     /// Instead of the program under test.
     program: Option<PathBuf>,
-    is_preferred: bool,
     allows_wrong_clocks: bool,
     /// Indexes of the nodes that are not members.
     retired: BTreeSet<usize>,
     /// Number of keys that [`Self::seed_keys`] wrote.
     seeded: usize,
     agreement_timeout: Duration,
-    _place: Arc<Place>,
 }
 
 /// The ID of the node with this index.
@@ -77,19 +71,17 @@ pub fn id(index: usize) -> NodeId {
 
 impl Cluster {
     /// On localhost, without nodes.
-    pub async fn empty() -> Self {
+    pub fn empty() -> Self {
         Self {
             nodes: Vec::new(),
             network: None,
             root: tempfile::tempdir().expect("a temporary directory"),
             environment: Vec::new(),
             program: None,
-            is_preferred: false,
             allows_wrong_clocks: false,
             retired: BTreeSet::new(),
             seeded: 0,
             agreement_timeout: GENEROUS,
-            _place: beside_others().await,
         }
     }
 
@@ -100,45 +92,33 @@ impl Cluster {
 
     /// Like [`Self::start`], with additional environment variables.
     pub async fn start_with(count: usize, environment: &[(&str, &str)]) -> Self {
-        Self::empty().await.formed(count, environment).await
+        Self::empty().formed(count, environment).await
     }
 
-    /// Like [`Self::start_with`], with links that can be cut. `None` skips the test.
-    pub async fn in_namespaces(count: usize, environment: &[(&str, &str)]) -> Option<Self> {
-        let cluster = Self::empty_in_namespaces().await?;
-        Some(cluster.formed(count, environment).await)
+    /// Like [`Self::start_with`], with links that can be cut.
+    pub async fn in_namespaces(count: usize, environment: &[(&str, &str)]) -> Self {
+        let cluster = Self::empty_in_namespaces();
+        cluster.formed(count, environment).await
     }
 
-    /// Like [`Self::empty`], with links that can be cut. `None` skips the test.
-    pub async fn empty_in_namespaces() -> Option<Self> {
-        let mut cluster = Self::empty().await;
-        cluster.network = Some(Network::create().await?);
-        Some(cluster)
+    /// Like [`Self::empty`], with links that can be cut.
+    pub fn empty_in_namespaces() -> Self {
+        let mut cluster = Self::empty();
+        cluster.network = Some(Network::create());
+        cluster
     }
 
-    /// Like [`Self::in_namespaces`], with nodes that the scheduler prefers: no other test makes them late.
-    pub async fn preferred_in_namespaces(
-        count: usize,
-        environment: &[(&str, &str)],
-    ) -> Option<Self> {
-        let mut cluster = Self::empty_in_namespaces().await?;
-        cluster.is_preferred = true;
-        Some(cluster.formed(count, environment).await)
-    }
-
-    /// For random faults: in namespaces if they are available, and otherwise on localhost.
-    pub async fn for_faults(count: usize) -> Self {
-        let mut cluster = Self::empty().await;
-        cluster.network = Network::create().await;
-        cluster.allows_wrong_clocks = true;
+    /// Starts `count` nodes for random faults. Some of these need a cluster in namespaces.
+    pub async fn for_faults(mut self, count: usize) -> Self {
+        self.allows_wrong_clocks = true;
         // several nodes may re-replicate one after the other
-        cluster.agreement_timeout = 2 * GENEROUS;
-        cluster.formed(count, &[]).await
+        self.agreement_timeout = 2 * GENEROUS;
+        self.formed(count, &[]).await
     }
 
     /// Starts `count` nodes that enforce access, and waits until they agree. Their clients have the operator's token.
     pub async fn start_secure(count: usize, files: &AccessFiles) -> Self {
-        let mut cluster = Self::empty().await;
+        let mut cluster = Self::empty();
         cluster.form_secure(count, files).await;
         cluster
     }
@@ -247,11 +227,7 @@ impl Cluster {
         if let Some(network) = &self.network {
             node.set_ip(network.address(host));
             node.port = NAMESPACE_PORT;
-            let mut wrapper = network.wrapper(host);
-            if self.is_preferred {
-                wrapper.splice(..0, PREFERRED.map(str::to_owned));
-            }
-            node.add_wrapper(wrapper);
+            node.add_wrapper(network.wrapper(host));
         }
         node
     }
@@ -318,10 +294,6 @@ impl Cluster {
     pub fn retire(&mut self, index: usize) {
         self.nodes[index].kill9();
         self.retired.insert(index);
-    }
-
-    pub fn has_network(&self) -> bool {
-        self.network.is_some()
     }
 
     pub fn network(&mut self) -> &mut Network {

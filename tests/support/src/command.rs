@@ -13,7 +13,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{binaries::binaries, cluster::Cluster, node::Node};
+use crate::{binaries::binaries, cluster::Cluster, node::Node, process};
 
 /// Timeout for procedures that wait for several nodes in turn.
 pub const LONG: Duration = Duration::from_secs(150);
@@ -44,14 +44,11 @@ pub fn spawn_with(
     args: &[&str],
     env: &[(&str, &str)],
 ) -> Child {
-    // tests may run below `nohup`, or in the background of a script, where these signals are ignored
-    let mut command = Command::new("env");
+    let mut command = process::async_command(program);
     // what follows is a command that the verb runs
     let end = args.iter().position(|arg| *arg == "--");
     let (own, rest) = args.split_at(end.unwrap_or(args.len()));
     command
-        .arg("--default-signal=HUP,INT")
-        .arg(program)
         .args(own)
         .args(flags(endpoints))
         .args(rest)
@@ -67,7 +64,7 @@ pub fn spawn_with(
 pub fn bash(cluster: &Cluster, script: &str) -> Command {
     let programs = binaries().ringmaster.parent().expect("a directory");
     let path = std::env::var("PATH").expect("set");
-    let mut command = Command::new("bash");
+    let mut command = process::async_command("bash");
     command
         .args(["-c", script])
         .env("PATH", format!("{}:{path}", programs.display()))
@@ -138,10 +135,7 @@ pub fn flags(endpoints: &[String]) -> Vec<&str> {
 
 /// The JSON text in a file of `ringmaster bundle`.
 pub fn bundle_text(file: &Path) -> String {
-    let unpacked = std::process::Command::new("gzip")
-        .arg("-dc")
-        .arg(file)
-        .output();
+    let unpacked = process::command("gzip").arg("-dc").arg(file).output();
     let unpacked = unpacked.expect("gzip runs");
     assert!(unpacked.status.success(), "{unpacked:?}");
     String::from_utf8(unpacked.stdout).expect("text")

@@ -14,8 +14,8 @@ use tempfile::TempDir;
 
 use crate::{
     network::Network,
+    process::{self, require},
     program::Program,
-    skip::missing,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -23,7 +23,6 @@ use crate::{
 const ENTER: &str = r#"hostname "$1" && mount --bind "$2" /etc/resolv.conf && mount --bind "$3" /etc/hosts && shift 3 && exec "$@""#;
 
 pub struct Containers {
-    // first, so that it ends before its namespace is deleted
     dns: Program,
     pub network: Network,
     /// The addresses of each name in DNS.
@@ -32,12 +31,10 @@ pub struct Containers {
 }
 
 impl Containers {
-    /// Hosts `0..count`, and one more for the DNS server. `None` skips the test.
-    pub async fn create(count: usize) -> Option<Self> {
-        if missing("dnsmasq") {
-            return None;
-        }
-        let mut network = Network::create().await?;
+    /// Hosts `0..count`, and one more for the DNS server.
+    pub async fn create(count: usize) -> Self {
+        require("dnsmasq");
+        let mut network = Network::create();
         for _ in 0..=count {
             network.add_host();
         }
@@ -46,7 +43,7 @@ impl Containers {
         fs::write(dir.path().join("resolv.conf"), resolver).expect("written");
         fs::write(dir.path().join("records"), "").expect("written");
         let wrapper = network.wrapper(count);
-        let mut dnsmasq = Command::new(&wrapper[0]);
+        let mut dnsmasq = process::command(&wrapper[0]);
         dnsmasq
             .args(&wrapper[1..])
             .args(["dnsmasq", "--no-daemon", "--conf-file=/dev/null"])
@@ -58,12 +55,12 @@ impl Containers {
             holds(dns.output().contains("/records"), dns.output())
         })
         .await;
-        Some(Self {
+        Self {
             dns,
             network,
             records: BTreeMap::new(),
             dir,
-        })
+        }
     }
 
     pub fn dir(&self) -> &Path {
@@ -100,7 +97,7 @@ impl Containers {
         let own = format!("127.0.0.1 localhost\n{address} {name} {short}\n");
         fs::write(&hosts, own).expect("written");
         let wrapper = self.network.wrapper(host);
-        let mut command = Command::new(&wrapper[0]);
+        let mut command = process::command(&wrapper[0]);
         command
             .args(&wrapper[1..])
             .args(["unshare", "--uts", "sh", "-c", ENTER, "sh", short])

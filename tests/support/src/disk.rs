@@ -5,12 +5,14 @@ use std::{
     io::Write,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use rustix::fs::statvfs;
 
-use crate::{node::copy_dir, skip::skipped};
+use crate::{
+    node::copy_dir,
+    process::{self, require_root},
+};
 
 pub const MIB: u64 = 1 << 20;
 
@@ -20,22 +22,20 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    pub fn mount(path: PathBuf, mib: u64) -> Option<Self> {
+    pub fn mount(path: PathBuf, mib: u64) -> Self {
+        require_root();
         fs::create_dir_all(&path).expect("created");
         let size = format!("size={mib}m");
-        let mut mount = Command::new("mount");
+        let mut mount = process::command("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
         let done = mount.arg(&path).output();
-        if done.is_ok_and(|o| o.status.success()) {
-            return Some(Self { path });
-        }
-        skipped("mounting a file system is not permitted here");
-        None
+        assert!(done.as_ref().is_ok_and(|o| o.status.success()), "{done:?}");
+        Self { path }
     }
 
     /// Takes no memory, unlike [`Self::fill`]. The size must hold what is stored.
     pub fn resize(&self, mib: u64) {
-        let mut mount = Command::new("mount");
+        let mut mount = process::command("mount");
         mount.args(["-o", &format!("remount,size={mib}m")]);
         assert!(
             mount
@@ -96,6 +96,9 @@ impl SmallDisk {
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // lazily: the nodes may still run
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
+        let _ = process::command("umount")
+            .arg("-l")
+            .arg(&self.path)
+            .status();
     }
 }

@@ -1,6 +1,4 @@
 //! Test support: nodes, clients, fault injection, and checks of recorded histories.
-//!
-//! It enables no feature of the programs: the benchmark depends on it, and measures them as users build them.
 
 pub mod access;
 pub mod balancer;
@@ -21,7 +19,6 @@ pub mod holder;
 pub mod latency;
 pub mod lifecycle;
 pub mod load;
-pub mod machine;
 pub mod markdown;
 pub mod nemesis;
 pub mod network;
@@ -39,4 +36,4 @@ pub mod shell;
 pub mod stream;
 pub mod trace;
 
-pub use test_base::{openssl, port, registry, skip, wait};
+pub use test_base::{openssl, port, process, registry, wait};

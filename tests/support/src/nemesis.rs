@@ -203,7 +203,6 @@ impl Nemesis {
                 start(cluster, victim);
                 serves_or_exits(cluster, victim).await
             }
-            Fault::Isolate | Fault::Cut if !cluster.has_network() => false,
             Fault::Isolate => {
                 cluster.network().isolate(victim, Traffic::All);
                 self.wait(1000..7000).await;
@@ -304,9 +303,7 @@ impl Nemesis {
     async fn full_disk(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
         cluster.all_agree().await;
         let dir = cluster.nodes[victim].data_dir();
-        let Some(disk) = SmallDisk::mount(dir.with_extension("disk"), DISK_MIB) else {
-            return false;
-        };
+        let disk = SmallDisk::mount(dir.with_extension("disk"), DISK_MIB);
         self.kill(cluster, victim);
         disk.take_over(&dir);
         start(cluster, victim);

@@ -1,23 +1,16 @@
 //! Network namespaces for nodes, connected by a bridge. Links can drop all packets or some kinds, in
 //! one direction or both.
 //!
-//! The test process is on the bridge and always reaches every node. Needs root, `ip` and `tc`;
-//! otherwise [`Network::create`] logs why tests are skipped. All names contain the process ID.
-//! Dropping the [`Network`] deletes everything, also after an incomplete setup.
+//! The test process is on the bridge and always reaches every node. Needs root, `ip` and `tc`.
+//! The namespaces are inside those of the test process (`tests/isolate`), and end with it.
 
 use std::{
     ffi::OsStr,
-    process::{Command, Stdio},
-    sync::{
-        Arc, Mutex, OnceLock, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    process::Stdio,
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
-use crate::{
-    machine::{Place, beside_others},
-    skip::skipped,
-};
+use crate::process::{self, require_root};
 
 /// Last part of the test's own address.
 const OWN_HOST: usize = 254;
@@ -67,11 +60,9 @@ impl Traffic {
 
 /// Namespaces on one bridge.
 pub struct Network {
-    /// Part of all names.
-    tag: String,
+    /// Also a part of all names.
     subnet: usize,
     hosts: Vec<Host>,
-    _place: Arc<Place>,
 }
 
 /// One namespace.
@@ -83,36 +74,12 @@ struct Host {
 }
 
 impl Network {
-    /// Creates a bridge without hosts. Returns `None` and logs the reason if that is not possible.
-    pub async fn create() -> Option<Self> {
-        static POSSIBLE: OnceLock<Result<(), String>> = OnceLock::new();
-        let place = beside_others().await;
-        match POSSIBLE.get_or_init(check_support) {
-            Ok(()) => Some(Self::on_a_free_subnet(place)),
-            Err(why) => {
-                skipped(&format!("no network namespaces here: {why}"));
-                None
-            }
-        }
-    }
-
-    fn on_a_free_subnet(place: Arc<Place>) -> Self {
-        // two networks must not choose the same subnet
-        static CHOOSING: Mutex<()> = Mutex::new(());
-        let _choosing = CHOOSING.lock().unwrap_or_else(PoisonError::into_inner);
-        let number = CREATED.fetch_add(1, Ordering::Relaxed);
-        let first = std::process::id() as usize + number;
-        let taken = |subnet: &usize| {
-            let range = format!("10.77.{subnet}.0/24");
-            let found = ip(["-o", "-4", "address", "show", "to", &range]);
-            !found.expect("addresses can be listed").is_empty()
-        };
-        let subnet = (0..256).map(|n| (first + n) % 256).find(|s| !taken(s));
+    /// Creates a bridge without hosts.
+    pub fn create() -> Self {
+        require_root();
         let network = Self {
-            tag: format!("{}n{}", std::process::id(), number % 100),
-            subnet: subnet.expect("a free subnet in 10.77.0.0/16"),
+            subnet: CREATED.fetch_add(1, Ordering::Relaxed),
             hosts: Vec::new(),
-            _place: place,
         };
         let (bridge, own) = (network.bridge(), network.address_of(OWN_HOST));
         must(ip(["link", "add", "name", &bridge, "type", "bridge"]));
@@ -124,16 +91,16 @@ impl Network {
     }
 
     fn bridge(&self) -> String {
-        format!("rb{}", self.tag)
+        format!("rb{}", self.subnet)
     }
 
     fn namespace(&self, host: usize) -> String {
-        format!("ringd-test-{}h{host}", self.tag)
+        format!("ringd-test-{}h{host}", self.subnet)
     }
 
     /// Interface on the bridge's end of a host's link.
     fn host_link(&self, host: usize) -> String {
-        format!("rl{}h{host}", self.tag)
+        format!("rl{}h{host}", self.subnet)
     }
 
     fn address_of(&self, number: usize) -> String {
@@ -260,45 +227,13 @@ impl Network {
     }
 }
 
-impl Drop for Network {
-    fn drop(&mut self) {
-        // continue after errors; the names contain this process's ID
-        for host in 0..self.hosts.len() {
-            let _ = ip(["link", "delete", &self.host_link(host)]);
-            let _ = ip(["netns", "delete", &self.namespace(host)]);
-        }
-        let _ = ip(["link", "delete", &self.bridge()]);
-    }
-}
-
-/// Tries everything needed in a temporary namespace.
-fn check_support() -> Result<(), String> {
-    if !rustix::process::geteuid().is_root() {
-        return Err("this needs root".into());
-    }
-    let namespace = format!("ringd-test-{}-check", std::process::id());
-    ip(["netns", "add", &namespace])?;
-    let inside = |program, words: &str| {
-        let words = ["-n", &namespace].into_iter().chain(words.split(' '));
-        run(program, words).map(drop)
-    };
-    let filter = "filter add dev one ingress protocol ip pref 10 u32 match ip src 10.77.0.1/32 \
-                  match ip protocol 17 0xff action mirred egress redirect dev two";
-    let made = inside("ip", "link add name joint type bridge")
-        .and_then(|()| inside("ip", "link add name one type veth peer name two"))
-        .and_then(|()| inside("tc", "qdisc add dev one clsact"))
-        .and_then(|()| inside("tc", filter));
-    ip(["netns", "delete", &namespace])?;
-    made
-}
-
 fn ip<'a>(words: impl IntoIterator<Item = &'a str>) -> Result<String, String> {
     run("ip", words)
 }
 
 /// Returns the output, or an error in one line.
 fn run<'a>(program: &str, words: impl IntoIterator<Item = &'a str>) -> Result<String, String> {
-    let mut command = Command::new(program);
+    let mut command = process::command(program);
     command.args(words).stdin(Stdio::null());
     let output = command
         .output()

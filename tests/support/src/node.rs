@@ -3,7 +3,7 @@
 use std::{
     fs::{File, OpenOptions},
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Child, ExitStatus, Stdio},
     time::{Duration, Instant},
 };
 
@@ -18,6 +18,7 @@ use crate::{
     binaries::binaries,
     client::{Api, http},
     port::free_port,
+    process,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -201,9 +202,9 @@ impl Node {
         let errors = output.try_clone().expect("a second handle");
         let ringd = self.program.as_ref().unwrap_or_else(|| &binaries().ringd);
         let mut command = match self.wrapper.split_first() {
-            None => Command::new(ringd),
+            None => process::command(ringd),
             Some((program, arguments)) => {
-                let mut command = Command::new(program);
+                let mut command = process::command(program);
                 command.args(arguments).arg(ringd);
                 command
             }
@@ -318,6 +319,6 @@ impl Drop for Node {
 /// Copies a data directory as `cp -a` does.
 pub fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to.parent().expect("a parent")).expect("a directory for the copy");
-    let copied = Command::new("cp").arg("-a").arg(from).arg(to).status();
+    let copied = process::command("cp").arg("-a").arg(from).arg(to).status();
     assert!(copied.expect("cp runs").success());
 }

@@ -116,9 +116,10 @@ impl Terminal {
             .expect("the terminal accepts the size");
         let child = Command::new(program)
             .args(args)
+            .env_clear()
+            .envs(crate::process::environment())
             .env("TERM", "xterm-256color")
             .env("LC_ALL", "C.UTF-8")
-            .env_remove("NO_COLOR")
             .envs(environment.iter().copied())
             .spawn(program_side)
             .expect("the program starts");

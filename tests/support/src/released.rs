@@ -5,7 +5,6 @@ use ringmaster_shared::api::expiry::REASON_DEADLINES_NOT_ACCEPTED;
 use crate::{
     binaries::{Binaries, workspace},
     client::Api,
-    skip::skipped,
 };
 
 #[derive(Debug, Clone, Copy)]
@@ -13,35 +12,45 @@ pub struct Release {
     pub commit: &'static str,
     /// Whether a conditional write wins an election before it is stored.
     pub holds_elections: bool,
+    /// Whether it stores values that expire.
+    pub has_deadlines: bool,
 }
 
 /// The first build of 0.1.0.
 pub const FIRST: Release = Release {
     commit: "604e5a4",
     holds_elections: false,
+    has_deadlines: false,
 };
 /// The second build of 0.1.0.
 pub const SECOND: Release = Release {
     commit: "7b37152",
     holds_elections: false,
+    has_deadlines: false,
 };
 pub const V0_2_0: Release = Release {
     commit: "e74669e",
     holds_elections: true,
+    has_deadlines: false,
+};
+pub const V0_3_0: Release = Release {
+    commit: "97328c3",
+    holds_elections: true,
+    has_deadlines: true,
 };
 
 impl Release {
-    /// `None` skips the test.
-    pub fn programs(self) -> Option<Binaries> {
+    pub fn programs(self) -> Binaries {
         let dir = workspace().join("target/released").join(self.commit);
-        if !dir.is_dir() {
-            skipped("the programs of the releases are missing; run .ci/released");
-            return None;
-        }
-        Some(Binaries {
+        assert!(
+            dir.is_dir(),
+            "{} is missing; run .ci/released",
+            dir.display()
+        );
+        Binaries {
             ringd: dir.join("ringd"),
             ringmaster: dir.join("ringmaster"),
-        })
+        }
     }
 }
 
@@ -53,23 +62,34 @@ pub async fn refuses_deadlines(api: &Api) {
     assert_eq!(reason, REASON_DEADLINES_NOT_ACCEPTED);
 }
 
-/// Runs each function as a test with each release. It gets the release and its programs.
+/// Runs each function as a test with each release. It gets the release and its binaries.
 #[macro_export]
 macro_rules! with_each_release {
     ($($test:ident),+) => {
-        $(mod $test {
-            $crate::with_each_release!(@one $test, release_604e5a4, FIRST);
-            $crate::with_each_release!(@one $test, release_7b37152, SECOND);
-            $crate::with_each_release!(@one $test, release_e74669e, V0_2_0);
-        })+
+        $($crate::with_releases!($test: release_604e5a4 FIRST, release_7b37152 SECOND,
+            release_e74669e V0_2_0, release_97328c3 V0_3_0);)+
     };
-    (@one $test:ident, $name:ident, $release:ident) => {
-        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-        async fn $name() {
-            let release = $crate::released::$release;
-            if let Some(programs) = release.programs() {
-                super::$test(release, &programs).await;
-            }
+}
+
+/// Like [`with_each_release`], for a feature that came with 0.3.0. The builds of 0.1.0 are left to the long runs.
+#[macro_export]
+macro_rules! with_releases_before_0_3_0 {
+    ($test:ident) => {
+        $crate::with_releases!($test: long_run_604e5a4 FIRST, long_run_7b37152 SECOND,
+            release_e74669e V0_2_0);
+    };
+}
+
+#[macro_export]
+macro_rules! with_releases {
+    ($test:ident: $($name:ident $release:ident),+) => {
+        mod $test {
+            $(#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+            #[ignore = "needs the released binaries"]
+            async fn $name() {
+                let release = $crate::released::$release;
+                super::$test(release, &release.programs()).await;
+            })+
         }
     };
 }

@@ -16,13 +16,14 @@ use tempfile::TempDir;
 use crate::{
     binaries::binaries,
     network::Network,
+    process,
     wait::{GENEROUS, eventually, holds},
 };
 
 const LOG_TAIL: usize = 40;
 
 pub struct Machine {
-    // first, so that processes end before their namespace is deleted
+    // first, so that processes end before their directory is deleted
     terminals: Vec<Terminal>,
     /// Number of terminals opened so far, for the names of their logs.
     opened: usize,
@@ -45,16 +46,15 @@ pub struct Output {
 }
 
 impl Machine {
-    /// `None` if namespaces are not available.
-    pub async fn start() -> Option<Self> {
-        let mut network = Network::create().await?;
+    pub fn start() -> Self {
+        let mut network = Network::create();
         network.add_host();
-        Some(Self {
+        Self {
             terminals: Vec::new(),
             opened: 0,
             network,
             dir: tempfile::tempdir().expect("a temporary directory"),
-        })
+        }
     }
 
     pub fn dir(&self) -> &Path {
@@ -67,7 +67,7 @@ impl Machine {
         let mut path = OsString::from(programs);
         path.push(":");
         path.push(std::env::var_os("PATH").unwrap_or_default());
-        let mut command = Command::new(&wrapper[0]);
+        let mut command = process::command(&wrapper[0]);
         command
             .args(&wrapper[1..])
             .args(["bash", "-c", script])

@@ -3,10 +3,7 @@
 //! Calls have start and end times of the system clock, so traces of several processes are
 //! comparable.
 
-use std::{
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::path::Path;
 
 /// The traced process stays a child of the test (`-D`). The output has details of descriptors
 /// (`-yy`), start times (`-ttt`), durations (`-T`), and complete data (`-s`).
@@ -22,20 +19,9 @@ pub const FLAGS: [&str; 9] = [
     "--trace=write,writev,pwrite64,pwritev,pwritev2,fdatasync,fsync,sendto,sendmsg",
 ];
 
-/// Why `strace` does not work here; `None` if it does.
-pub fn impossible() -> Option<String> {
-    let mut command = Command::new("strace");
-    command.args(["-qq", "-o", "/dev/null", "true"]);
-    let tried = command.stdin(Stdio::null()).output();
-    match tried {
-        Ok(output) if output.status.success() => None,
-        Ok(output) => Some(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
-        Err(error) => Some(format!("strace cannot be started: {error}")),
-    }
-}
-
 /// A wrapper under which each `fsync` of this file takes a second.
 pub fn with_slow_syncs(file: &Path) -> Vec<String> {
+    crate::process::require("strace");
     let command =
         "strace -D -f -qq -o /dev/null --trace=fsync --inject=fsync:delay_enter=1000000 -P";
     let words = command.split(' ').map(str::to_owned);

@@ -22,6 +22,10 @@ use tokio::sync::mpsc;
 use super::{AT_ONCE, Cluster};
 use crate::archive::{Entry, Value, distinct};
 
+/// A node of 0.1.0 takes an admission slot for each key of a batch that it is reading. A busy one has only 16, and
+/// refuses its other clients when they are taken.
+const KEYS_AT_ONCE_0_1_0: usize = 4;
+
 /// What is read.
 #[derive(Debug, Clone, Default)]
 pub struct Extent {
@@ -61,12 +65,15 @@ enum Route {
 impl Cluster {
     /// Sends all entries to `out`, until its receiver is gone.
     pub async fn read_all(&self, extent: Extent, out: mpsc::Sender<Page>) -> anyhow::Result<()> {
-        if extent.prefix.is_empty()
-            && let Some(route) = self.route().await?
-        {
-            self.by_partition(route, &extent, &out).await
-        } else {
-            self.by_key(&extent, |_| true, &out).await
+        if !extent.prefix.is_empty() {
+            return self.by_key(&extent, |_| true, usize::MAX, &out).await;
+        }
+        match self.route().await? {
+            Some(route) => self.by_partition(route, &extent, &out).await,
+            None => {
+                self.by_key(&extent, |_| true, KEYS_AT_ONCE_0_1_0, &out)
+                    .await
+            }
         }
     }
 
@@ -129,11 +136,11 @@ impl Cluster {
                 // during an upgrade, the next node may run an earlier release
                 Err(error) if error.is_unsupported() => {
                     let unread = |key: &Key| rest(key) || key.partition(count) > partition;
-                    return self.by_key(extent, unread, out).await;
+                    return self.by_key(extent, unread, KEYS_AT_ONCE_0_1_0, out).await;
                 }
                 Err(error) if extent.incomplete => {
                     // perhaps only some of its keys cannot be read
-                    if self.by_key(extent, rest, out).await.is_err() {
+                    if self.by_key(extent, rest, usize::MAX, out).await.is_err() {
                         let missing = vec![format!("partition {partition}: {error}")];
                         let page = Page {
                             missing,
@@ -188,13 +195,14 @@ impl Cluster {
         &self,
         extent: &Extent,
         wanted: impl Fn(&Key) -> bool,
+        keys_at_once: usize,
         out: &mpsc::Sender<Page>,
     ) -> anyhow::Result<()> {
         let pages = self.patient.pages(&extent.prefix, None).map_ok(|mut keys| {
             keys.retain(|key| Key::new(key).is_ok_and(|key| wanted(&key)));
             keys
         });
-        let mut reads = std::pin::pin!(self.patient.read_pages(pages));
+        let mut reads = std::pin::pin!(self.patient.read_pages_within(pages, keys_at_once));
         while let Some(answers) = reads.try_next().await? {
             let mut page = Page::default();
             for (key, answer) in answers {
@@ -323,6 +331,7 @@ mod tests {
             } else if request.starts_with("GET /api/v1/data?") {
                 ok(&json!({"keys": all}))
             } else if let Some(keys) = body["keys"].as_array() {
+                assert!(keys.len() <= KEYS_AT_ONCE_0_1_0, "it takes the slots of clients");
                 let result =
                     |key: &Value| json!({"key": key, "status": 200, "answer": {"value": 1, "context": "c"}});
                 let results: Vec<_> = keys.iter().map(result).collect();

@@ -25,10 +25,9 @@ fn issue(openssl: &Openssl, cas: &str, key: &str, hosts: &[&str]) -> Result<Issu
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_ca_of_any_subject_and_key_issues_certificates() {
-    let Some(openssl) = Openssl::new() else {
-        return;
-    };
+    let openssl = Openssl::new();
     let hosts = ["*.nodes.default.svc.cluster.local"];
     for mask in ["pkix", "default"] {
         let config = format!("[req]\nstring_mask={mask}\ndistinguished_name=dn\n[dn]\n");
@@ -58,10 +57,9 @@ fn a_ca_of_any_subject_and_key_issues_certificates() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn an_intermediate_is_appended_and_no_certificate_outlives_the_root() {
-    let Some(openssl) = Openssl::new() else {
-        return;
-    };
+    let openssl = Openssl::new();
     openssl.root("root", "-days 20");
     openssl.intermediate("issuing", "root", "");
     let issued = issue(&openssl, "root.crt issuing.crt", "issuing.key", &["db"]).expect("issued");
@@ -71,10 +69,9 @@ fn an_intermediate_is_appended_and_no_certificate_outlives_the_root() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn name_constraints_drop_the_local_names_and_refuse_others() {
-    let Some(openssl) = Openssl::new() else {
-        return;
-    };
+    let openssl = Openssl::new();
     let ours = "permitted;DNS:example.com,permitted;IP:10.0.0.0/255.0.0.0";
     let with_nodes = format!("-addext nameConstraints={ours},permitted;DNS:ringd.internal");
     for (cas, key) in [
@@ -101,10 +98,9 @@ fn name_constraints_drop_the_local_names_and_refuse_others() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_ca_that_cannot_be_used_is_refused_with_the_reason() {
-    let Some(openssl) = Openssl::new() else {
-        return;
-    };
+    let openssl = Openssl::new();
     let why = |key| {
         issue(&openssl, "root.crt", key, &["db"])
             .err()

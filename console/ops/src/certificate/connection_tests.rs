@@ -125,10 +125,9 @@ async fn the_name_of_nodes_counts_only_if_the_ca_issued_it_itself() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn the_ca_of_a_company_works_or_is_named() {
-    let Some(openssl) = Openssl::new() else {
-        return;
-    };
+    let openssl = Openssl::new();
     openssl.root("root", "");
     openssl.root("rekeyed", "-subj /CN=root");
     openssl.intermediate("issuing", "root", "");

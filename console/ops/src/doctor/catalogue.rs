@@ -276,9 +276,6 @@ mod tests {
     #[test]
     fn findings_page() {
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-        if !docs.is_dir() {
-            return println!("not compared: {} does not exist", docs.display());
-        }
         let path = docs.join("reference/findings.md");
         let page = fs::read_to_string(&path).expect("the page can be read");
         let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");

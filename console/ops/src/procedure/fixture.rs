@@ -1,8 +1,7 @@
 //! Small clusters for tests of the procedures.
 
-mod fakes;
-
-pub use fakes::{Fakes, accepted};
+#[cfg(test)]
+pub mod fakes;
 
 use std::collections::BTreeMap;
 

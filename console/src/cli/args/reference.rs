@@ -10,9 +10,6 @@ const END: &str = "<!-- End of the verbs of ringmaster -->\n";
 #[test]
 fn cli_page() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    if !docs.is_dir() {
-        return println!("not compared: {} does not exist", docs.display());
-    }
     let path = docs.join("reference/cli.md");
     let page = fs::read_to_string(&path).expect("the page can be read");
     let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");

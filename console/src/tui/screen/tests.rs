@@ -475,7 +475,7 @@ fn ascii_mode_is_ascii() {
 /// with `cat`.
 #[test]
 #[ignore = "writes files for manual review; has no assertions"]
-fn write_pictures() {
+fn manual_run_write_pictures() {
     let Some(dir) = std::env::var_os("SCREENS_DIR") else {
         return;
     };

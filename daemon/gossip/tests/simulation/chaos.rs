@@ -363,7 +363,7 @@ fn after_random_faults_all_nodes_agree_on_the_truth() {
 /// A larger band; see the module documentation.
 #[test]
 #[ignore = "minutes of simulated chaos; run when the protocol changes"]
-fn after_many_random_faults_all_nodes_agree_on_the_truth() {
+fn long_run_after_many_random_faults_all_nodes_agree_on_the_truth() {
     let (first, last) = seeds_wanted();
     let fixed: Option<usize> = number("RINGD_SIMULATION_NODES");
     let chaos_ms = number("RINGD_SIMULATION_CHAOS_MS");

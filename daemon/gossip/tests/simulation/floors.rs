@@ -2,8 +2,8 @@
 //!
 //! A band is twenty runs, and the floors apply to their sum. A floor has to hold for any seeds, or
 //! it says nothing about the engine. Each one is half of the lowest sum in [`BANDS`] bands of other
-//! seeds. `spread_between_bands` prints new floors after a change of the faults or of the protocol;
-//! lower a floor for no other reason. `missing_faults_are_detected` proves that the floors can
+//! seeds. `manual_run_spread_between_bands` prints new floors after a change of the faults or of the protocol;
+//! lower a floor for no other reason. `long_run_missing_faults_are_detected` proves that the floors can
 //! fail.
 
 use super::{
@@ -234,7 +234,7 @@ fn counters_below_their_floor_are_reported() {
 /// Leaves out each kind of fault; at least its own counter has to fall below the floor.
 #[test]
 #[ignore = "a band for each kind of fault; run when floors or faults change"]
-fn missing_faults_are_detected() {
+fn long_run_missing_faults_are_detected() {
     let names = |band: &Band| -> Vec<_> { band.missed().iter().map(|m| m.name).collect() };
     for (fault, counter) in COUNTED {
         let none = names(&Band::run(1, |p| p.rarer = Some((fault, 0.0))));
@@ -281,7 +281,7 @@ const COUNTED: [(Fault, &str); 26] = [
 /// Prints the floors as they would be set from the present code, and how much bands differ.
 #[test]
 #[ignore = "many bands; run when faults or the protocol change"]
-fn spread_between_bands() {
+fn manual_run_spread_between_bands() {
     let bands = chaos::number("RINGD_SIMULATION_BANDS").unwrap_or(BANDS);
     // without band 0, which every build runs
     let bands: Vec<_> = (1..=bands).map(|k| Band::run(k, |_| ())).collect();

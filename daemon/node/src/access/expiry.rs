@@ -97,10 +97,9 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs openssl"]
     fn the_certificate_that_is_not_valid_is_named() {
-        let Some(openssl) = Openssl::new() else {
-            return;
-        };
+        let openssl = Openssl::new();
         openssl.root("root", "-days 100");
         openssl.node("node", "root", "");
         let [own, key, ca] = ["node.crt", "node.key", "root.crt"].map(|file| openssl.bytes(file));

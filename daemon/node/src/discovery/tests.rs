@@ -114,11 +114,12 @@ fn founding(cluster: char, founder: &str) -> Founding {
 }
 
 fn both() -> impl Iterator<Item = Registry> {
-    let start: [fn() -> Option<Registry>; 2] = [|| registry::consul(""), || registry::etcd(None)];
-    start.into_iter().filter_map(|start| start())
+    let start: [fn() -> Registry; 2] = [|| registry::consul(""), || registry::etcd(None)];
+    start.into_iter().map(|start| start())
 }
 
 #[tokio::test]
+#[ignore = "needs consul and etcd"]
 async fn a_node_is_found_under_its_name_until_it_stops() {
     for registry in both() {
         let one = node("node-1", "localhost:8081");
@@ -151,6 +152,7 @@ async fn a_node_is_found_under_its_name_until_it_stops() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul and etcd"]
 async fn a_node_registers_again_after_the_registry_lost_its_data() {
     for mut registry in both() {
         registry.kill();
@@ -172,6 +174,7 @@ async fn a_node_registers_again_after_the_registry_lost_its_data() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul and etcd"]
 async fn of_two_concurrent_foundings_exactly_one_is_recorded() {
     for registry in both() {
         let name = "ring's%20%C3%A9";

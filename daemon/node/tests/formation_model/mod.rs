@@ -453,7 +453,7 @@ fn nodes_behind_a_load_balancer_found_one_cluster_at_most() {
 
 #[test]
 #[ignore = "takes minutes in a build without optimisation"]
-fn no_two_foundings_share_a_node_whatever_the_seed_lists_and_restarts() {
+fn long_run_no_two_foundings_share_a_node_with_restarts() {
     holds(2, Vec::new());
 }
 

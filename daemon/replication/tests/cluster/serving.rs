@@ -57,8 +57,8 @@ async fn a_write_through_one_node_is_read_through_every_node() {
 #[tokio::test]
 async fn a_stalled_replica_delays_no_client_and_is_repaired_later() {
     let lab = three();
-    lab.wire("c", Wire::Stalled);
-    let began = Instant::now();
+    // it never answers, so an operation that waited for it would fail
+    lab.wire("c", Wire::Held);
     for n in 1..20 {
         lab.put("a", &format!("k{n}"), n)
             .await
@@ -66,8 +66,7 @@ async fn a_stalled_replica_delays_no_client_and_is_repaired_later() {
         let read = lab.get("b", &format!("k{n}")).await.expect("read");
         assert_eq!(head(&read.record), n);
     }
-    // nineteen writes and reads that each waited for c would take minutes
-    assert!(began.elapsed() < Duration::from_secs(60));
+    lab.wire("c", Wire::Stalled);
     lab.gossip("c", MemberStatus::Dead);
     let written = lab.put("b", "k1", 100).await.expect("written");
     assert_eq!(written.failed, [id("c")]);

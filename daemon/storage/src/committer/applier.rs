@@ -339,10 +339,9 @@ mod tests {
 
     /// Other programs may fill the disk between a check and the write.
     #[test]
+    #[ignore = "needs root"]
     fn a_large_body_that_finds_no_space_goes_into_the_reserve() {
-        let Some(disk) = SmallDisk::mount(48) else {
-            return;
-        };
+        let disk = SmallDisk::mount(48);
         let config = crate::tests::disk_full::config(&disk);
         let (recovered, _) =
             recovery::recover(&config, &mut FileDisk::new(1 << 20)).expect("opens");

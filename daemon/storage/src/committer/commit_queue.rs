@@ -43,7 +43,7 @@ pub(crate) struct CommitQueue {
     /// Overtaken large merges, in order, and perhaps one request of another kind behind them, which
     /// nothing overtakes. They keep their share of the queue's bytes, which bounds them.
     overtaken: VecDeque<Ticket>,
-    /// `overtaking` in `RINGD_BREAK` (feature `failpoints`): strict order of arrival.
+    /// `overtaking` in `RINGD_BREAK` (debug builds): strict order of arrival.
     in_order: bool,
 }
 

@@ -126,7 +126,6 @@ impl Files {
         Ok(true)
     }
 
-    #[cfg(any(test, feature = "testing"))]
     pub fn unsynced(&self) -> Vec<u64> {
         self.changed
             .lock()

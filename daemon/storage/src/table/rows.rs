@@ -281,20 +281,17 @@ impl RecordTree {
     }
 
     /// Deletes the file with the body of this key.
-    #[cfg(any(test, feature = "testing"))]
     pub fn lose_body(&self, key: &[u8]) {
         let row = self.row(key).expect("readable").expect("stored");
         let body = row.meta.body.expect("it has a body");
         assert!(self.files.remove(body.lsn).expect("removed"), "a file");
     }
 
-    #[cfg(any(test, feature = "testing"))]
     pub fn unsynced_bodies(&self) -> Vec<u64> {
         self.files.unsynced()
     }
 
     /// Makes the record of this key unreadable.
-    #[cfg(any(test, feature = "testing"))]
     pub fn spoil(&self, key: &[u8]) {
         let insert = || self.heads.insert(key, b"no head");
         self.memtable.bypass(key, insert).expect("stored");

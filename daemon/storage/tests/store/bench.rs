@@ -131,7 +131,7 @@ fn measure(writers: u64, sync: Duration) {
 
 #[test]
 #[ignore = "a measurement, not a test"]
-fn puts_per_second() {
+fn manual_run_puts_per_second() {
     let dir = tempfile::tempdir_in(place()).expect("temp dir");
     println!("raw append + fdatasync: {:.0}/s", raw(dir.path()));
     for sync in [Duration::ZERO, SLOW_SYNC] {
@@ -147,7 +147,7 @@ fn puts_per_second() {
 /// Starts after a crash, with `RINGD_BENCH_KEYS` keys: once as the crash left the store, then again.
 #[test]
 #[ignore = "a measurement, not a test"]
-fn starts_after_a_crash() {
+fn manual_run_starts_after_a_crash() {
     let keys =
         std::env::var("RINGD_BENCH_KEYS").map_or(1_000_000, |n| n.parse().expect("a number"));
     let dir = tempfile::tempdir_in(place()).expect("temp dir");

@@ -140,10 +140,9 @@ async fn partitions_that_were_dropped_before_a_restart_free_their_space() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_store_that_small_values_made_read_only_takes_writes_after_deletes() {
-    let Some(disk) = SmallDisk::mount(64) else {
-        return;
-    };
+    let disk = SmallDisk::mount(64);
     let config = StoreConfig {
         min_free_bytes: 20 * MIB,
         ..eager(disk_full::config(&disk))
@@ -161,10 +160,9 @@ async fn a_store_that_small_values_made_read_only_takes_writes_after_deletes() {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_compaction_that_runs_out_of_space_is_aborted_and_the_store_stays_writable() {
-    let Some(disk) = SmallDisk::mount(64) else {
-        return;
-    };
+    let disk = SmallDisk::mount(64);
     let (store, _) = Store::open(disk_full::config(&disk)).expect("opens");
     write(&store, 0..3_000, value).await;
     let guard = &store.inner.guard;
@@ -289,10 +287,9 @@ fn writes_between_all_steps_are_in_the_copy() {
 }
 
 #[test]
+#[ignore = "needs root and mkfs.ext4"]
 fn a_power_failure_at_each_step_leaves_all_that_the_checkpoint_covers() {
-    let Some(disk) = DiskImage::create(96) else {
-        return;
-    };
+    let disk = DiskImage::create(96);
     let mut written = Written::open(&disk.path());
     // each start writes a snapshot, and the writes reuse segments
     for _ in 0..2 {

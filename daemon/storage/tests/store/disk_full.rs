@@ -1,4 +1,4 @@
-//! A disk that fills up and is cleared again: a small file system, if mounting one is permitted.
+//! A disk that fills up and is cleared again: a small file system.
 
 use std::{
     fs::{self, File},
@@ -25,18 +25,15 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    pub(crate) fn mount(mib: u64) -> Option<Self> {
+    pub(crate) fn mount(mib: u64) -> Self {
+        test_base::process::require_root();
         let dir = tempfile::tempdir().expect("temp dir");
         let size = format!("size={mib}m");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
         let done = mount.arg(dir.path()).output();
-        if done.as_ref().is_ok_and(|o| o.status.success()) {
-            return Some(Self { dir });
-        }
-        eprintln!("mount: {done:?}");
-        test_base::skip::skipped("mounting a file system is not permitted here");
-        None
+        assert!(done.as_ref().is_ok_and(|o| o.status.success()), "{done:?}");
+        Self { dir }
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -156,10 +153,9 @@ impl Model {
 
 /// Without the thread that checks the disk, the writes themselves lead to a check.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn writes_notice_that_other_programs_fill_the_disk() {
-    let Some(disk) = SmallDisk::mount(64) else {
-        return;
-    };
+    let disk = SmallDisk::mount(64);
     let config = StoreConfig {
         reserve_bytes: MIB,
         min_free_bytes: MIB,
@@ -184,10 +180,9 @@ async fn writes_notice_that_other_programs_fill_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_full_disk_makes_the_store_read_only_until_space_is_freed() {
-    let Some(disk) = SmallDisk::mount(40) else {
-        return;
-    };
+    let disk = SmallDisk::mount(40);
     let store = open(&disk);
     let mut model = Model::default();
     assert_eq!(model.write_until_refused(&store, 300).await, None);
@@ -247,10 +242,9 @@ async fn a_full_disk_makes_the_store_read_only_until_space_is_freed() {
 /// Without a minimum of free space the log itself fills the disk. The space of the ballast is enough to
 /// finish the writes that have begun.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root"]
 async fn a_store_that_fills_the_disk_itself_loses_nothing() {
-    let Some(disk) = SmallDisk::mount(24) else {
-        return;
-    };
+    let disk = SmallDisk::mount(24);
     let tight = StoreConfig {
         min_free_bytes: 0,
         segment_bytes: 64 * MIB,

@@ -56,17 +56,12 @@ fn say(line: &str) {
     out.flush().expect("the parent reads");
 }
 
-/// Not a test of its own: the process that [`a_store_survives_kills_at_any_moment`] kills.
-#[test]
-#[ignore = "started by a_store_survives_kills_at_any_moment in a process of its own"]
-fn child() {
-    let (Ok(dir), Ok(base)) = (env::var(CHILD_DIR), env::var(CHILD_BASE)) else {
-        return;
-    };
+/// The process that [`a_store_survives_kills_at_any_moment`] kills.
+fn child(dir: &str, base: &str) {
     let base = base.parse().expect("a number");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     say("");
-    let (store, report) = open_tight(Path::new(&dir));
+    let (store, report) = open_tight(Path::new(dir));
     say(&format!("open {} {}", report.replayed, report.counted));
     let compacting = store.clone();
     thread::spawn(move || {
@@ -95,9 +90,8 @@ fn start(dir: &Path, base: u64) -> Child {
     let module = module_path!().split_once("::").expect("in a crate").1;
     Command::new(this)
         .args([
-            &format!("{module}::child"),
+            &format!("{module}::a_store_survives_kills_at_any_moment"),
             "--exact",
-            "--ignored",
             "--nocapture",
         ])
         .env(CHILD_DIR, dir)
@@ -209,8 +203,11 @@ fn number(name: &str) -> Option<u64> {
 
 #[test]
 fn a_store_survives_kills_at_any_moment() {
+    if let (Ok(dir), Ok(base)) = (env::var(CHILD_DIR), env::var(CHILD_BASE)) {
+        return child(&dir, &base);
+    }
     let rounds = number("RINGD_KILL_ROUNDS").unwrap_or(ROUNDS);
-    let seed = number("RINGD_KILL_SEED").unwrap_or_else(rand::random);
+    let seed = number("RINGD_KILL_SEED").unwrap_or(1);
     println!("{rounds} rounds with RINGD_KILL_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().expect("temp dir");

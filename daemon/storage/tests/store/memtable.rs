@@ -131,10 +131,9 @@ async fn lookups_of_new_keys_lead_to_a_filter_that_has_the_keys_from_before_the_
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_full_memtable_fits_into_the_reserve_of_a_full_disk() {
-    let Some(disk) = SmallDisk::mount(48) else {
-        return;
-    };
+    let disk = SmallDisk::mount(48);
     let config = StoreConfig {
         segment_bytes: 4 << 20,
         cache_bytes: 64 << 20,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use tempfile::TempDir;
-use test_base::skip;
+use test_base::process::{require, require_root};
 
 use super::{commit_order::open_watched, config, copy_dir, reopen};
 use crate::{
@@ -179,15 +179,9 @@ pub(super) struct DiskImage {
 }
 
 impl DiskImage {
-    /// `None` where it cannot be mounted.
-    pub(super) fn create(mib: u64) -> Option<Self> {
-        if !Path::new("/dev/loop-control").exists() {
-            skip::report("this kernel has no loop devices");
-            return None;
-        }
-        if skip::missing("mkfs.ext4") {
-            return None;
-        }
+    pub(super) fn create(mib: u64) -> Self {
+        require_root();
+        require("mkfs.ext4");
         let disk = Self {
             dir: tempfile::tempdir().expect("temp dir"),
         };
@@ -198,11 +192,9 @@ impl DiskImage {
             .arg(disk.image())
             .output();
         if let Err(why) = disk.mount() {
-            eprintln!("mount: {why}; mkfs.ext4: {made:?}");
-            skip::skipped("mounting a file system is not permitted here");
-            return None;
+            panic!("mount: {why}; mkfs.ext4: {made:?}");
         }
-        Some(disk)
+        disk
     }
 
     fn image(&self) -> PathBuf {
@@ -246,11 +238,10 @@ impl Drop for DiskImage {
 }
 
 #[test]
+#[ignore = "needs root and mkfs.ext4"]
 fn the_table_keeps_what_a_checkpoint_covers_when_the_power_fails_later() {
     const KEYS: u64 = 20_000;
-    let Some(disk) = DiskImage::create(160) else {
-        return;
-    };
+    let disk = DiskImage::create(160);
     let open = |disk: &DiskImage| Table::open(&disk.path().join("table"), 8 << 20);
     let table = open(&disk).expect("opens");
     let put = |n: u64, round: u64| {

@@ -63,7 +63,7 @@ fn no_write_is_missed_if_the_gaining_replica_loses_its_store() {
 
 #[test]
 #[ignore = "a hundred million states: minutes in a release build; run when the transition or the recovery of lost data changes"]
-fn no_write_is_missed_if_any_replica_loses_its_store() {
+fn long_run_no_write_is_missed_if_any_replica_loses_its_store() {
     for epochs in [3, EPOCHS] {
         for victim in [0, 1, GAINER] {
             lose_in_every_way(victim, epochs);

@@ -11,7 +11,10 @@ use serde_json::Value;
 use super::*;
 use crate::{
     fixture::client,
-    procedure::fixture::{Fakes, accepted, id, status},
+    procedure::fixture::{
+        fakes::{Fakes, accepted},
+        id, status,
+    },
 };
 
 fn runner(

@@ -252,10 +252,9 @@ fn the_ca_issues_certificates_for_nodes_only_and_none_outlives_it() {
 
 /// The format is that of the other programs, which check it in other ways than rustls.
 #[test]
+#[ignore = "needs openssl"]
 fn openssl_accepts_the_certificate() {
-    if test_base::skip::missing("openssl") {
-        return;
-    }
+    test_base::process::require("openssl");
     let parent = tempfile::tempdir().expect("a directory");
     let dir = parent.path();
     run_in(dir, "node-1=10.0.0.1").expect("created");

@@ -1,43 +1,69 @@
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
-use ringmaster_shared::member::Lifecycle;
-
-use fake_node::ok;
+use fake_node::{FakeNode, document, ok};
 use futures_util::stream;
-use ringmaster_ops::procedure::fixture::{Fakes, accepted, status};
+use ringmaster_ops::procedure::fixture::{id, snapshot, status};
+use ringmaster_shared::{
+    api::{admin::OrderResponse, ring::ClusterResponse},
+    error::ErrorCode,
+    member::Lifecycle,
+};
 
 use super::*;
 
 /// A node that never reaches standby. Each time it reports its status, the operator interrupts.
-async fn never_down(interrupt: mpsc::Sender<()>) -> Fakes {
+async fn never_down(interrupt: mpsc::Sender<()>) -> FakeNode {
     let told = AtomicBool::new(false);
-    Fakes::start(&["a"], move |name, request, _| match request {
+    let view = Arc::new(OnceLock::<ClusterResponse>::new());
+    let own = Arc::clone(&view);
+    let node = FakeNode::start(move |request, _| match request {
         "POST /api/v1/admin/standby" => {
             told.store(true, Ordering::SeqCst);
-            Some(accepted(name, "holds"))
+            ok(&OrderResponse {
+                node_id: id("a"),
+                accepted: true,
+                lifecycle: Lifecycle::Draining,
+                message: "holds".to_owned(),
+            })
         }
         "GET /api/v1/status" if told.load(Ordering::SeqCst) => {
             // further interrupts than the channel holds are not needed
             let _ = interrupt.try_send(());
-            Some(ok(&status(name, Lifecycle::Draining, 5)))
+            ok(&status("a", Lifecycle::Draining, 5))
         }
-        _ => None,
+        "GET /api/v1/status" => ok(&own.wait().status),
+        "GET /api/v1/cluster" => ok(own.wait()),
+        "GET /gossip/members" => ok(&own.wait().members),
+        "GET /api/v1/openapi.json" => document(&[]),
+        _ => fake_node::refused(ErrorCode::NotFound, "unknown"),
     })
-    .await
+    .await;
+    let mut alone = snapshot(&["a"], &[5])
+        .answers
+        .remove(0)
+        .view
+        .expect("a view");
+    let member = alone.members.cluster_members.get_mut(&id("a"));
+    member.expect("listed").address.clone_from(&node.address);
+    view.get_or_init(|| alone);
+    node
 }
 
 #[tokio::test]
 async fn a_second_interrupt_does_not_wait_for_the_nodes() {
     let (interrupt, heard) = mpsc::channel::<()>(2);
-    let nodes = never_down(interrupt).await;
+    let node = never_down(interrupt).await;
     let heard = stream::unfold(heard, |mut heard| async move {
         heard.recv().await.map(|()| ((), heard))
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
-    let client = nodes.client();
+    let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
     let run = carry_out(&client, job, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");

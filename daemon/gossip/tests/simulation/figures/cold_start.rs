@@ -73,7 +73,7 @@ fn cells(starts: Option<Vec<Start>>) -> [String; 2] {
 
 #[test]
 #[ignore = "minutes; prints a table of docs/design/benchmarks.md"]
-fn cold_start() {
+fn manual_run_cold_start() {
     let row = |n: usize| {
         let once = cells(runs(n, |seed| at_once(n, seed)));
         let later = if n <= ONE_BY_ONE_MAX {

@@ -174,7 +174,7 @@ const HEAD: [&str; 9] = [
 
 #[test]
 #[ignore = "minutes; prints a table of docs/design/benchmarks.md"]
-fn detection_and_dissemination() {
+fn manual_run_detection_and_dissemination() {
     let plan = [
         (10, 300, 1, 1_000),
         (100, 30, 10, 3_000),

@@ -186,13 +186,13 @@ fn print(hold: Hold) {
 
 #[test]
 #[ignore = "minutes; prints a table of docs/design/benchmarks.md"]
-fn false_positives_of_blocked_members() {
+fn manual_run_false_positives_of_blocked_members() {
     print(Hold::Blocked);
 }
 
 #[test]
 #[ignore = "minutes; prints a table of docs/design/benchmarks.md"]
-fn false_positives_of_paused_members() {
+fn manual_run_false_positives_of_paused_members() {
     print(Hold::Paused);
 }
 

@@ -94,7 +94,7 @@ fn killed_at_once(n: usize, killed: usize, worlds: u64) -> (Figures, Vec<u64>) {
 
 #[test]
 #[ignore = "half a minute; prints two tables of docs/design/benchmarks.md"]
-fn where_few_are_left() {
+fn manual_run_where_few_are_left() {
     let shortest = |n| {
         let least = suspicion_timeout(&GossipConfig::default(), n);
         format!("{:.1}", least.as_secs_f64())
@@ -156,7 +156,7 @@ fn where_few_are_left() {
 /// off, and spreads that when the block ends.
 #[test]
 #[ignore = "half a minute; prints a table of docs/design/benchmarks.md"]
-fn false_positives_where_few_are_left() {
+fn manual_run_false_positives_where_few_are_left() {
     let row = |n: usize| {
         let (at_healthy, at_all) = of_one_blocked(n);
         vec![n.to_string(), format!("{at_healthy} / {at_all}")]

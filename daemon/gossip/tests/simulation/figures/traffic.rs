@@ -54,7 +54,7 @@ fn row(n: usize) -> Vec<String> {
 
 #[test]
 #[ignore = "minutes; prints a table of docs/design/benchmarks.md"]
-fn bytes_per_second() {
+fn manual_run_bytes_per_second() {
     let sizes = SIZES.into_iter().filter(|n| is_wanted(*n));
     let rows: Vec<_> = sizes.map(row).collect();
     let head = [

@@ -11,9 +11,6 @@ const WRITES: &str = "a String takes everything";
 #[test]
 fn configuration_page() {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    if !docs.is_dir() {
-        return println!("not compared: {} does not exist", docs.display());
-    }
     let path = docs.join("reference/configuration.md");
     let page = fs::read_to_string(&path).expect("the page can be read");
     let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");

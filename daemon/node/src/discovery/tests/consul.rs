@@ -5,10 +5,9 @@ use hyper::StatusCode;
 use super::*;
 
 #[tokio::test]
+#[ignore = "needs consul"]
 async fn a_killed_node_is_listed_after_the_healthy_ones() {
-    let Some(registry) = registry::consul("") else {
-        return;
-    };
+    let registry = registry::consul("");
     let ring = discovery(&registry, "ring", &[]);
     let killed = node("node-1", "localhost:8081");
     let healthy = node("node-2", "localhost:8082");
@@ -55,14 +54,13 @@ async fn a_refused_name_is_named_as_the_cause() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul"]
 async fn a_token_is_taken_from_the_environment_or_a_file() {
     const TOKEN: &str = "0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111";
     let acl = format!(
         r#"acl {{ enabled = true default_policy = "deny" tokens {{ master = "{TOKEN}" }} }}"#
     );
-    let Some(registry) = registry::consul(&acl) else {
-        return;
-    };
+    let registry = registry::consul(&acl);
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(file.path(), format!("{TOKEN}\n")).expect("written");
     let file = file.path().display().to_string();
@@ -89,12 +87,11 @@ async fn a_token_is_taken_from_the_environment_or_a_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul"]
 async fn https_accepts_only_certificates_of_the_named_ca() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(files) = registry::certificates(dir.path()) else {
-        return;
-    };
-    let registry = registry::consul_https(&files).expect("installed");
+    let files = registry::certificates(dir.path());
+    let registry = registry::consul_https(&files);
     let ca = files.ca.display().to_string();
     let encrypted = ("CONSUL_HTTP_SSL", "true");
     let ring = discovery(&registry, "ring", &[encrypted, ("CONSUL_CACERT", &ca)]);
@@ -103,7 +100,7 @@ async fn https_accepts_only_certificates_of_the_named_ca() {
     assert!(command.contains("https://"), "{command}");
 
     let other = tempfile::tempdir().expect("a directory");
-    let other = registry::certificates(other.path()).expect("installed").ca;
+    let other = registry::certificates(other.path()).ca;
     let other = std::fs::read(other).expect("readable");
     let path = dir.path().join("other.pem");
     std::fs::write(&path, other).expect("written");

@@ -48,6 +48,7 @@ async fn addresses_for(server: &registry::Registry, name: &str, bind: &str) -> V
 }
 
 #[tokio::test]
+#[ignore = "needs dnsmasq"]
 async fn srv_records_take_precedence_over_addresses() {
     let many: Vec<String> = (1..=90)
         .map(|i| format!("--host-record=many.test,10.0.1.{i}"))
@@ -59,9 +60,7 @@ async fn srv_records_take_precedence_over_addresses() {
         "--host-record=plain.test,10.0.0.1,fd00::1",
     ];
     records.extend(many.iter().map(String::as_str));
-    let Some(server) = registry::dns(&records) else {
-        return;
-    };
+    let server = registry::dns(&records);
     let named = ["a.ring.test:8081", "b.ring.test:8082"];
     assert_eq!(addresses(&server, "ring.test").await, named);
     assert_eq!(addresses(&server, "_ringd._tcp.ring.test").await, named);

@@ -12,10 +12,9 @@ fn etcdctl(registry: &Registry, arguments: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_killed_node_expires_and_a_deleted_key_is_written_again() {
-    let Some(registry) = registry::etcd(None) else {
-        return;
-    };
+    let registry = registry::etcd(None);
     let ring = discovery(&registry, "ring", &[]);
     let killed = node("node-1", "localhost:8081");
     let healthy = node("node-2", "localhost:8082");
@@ -30,10 +29,9 @@ async fn a_killed_node_expires_and_a_deleted_key_is_written_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_user_is_ignored_while_authentication_is_off() {
-    let Some(registry) = registry::etcd(None) else {
-        return;
-    };
+    let registry = registry::etcd(None);
     let ring = discovery(&registry, "ring", &[("ETCDCTL_USER", "node:secret")]);
     ready(&ring).await;
     let ours = founding('1', "node-1");
@@ -42,10 +40,9 @@ async fn a_user_is_ignored_while_authentication_is_off() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn a_user_logs_in_again_when_the_token_has_expired() {
-    let Some(registry) = registry::etcd(None) else {
-        return;
-    };
+    let registry = registry::etcd(None);
     ready(&discovery(&registry, "ring", &[])).await;
     for command in [
         "user add root:root",
@@ -84,10 +81,9 @@ async fn a_user_logs_in_again_when_the_token_has_expired() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn an_endpoint_that_is_down_is_skipped() {
-    let Some(registry) = registry::etcd(None) else {
-        return;
-    };
+    let registry = registry::etcd(None);
     ready(&discovery(&registry, "ring", &[])).await;
     let down = test_base::port::free_port();
     let service = format!("etcd://127.0.0.1:{down},{}/ring", registry.address());
@@ -97,14 +93,11 @@ async fn an_endpoint_that_is_down_is_skipped() {
 }
 
 #[tokio::test]
+#[ignore = "needs consul and etcd"]
 async fn a_ca_in_the_environment_switches_to_https() {
     let dir = tempfile::tempdir().expect("a directory");
-    let Some(files) = registry::certificates(dir.path()) else {
-        return;
-    };
-    let Some(registry) = registry::etcd(Some(&files)) else {
-        return;
-    };
+    let files = registry::certificates(dir.path());
+    let registry = registry::etcd(Some(&files));
     let ca = files.ca.display().to_string();
     let ring = discovery(&registry, "ring", &[("ETCDCTL_CACERT", &ca)]);
     ready(&ring).await;

@@ -354,7 +354,7 @@ fn overlapping_batches_are_linearizable_under_random_faults() {
 
 #[test]
 #[ignore = "takes minutes"]
-fn deep() {
+fn long_run_batches() {
     search(World::new(&[(Writes, &[0, 1]), (Reads, &[1, 0])], 1)).expect("holds");
     search(World::new(&[(Writes, &[0, 1]), (Writes, &[1, 0])], 0)).expect("holds");
     search(World::new(&[(Writes, &[0, 1])], 2)).expect("holds");

@@ -186,7 +186,7 @@ fn read_only_replicas_take_an_expiry_but_no_renewal() {
 
 #[test]
 #[ignore = "takes minutes"]
-fn deep_renewals() {
+fn long_run_renewals() {
     holds(a_lock(2, 4));
     let two = || {
         expiring(Fenced)

@@ -324,7 +324,7 @@ fn a_version_is_replaced_once_although_disks_fill_up() {
 }
 
 /// The same scenarios with more ballots, clients and interruptions.
-mod deep {
+mod long_run {
     use super::*;
 
     #[test]

@@ -12,7 +12,6 @@ use test_support::{
     client::Api,
     cluster::Cluster,
     command::{endpoints, spawn_with, wait},
-    machine,
     released::V0_2_0,
     wait::{GENEROUS, eventually, holds},
 };
@@ -62,7 +61,7 @@ impl Clients {
 }
 
 async fn start(programs: &Binaries) -> Cluster {
-    let mut cluster = Cluster::empty().await;
+    let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
     cluster
@@ -95,11 +94,9 @@ async fn outage(cluster: &mut Cluster, programs: &Binaries, round: usize) -> Dur
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn a_clean_restart_has_at_most_half_the_outage_of_0_2_0() {
-    let Some(released) = V0_2_0.programs() else {
-        return;
-    };
-    let _alone = machine::alone().await;
+    let released = V0_2_0.programs();
     let ours = binaries();
     let (mut old_cluster, mut new_cluster) = (start(&released).await, start(ours).await);
     let (mut old, mut new) = (Vec::new(), Vec::new());

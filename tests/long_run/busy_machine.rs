@@ -12,7 +12,6 @@ use std::{
 use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster, succeeds},
-    machine,
     wait::{GENEROUS, eventually, same},
 };
 
@@ -40,8 +39,8 @@ impl Drop for Hogs {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn a_quiet_cluster_on_a_busy_machine_is_healthy() {
-    let _alone = machine::alone().await;
     let cluster = Cluster::start(3).await;
     let all = endpoints(&cluster);
     eventually("the new cluster has settled", GENEROUS, async || {

@@ -1,6 +1,6 @@
-//! Random faults under load, with all consistency checks. Short by default;
+//! Random faults under load, with all consistency checks. Short and with a fixed seed by default;
 //! `RINGD_CAMPAIGN_SECONDS=3600` and `RINGD_KILL_CYCLES=1000` make it long. `RINGD_CAMPAIGN_SEED`
-//! repeats the faults of a run, but not the timing of the nodes.
+//! chooses the faults of a run, but not the timing of the nodes.
 
 use std::{
     collections::BTreeMap,
@@ -76,7 +76,7 @@ fn enabled_faults() -> Vec<Fault> {
 }
 
 fn seed(name: &str) -> u64 {
-    let seed = setting("RINGD_CAMPAIGN_SEED").unwrap_or_else(|| rand::random::<u32>().into());
+    let seed = setting("RINGD_CAMPAIGN_SEED").unwrap_or(1);
     eprintln!("{name}: RINGD_CAMPAIGN_SEED={seed}");
     seed
 }
@@ -96,12 +96,12 @@ struct Campaign {
 }
 
 impl Campaign {
-    async fn new(name: &'static str, faults: &[Fault]) -> Self {
+    async fn new(name: &'static str, empty: Cluster, faults: &[Fault]) -> Self {
         let seed = seed(name);
         Self {
             name,
             seed,
-            cluster: Cluster::for_faults(3).await,
+            cluster: empty.for_faults(3).await,
             nemesis: Nemesis::new(StdRng::seed_from_u64(seed), faults),
             rounds: 0,
             kept: BTreeMap::new(),
@@ -177,11 +177,17 @@ impl Campaign {
 }
 
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_campaign_of_all_faults() {
     let seconds = setting("RINGD_CAMPAIGN_SECONDS").unwrap_or(CAMPAIGN_SECONDS);
     let length = Duration::from_secs(seconds);
     let kinds = enabled_faults().len();
-    let mut campaign = Campaign::new("campaign", &enabled_faults()).await;
+    let mut campaign = Campaign::new(
+        "campaign",
+        Cluster::empty_in_namespaces(),
+        &enabled_faults(),
+    )
+    .await;
     let over = Instant::now() + length;
     while Instant::now() < over {
         let round_over = Instant::now() + ROUND.min(length);
@@ -204,7 +210,7 @@ async fn a_campaign_of_all_faults() {
 #[tokio::test]
 async fn kill_cycles() {
     let cycles = setting("RINGD_KILL_CYCLES").unwrap_or(KILL_CYCLES) as usize;
-    let mut campaign = Campaign::new("cycles", &KILLS).await;
+    let mut campaign = Campaign::new("cycles", Cluster::empty(), &KILLS).await;
     let began = Instant::now();
     while campaign.nemesis.done.faults.len() < cycles {
         let done = campaign.nemesis.done.faults.len();

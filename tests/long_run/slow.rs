@@ -21,6 +21,7 @@ async fn considers_all_alive(cluster: &Cluster, index: usize) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn a_paused_replica_does_not_slow_down_requests() {
     let mut cluster = Cluster::start(3).await;
     round(&cluster).await;

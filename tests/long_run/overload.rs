@@ -1,10 +1,5 @@
 //! Overload: excess requests are rejected early with `Retry-After`, memory stays limited, and
-//! admitted requests stay fast. These tests load the machine or measure times, so each runs alone. By their name
-//! they run first, when they need not wait for others to end; `tests/run` selects them by it.
-
-mod restart_outage;
-
-mod busy_machine;
+//! admitted requests stay fast.
 
 use std::{
     sync::{
@@ -18,12 +13,11 @@ use reqwest::{Client, StatusCode, header};
 use ringmaster_shared::event::EventCode;
 use serde_json::json;
 use test_support::{
-    client::http, cluster::Cluster, machine, raw::TIMEOUT, skip::skipped, wait::GENEROUS,
-};
-#[cfg(debug_assertions)]
-use test_support::{
+    client::http,
+    cluster::Cluster,
     latency::{self, ROUND},
-    wait::{eventually, same},
+    raw::TIMEOUT,
+    wait::{GENEROUS, eventually, same},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -56,7 +50,6 @@ const WITH_LARGE: Duration = Duration::from_secs(2);
 const SLOWER_MAX: f64 = 50.0;
 
 /// Minimum factor by which this ratio increases without admission control and prioritization.
-#[cfg(debug_assertions)]
 const BROKEN_SLOWER_MIN: f64 = 2.0;
 
 /// Maximum ratio of the latency of admitted large writes among 64 clients to that of one client per
@@ -356,13 +349,12 @@ fn median(mut all: Vec<f64>) -> f64 {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn many_large_writes_are_rejected_early_and_small_ones_stay_fast() {
-    let _place = machine::alone().await;
     let cluster = Cluster::start(3).await;
     let mixed = small_beside_large(&cluster, ROUNDS).await;
     assert_eq!(mixed.small_problem(), None);
     assert_eq!(mixed.large_problem(), None);
-    #[cfg(debug_assertions)]
     let correct = mixed.slower_in_time;
     let Mixed {
         warm_up,
@@ -411,14 +403,12 @@ async fn many_large_writes_are_rejected_early_and_small_ones_stay_fast() {
     );
     cluster.write(0, "after", &json!(1), GENEROUS).await;
     drop(cluster);
-    #[cfg(debug_assertions)]
     assert_missing_limits_are_detected(correct).await;
 }
 
 /// Measures nodes without admission control and prioritization. Both kinds of requests must then have a
 /// problem: small ones are much slower than with `correct` nodes, which were measured on the same machine
 /// shortly before, because absolute times depend on it.
-#[cfg(debug_assertions)]
 async fn assert_missing_limits_are_detected(correct: (f64, f64)) {
     let broken = [("RINGD_BREAK", "admission,overtaking")];
     let cluster = Cluster::start_with(3, &broken).await;
@@ -437,8 +427,8 @@ async fn assert_missing_limits_are_detected(correct: (f64, f64)) {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn small_requests_over_the_limit_are_rejected() {
-    let _place = machine::alone().await;
     let cluster = Cluster::start_with(3, &[("RINGD_LIMITS_REQUESTS", "48")]).await;
     let alone = load(&cluster, &[(6, 100)], Duration::from_secs(1))
         .await
@@ -460,8 +450,8 @@ async fn small_requests_over_the_limit_are_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "long run"]
 async fn ten_thousand_idle_connections_are_harmless() {
-    let _place = machine::alone().await;
     let patient = [("RINGD_LIMITS_HEADER_TIMEOUT", "300s")];
     let cluster = Cluster::start_with(1, &patient).await;
     cluster.write(0, "k", &json!(1), GENEROUS).await;
@@ -469,10 +459,7 @@ async fn ten_thousand_idle_connections_are_harmless() {
     let port = cluster.nodes[0].port;
     let wanted = room_for_connections().min(10_000);
     eprintln!("there is room for {wanted} connections");
-    if wanted < CONNECTIONS_MIN {
-        skipped("this process may not have many connections");
-        return;
-    }
+    assert!(wanted >= CONNECTIONS_MIN, "raise the limit of open files");
     let mut idle = Vec::with_capacity(wanted);
     for n in 0..wanted {
         // one in ten sends a request first
@@ -525,7 +512,6 @@ fn room_for_connections() -> usize {
 ///
 /// All replicas have the keys before: a read writes a record first to a replica that lacks it, which takes as long
 /// as the disk does.
-#[cfg(debug_assertions)]
 async fn count_slow_reads(faults: &str) -> usize {
     let mut cluster = Cluster::start_with(3, &[("RINGD_BREAK", faults)]).await;
     latency::round(&cluster).await;
@@ -555,11 +541,10 @@ async fn count_slow_reads(faults: &str) -> usize {
     slow.into_iter().filter(|slow| *slow).count()
 }
 
-/// Without hedged requests, `faults::slow` must fail. Only with the feature `failpoints`.
-#[cfg(debug_assertions)]
+/// Without hedged requests, `slow` must fail.
 #[tokio::test]
+#[ignore = "long run"]
 async fn missing_hedging_is_detected() {
-    let _place = machine::alone().await;
     // after writes to a slow disk, admission control would reject most of the reads
     let correct = count_slow_reads("admission").await;
     let broken = count_slow_reads("admission,hedging").await;
