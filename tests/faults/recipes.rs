@@ -11,7 +11,7 @@ use test_support::{
 };
 use tokio::{process::Command, task::JoinSet, time::timeout};
 
-const PAGE: &str = include_str!("../../docs/reference/api.md");
+const PAGE: &str = include_str!("../../docs/using/locks.md");
 const CLIENTS: usize = 6;
 /// Increments of each client. Clients that collide try again, so the work grows with the square of all.
 const COUNTS: usize = 8;
@@ -20,7 +20,7 @@ const LOCKS: usize = 3;
 
 /// The functions as the page prints them.
 fn functions() -> &'static str {
-    let section = PAGE.split("### Counters, locks").nth(1);
+    let section = PAGE.split("## Counters, locks").nth(1);
     let block = section.and_then(|text| text.split("```bash\n").nth(1));
     let block = block.and_then(|text| text.split("```").next());
     block.expect("the page has the functions")

@@ -14,7 +14,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds, same},
 };
 
-const PAGE: &str = include_str!("../../docs/recipes.md");
+const PAGE: &str = include_str!("../../docs/using/recipes.md");
 
 /// Runs a script in `dir`, with its output in the file `log`.
 fn start(cluster: &Cluster, dir: &Path, script: &str, log: &str) -> Program {
@@ -76,7 +76,7 @@ async fn a_session_lasts_while_it_is_used() {
 async fn the_registry_has_the_services_that_run() {
     let cluster = Cluster::start(1).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let [function, watcher] = blocks_in(PAGE, "A registry of services")[..] else {
+    let [function, watcher] = blocks_in(PAGE, "A service registry")[..] else {
         panic!("two blocks");
     };
     let watcher = start(&cluster, dir.path(), watcher, "watcher.log");
@@ -110,7 +110,7 @@ async fn the_registry_has_the_services_that_run() {
 async fn the_ledger_refuses_a_leader_that_was_paused() {
     let cluster = Cluster::start(1).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let recipe = blocks_in(PAGE, "A leader with a fencing number").concat();
+    let recipe = blocks_in(PAGE, "Leader election with a fencing token").concat();
     let ledger = || fs::read_to_string(dir.path().join("ledger")).unwrap_or_default();
     let fences = || -> Vec<u64> {
         let fence = |line: &str| line.split(' ').next()?.parse().ok();

@@ -17,7 +17,7 @@ use test_support::{
 
 use browser::Browser;
 
-const PAGE: &str = include_str!("../../docs/recipes.md");
+const PAGE: &str = include_str!("../../docs/using/recipes.md");
 const HEADING: &str = "A live page in a browser";
 
 /// Three nodes behind nginx, which serves the page at this port too, without TLS.

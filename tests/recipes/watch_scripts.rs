@@ -12,7 +12,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds, same},
 };
 
-const PAGE: &str = include_str!("../../docs/recipes.md");
+const PAGE: &str = include_str!("../../docs/using/recipes.md");
 /// Logs its configuration at each SIGHUP.
 const SERVICE: &str = "trap 'jq -c . app.json >> loaded' HUP
     echo $$ > app.pid
