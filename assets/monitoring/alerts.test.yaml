@@ -334,7 +334,7 @@ tests:
           - exp_labels: {severity: warning, job: ringd}
             exp_annotations:
               summary: the nodes of ringd run 2 different programs
-              runbook: maintenance.md#upgrade
+              runbook: upgrade.md#upgrade-a-cluster
 
   - name: one node works off many due keys, and another falls behind
     interval: 1m

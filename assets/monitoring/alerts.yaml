@@ -171,7 +171,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the nodes of {{ $labels.job }} run {{ $value }} different programs"
-          runbook: maintenance.md#upgrade
+          runbook: upgrade.md#upgrade-a-cluster
 
       - alert: RingdUdpBlocked
         expr: ringd_gossip_udp_blocked_members > 0 or ringd_gossip_own_udp_blocked > 0

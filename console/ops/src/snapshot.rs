@@ -310,7 +310,7 @@ impl Snapshot {
         let (count, list) = several_clusters(nodes, |id, at| format!("{id} at {at}"))?;
         Some(format!(
             "these endpoints belong to {count} clusters: {list}. Merge them with `ringmaster adopt` (see \
-             docs/operations/maintenance.md, \"Merge two clusters\"), or name only the \
+             docs/operations/merge.md, \"Merge two clusters\"), or name only the \
              endpoints of one cluster"
         ))
     }

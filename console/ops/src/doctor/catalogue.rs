@@ -24,8 +24,8 @@ impl Code {
             ),
             Self::CandidateWaiting => (
                 "A node with `--join=manual` waits to be added to the ring.",
-                "[Add it](../operations/maintenance.md#add-a-node), or [replace a dead \
-                 node](../operations/maintenance.md#replace-a-dead-node) with it.",
+                "[Add it](../operations/nodes.md#add-a-node), or [replace a dead \
+                 node](../operations/nodes.md#replace-a-dead-machine) with it.",
             ),
             Self::CertificateExpires => (
                 "The certificate of a node, or a CA above it, expires soon or has expired.",
@@ -64,7 +64,7 @@ impl Code {
             ),
             Self::FewCopies => (
                 "The ring has fewer members than the replication factor.",
-                "[Add nodes](../operations/maintenance.md#add-a-node).",
+                "[Add nodes](../operations/nodes.md#add-a-node).",
             ),
             Self::FileNotLoaded => (
                 "A node cannot use a new certificate or tokens file, and keeps the old one.",
@@ -113,7 +113,7 @@ impl Code {
             ),
             Self::NodeDrained => (
                 "A node is drained: it forwards the requests of its clients.",
-                "[Resume it](../operations/maintenance.md#drain).",
+                "[Resume it](../operations/restart.md#drain).",
             ),
             Self::NodeRecovering => (
                 "A node re-replicates its data, or its clock is far off. It does not count for \
@@ -123,11 +123,11 @@ impl Code {
             Self::NodeSlow => (
                 "A node answers much later than the others.",
                 "Check CPU, memory and disk of its machine; [drain \
-                 it](../operations/maintenance.md#drain) while you do.",
+                 it](../operations/restart.md#drain) while you do.",
             ),
             Self::NodeStandby => (
                 "A node is in standby, and serves no requests.",
-                "[Start it](../operations/maintenance.md#standby).",
+                "[Start it](../operations/restart.md#standby).",
             ),
             Self::NodeUnreachable => (
                 "The members consider a node alive, but it does not answer the console.",
@@ -180,11 +180,11 @@ impl Code {
             ),
             Self::RestartUnderWay => (
                 "A rolling or clean restart is in progress.",
-                "Wait, or [take it over](../operations/maintenance.md#an-interrupted-restart).",
+                "Wait, or [take it over](../operations/restart.md#an-interrupted-restart).",
             ),
             Self::RestartUnfinished => (
                 "A rolling restart ended before it had restarted all nodes.",
-                "[Continue it](../operations/maintenance.md#an-interrupted-restart).",
+                "[Continue it](../operations/restart.md#an-interrupted-restart).",
             ),
             Self::RingChange => ("A ring change is in progress.", "Wait."),
             Self::RingChangeStalled => (
@@ -234,11 +234,11 @@ impl Code {
             ),
             Self::UpgradeUnfinished => (
                 "A new program is installed, and some nodes still run the old one.",
-                "[Finish the upgrade](../operations/maintenance.md#upgrade).",
+                "[Finish the upgrade](../operations/upgrade.md#upgrade-a-cluster).",
             ),
             Self::VersionsMixed => (
                 "The nodes run different builds.",
-                "[Upgrade](../operations/maintenance.md#upgrade) all of them to the same one.",
+                "[Upgrade](../operations/upgrade.md#upgrade-a-cluster) all of them to the same one.",
             ),
             Self::ViewsConverging => (
                 "The membership views differ after a recent change.",
@@ -255,7 +255,7 @@ impl Code {
             ),
             Self::ZoneLossStops => (
                 "Some partitions would lose their quorum with one zone.",
-                "[Rebalance](../operations/maintenance.md#rebalance-and-zones), or add nodes in \
+                "[Rebalance](../operations/nodes.md#rebalance-and-zones), or add nodes in \
                  more zones.",
             ),
         }
