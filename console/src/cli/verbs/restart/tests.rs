@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use fake_node::{FakeNode, document, ok};
+use fake_node::{FakeNode, ok};
 use futures_util::stream;
 use ringmaster_ops::procedure::fixture::{id, snapshot, status};
 use ringmaster_shared::{
@@ -40,7 +40,7 @@ async fn never_down(interrupt: mpsc::Sender<()>) -> FakeNode {
         "GET /api/v1/status" => ok(&own.wait().status),
         "GET /api/v1/cluster" => ok(own.wait()),
         "GET /gossip/members" => ok(&own.wait().members),
-        "GET /api/v1/openapi.json" => document(&[]),
+        "GET /api/v1/openapi.json" => fake_node::document(&[]),
         _ => fake_node::refused(ErrorCode::NotFound, "unknown"),
     })
     .await;
