@@ -3,12 +3,12 @@ check:
     .ci/run
 
 test:
-    tests/run
+    cargo test
 
 # a local cluster and the console on it
 demo:
     cargo build && ./target/debug/ringmaster demo --busy
 
-# one table, beside a bare axum echo
+# one table, compared with etcd and a bare axum echo
 bench:
     cargo build --release && cargo run --release -p bench

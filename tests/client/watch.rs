@@ -10,7 +10,7 @@ use test_support::{
     process,
     released::Release,
     wait::{GENEROUS, eventually, same},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -201,7 +201,7 @@ async fn the_live_map_of_the_first_page_prints_each_state() {
     assert_eq!(next().await, r#"[("config/workers", 4)]"#);
 }
 
-with_each_release!(waiting_is_unsupported_by_a_node_of);
+with_releases_before_0_3_0!(waiting_is_unsupported_by_a_node_of);
 
 async fn waiting_is_unsupported_by_a_node_of(_: Release, programs: &Binaries) {
     let mut cluster = Cluster::empty();

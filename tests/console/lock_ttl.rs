@@ -12,7 +12,7 @@ use test_support::{
     holder::{Holder, pid, reaches, state},
     released::Release,
     wait::{GENEROUS, eventually, holds},
-    with_each_release,
+    with_releases_before_0_3_0,
 };
 
 /// Short enough to wait for, and long enough for the renewals on a busy machine.
@@ -238,7 +238,7 @@ async fn a_lock_that_another_client_takes_ends_the_command() {
     assert!(!ended.err.contains("RINGMASTER_FENCE"), "{ended:?}");
 }
 
-with_each_release!(a_ttl_is_refused_by_a_node_of);
+with_releases_before_0_3_0!(a_ttl_is_refused_by_a_node_of);
 
 async fn a_ttl_is_refused_by_a_node_of(_: Release, programs: &Binaries) {
     let mut cluster = Cluster::empty();

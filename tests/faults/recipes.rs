@@ -1,4 +1,4 @@
-//! The shell functions of the API reference: counters and locks, with clients on all nodes while one of
+//! The shell functions of the manual: counters and locks, with clients on all nodes while one of
 //! these is killed.
 
 use std::{collections::BTreeSet, process::Stdio};

@@ -69,17 +69,17 @@ async fn of_three_conditional_writes_on_one_version_one_wins() {
 }
 
 #[tokio::test]
-async fn a_key_expires_at_the_deadline_of_its_last_renewal() {
+async fn a_key_expires_and_a_renewal_extends_the_ttl_of_another() {
     let cluster = Cluster::start(3).await;
     let apis = cluster.apis();
-    let body = json!({"value": 1, "ttl": 3600});
-    for path in ["/api/v1/data/brief", "/api/v1/data/lasting"] {
-        succeeds(&apis[0], Method::PUT, path, Some(&body)).await;
+    for (key, ttl) in [("brief", 1), ("lasting", 3600)] {
+        let reply = apis[0].put_expiring(key, ttl).await.expect("a response");
+        assert_eq!(reply.status, 200, "{}", reply.text());
     }
     succeeds(
         &apis[1],
         Method::POST,
-        "/api/v1/data/brief/renew?ttl=1",
+        "/api/v1/data/lasting/renew?ttl=7200",
         None,
     )
     .await;
@@ -88,7 +88,8 @@ async fn a_key_expires_at_the_deadline_of_its_last_renewal() {
     })
     .await;
     assert_eq!(value(&apis[0], "brief").await, None);
-    assert_eq!(value(&apis[2], "lasting").await, Some(json!(1)));
+    let lasting = succeeds(&apis[2], Method::GET, "/api/v1/data/lasting", None).await;
+    assert!(lasting["ttl"].as_f64() > Some(3600.0), "{lasting}");
 }
 
 #[tokio::test]

@@ -42,6 +42,7 @@ use self::{
     record_repair::RecordRepair,
 };
 use super::context::ReplicationContext;
+use crate::settings::Job;
 
 /// Interval between rounds; up to a quarter is added at random.
 const EVERY: Duration = Duration::from_secs(60);
@@ -95,12 +96,8 @@ impl AntiEntropy {
             state: Arc::default(),
             wake: Arc::default(),
         };
-        let worker = handle.clone();
-        tokio::spawn(async move {
-            let stop = ctx.stop.clone();
-            stop.run_until_cancelled(worker.run(ctx, record_repair))
-                .await;
-        });
+        ctx.clone()
+            .spawn_job(Job::AntiEntropy, handle.clone().run(ctx, record_repair));
         handle
     }
 

@@ -11,8 +11,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    clock::bound_to_store, network::Network, replica::LocalReplica, replica_client::ReplicaClient,
-    settings::RepairSettings,
+    clock::bound_to_store,
+    network::Network,
+    replica::LocalReplica,
+    replica_client::ReplicaClient,
+    settings::{Job, RepairSettings},
 };
 
 pub use reports::UnrepairedRecords;
@@ -41,6 +44,13 @@ impl ReplicationContext {
             stop,
             settings,
             reported: Mutex::default(),
+        }
+    }
+
+    /// Runs a background job until the node stops.
+    pub fn spawn_job(&self, job: Job, work: impl Future<Output = ()> + Send + 'static) {
+        if self.settings.jobs.contains(&job) {
+            tokio::spawn(self.stop.clone().run_until_cancelled_owned(work));
         }
     }
 

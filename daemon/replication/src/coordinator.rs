@@ -252,11 +252,11 @@ impl Coordinator {
         let ctx = Arc::new(ReplicationContext::new(
             replica, network, events, settings, stop,
         ));
-        let hints = Hints::start(ctx.clone());
+        let hints = Hints::start(&ctx);
         let repair = AntiEntropy::start(ctx.clone());
         promise_repair::start(ctx.clone());
-        let (recovery, scans) = transfer::start(ctx.clone());
-        let tombstones = tombstones::start(ctx.clone(), repair.clone());
+        let (recovery, scans) = transfer::start(&ctx);
+        let tombstones = tombstones::start(&ctx, repair.clone());
         let inner = Inner {
             unresolved: UnresolvedWrites::of_this_node(&ctx.replica.identity),
             ctx,

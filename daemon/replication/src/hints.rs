@@ -38,6 +38,7 @@ use super::{
     replica::{fits_frame, weight},
     traffic::Traffic,
 };
+use crate::settings::Job;
 
 /// Hints per read from the store.
 const BATCH_KEYS: usize = 256;
@@ -113,7 +114,7 @@ struct Retry {
 
 impl Hints {
     /// Starts the replay worker; it ends with the stop token.
-    pub fn start(ctx: Arc<ReplicationContext>) -> Self {
+    pub fn start(ctx: &Arc<ReplicationContext>) -> Self {
         let hints = Self {
             ctx: ctx.clone(),
             recovered: Arc::default(),
@@ -125,9 +126,7 @@ impl Hints {
         tokio::spawn(async move {
             stop.run_until_cancelled(marker.store_marks()).await;
         });
-        tokio::spawn(async move {
-            ctx.stop.run_until_cancelled(worker.replay_all()).await;
-        });
+        ctx.spawn_job(Job::HintReplay, async move { worker.replay_all().await });
         hints
     }
 

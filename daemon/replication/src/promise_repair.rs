@@ -21,14 +21,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     context::ReplicationContext, coordinator::round::FailureKind, replica_client::AskError, rounds,
+    settings::Job,
 };
 
 const EVERY: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn start(ctx: Arc<ReplicationContext>) {
-    let stop = ctx.stop.clone();
-    tokio::spawn(stop.run_until_cancelled_owned(async move {
+    ctx.clone().spawn_job(Job::PromiseRepair, async move {
         loop {
             sleep(EVERY).await;
             if let Err(why) = repair(&ctx).await
@@ -41,7 +41,7 @@ pub fn start(ctx: Arc<ReplicationContext>) {
                 ctx.events.warn(EventCode::ClockSkew, Some(ctx.me()), what);
             }
         }
-    }));
+    });
 }
 
 async fn repair(ctx: &ReplicationContext) -> Result<(), String> {

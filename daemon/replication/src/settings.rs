@@ -4,6 +4,32 @@ use std::time::Duration;
 
 use ringmaster_shared::clock::Hlc;
 
+/// A background job of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Job {
+    HintReplay,
+    AntiEntropy,
+    PromiseRepair,
+    /// Bootstrap and re-replication.
+    Transfer,
+    TombstoneGc,
+    /// Finishes conditional writes that their coordinators left open.
+    OpenProposals,
+    ExpirySweep,
+}
+
+impl Job {
+    pub const ALL: &[Self] = &[
+        Self::HintReplay,
+        Self::AntiEntropy,
+        Self::PromiseRepair,
+        Self::Transfer,
+        Self::TombstoneGc,
+        Self::OpenProposals,
+        Self::ExpirySweep,
+    ];
+}
+
 /// See the settings of the same names (`storage.tombstone_grace`, `storage.hint_max_age`).
 #[derive(Debug, Clone, Copy)]
 pub struct RepairSettings {
@@ -11,6 +37,8 @@ pub struct RepairSettings {
     pub tombstone_grace: Duration,
     /// Older hints are dropped.
     pub hint_max_age: Duration,
+    /// The jobs that run. Only tests leave some out.
+    pub jobs: &'static [Job],
 }
 
 impl Default for RepairSettings {
@@ -18,6 +46,7 @@ impl Default for RepairSettings {
         Self {
             tombstone_grace: Duration::from_secs(600),
             hint_max_age: Duration::from_secs(3 * 3600),
+            jobs: Job::ALL,
         }
     }
 }

@@ -46,6 +46,7 @@ use self::{
     schedule::Schedule,
 };
 use super::{anti_entropy::AntiEntropy, context::ReplicationContext, traffic::Traffic};
+use crate::settings::Job;
 
 /// Maximum time between rounds; a short grace period shortens it.
 const TICK_MAX: Duration = Duration::from_secs(5);
@@ -110,7 +111,7 @@ impl Collector {
 }
 
 /// Starts the worker; it ends with the stop token.
-pub fn start(ctx: Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
+pub fn start(ctx: &Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
     let collector = Collector {
         grace: ctx.settings.tombstone_grace,
         ..Collector::default()
@@ -122,12 +123,9 @@ pub fn start(ctx: Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         nudged: None,
         without_acks: skips_checks(),
         repair,
-        ctx,
+        ctx: ctx.clone(),
     };
-    tokio::spawn(async move {
-        let stop = worker.ctx.stop.clone();
-        stop.run_until_cancelled(worker.run()).await;
-    });
+    ctx.spawn_job(Job::TombstoneGc, async move { worker.run().await });
     collector
 }
 

@@ -38,6 +38,7 @@ use self::{
     dropping::drop_moved_partitions,
 };
 use super::context::ReplicationContext;
+use crate::settings::Job;
 
 /// Partitions copied concurrently.
 const AT_ONCE: usize = 4;
@@ -142,13 +143,14 @@ impl Sources {
 }
 
 /// Starts the worker; it ends with the stop token.
-pub fn start(ctx: Arc<ReplicationContext>) -> (DataRecovery, Scans) {
+pub fn start(ctx: &Arc<ReplicationContext>) -> (DataRecovery, Scans) {
     let (recovery, scans) = (DataRecovery::default(), Scans::default());
     let shown = (recovery.clone(), scans.clone());
-    tokio::spawn(async move {
-        let stop = ctx.stop.clone();
-        stop.run_until_cancelled(run(&ctx, &recovery, &scans)).await;
-    });
+    let own = ctx.clone();
+    ctx.spawn_job(
+        Job::Transfer,
+        async move { run(&own, &recovery, &scans).await },
+    );
     shown
 }
 

@@ -93,8 +93,7 @@ fn lines(done: &Report) -> Vec<String> {
                 .to_owned(),
         );
         lines.push(
-            "To take its data along, see \"Move a node\" in docs/operations/nodes.md."
-                .to_owned(),
+            "To take its data along, see \"Move a node\" in docs/operations/nodes.md.".to_owned(),
         );
     }
     let mut step = |title: &str, commands: Vec<String>| {

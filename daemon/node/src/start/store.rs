@@ -109,5 +109,6 @@ pub fn repair_settings(node: &SharedNode) -> RepairSettings {
     RepairSettings {
         tombstone_grace: node.config.storage.tombstone_grace,
         hint_max_age: node.config.storage.hint_max_age,
+        ..RepairSettings::default()
     }
 }

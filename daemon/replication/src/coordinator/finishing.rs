@@ -9,6 +9,7 @@ use ringmaster_shared::key::Key;
 use tokio::time::sleep;
 
 use super::{Inner, drive};
+use crate::settings::Job;
 
 /// A coordinator decides sooner, unless it is gone or keeps being outbid.
 const OLD: Duration = Duration::from_secs(5);
@@ -18,16 +19,12 @@ const AT_ONCE: usize = 8;
 const A_ROUND: usize = 256;
 
 pub fn start(inner: &Arc<Inner>) {
-    let inner = inner.clone();
-    let stop = inner.ctx.stop.clone();
-    tokio::spawn(async move {
-        stop.run_until_cancelled(async {
-            loop {
-                sleep(EVERY).await;
-                round(&inner).await;
-            }
-        })
-        .await;
+    let own = inner.clone();
+    inner.ctx.spawn_job(Job::OpenProposals, async move {
+        loop {
+            sleep(EVERY).await;
+            round(&own).await;
+        }
     });
 }
 

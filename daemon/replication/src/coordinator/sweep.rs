@@ -15,6 +15,7 @@ use ringmaster_shared::id::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use super::{Inner, ReplicationError, interrupted};
+use crate::settings::Job;
 
 const EVERY: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,19 +35,15 @@ pub fn start(inner: &Arc<Inner>) {
         inner: inner.clone(),
         oldest: HashMap::new(),
     };
-    let stop = inner.ctx.stop.clone();
-    tokio::spawn(async move {
-        stop.run_until_cancelled(async {
-            loop {
-                let has_more = sweep.pass().await;
-                let has_more =
-                    has_more.inspect_err(|why| tracing::debug!("the sweep is delayed: {why}"));
-                if !has_more.unwrap_or(false) {
-                    sleep(EVERY).await;
-                }
+    inner.ctx.spawn_job(Job::ExpirySweep, async move {
+        loop {
+            let has_more = sweep.pass().await;
+            let has_more =
+                has_more.inspect_err(|why| tracing::debug!("the sweep is delayed: {why}"));
+            if !has_more.unwrap_or(false) {
+                sleep(EVERY).await;
             }
-        })
-        .await;
+        }
     });
 }
 

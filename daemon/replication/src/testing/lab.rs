@@ -42,7 +42,7 @@ use crate::{
     network::{Call, Network},
     promises::Promises,
     replica::LocalReplica,
-    settings::RepairSettings,
+    settings::{Job, RepairSettings},
     single_writes::SingleWrites,
     testing::{id, key, number},
     traffic::wire_bytes,
@@ -356,8 +356,17 @@ fn wires(names: &[&str]) -> Arc<Wires> {
 
 impl TestCluster {
     /// Starts these nodes with `topology`, of which some may not be members yet.
+    /// They run no background jobs, so no timer changes what a test has set up.
     pub fn start(topology: &Topology, names: &[&str]) -> Self {
-        Self::start_with(topology, names, RepairSettings::default())
+        Self::with_jobs(topology, names, &[])
+    }
+
+    pub fn with_jobs(topology: &Topology, names: &[&str], jobs: &'static [Job]) -> Self {
+        let settings = RepairSettings {
+            jobs,
+            ..RepairSettings::default()
+        };
+        Self::start_with(topology, names, settings)
     }
 
     pub fn start_with(topology: &Topology, names: &[&str], settings: RepairSettings) -> Self {

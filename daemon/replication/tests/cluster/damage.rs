@@ -11,6 +11,7 @@ use ringmaster_shared::{
 };
 
 use super::ring_changes::joining;
+use crate::settings::Job;
 use crate::testing::{
     alone, dot, id, key,
     lab::{TestCluster, Wire, settled, until},
@@ -51,7 +52,11 @@ fn two_in(topology: &Topology, partitions: &[u16]) -> [Key; 2] {
 
 /// `d` joins three nodes of which one is dead, so both others must be scanned.
 fn two_sources() -> (TestCluster, Topology) {
-    let lab = TestCluster::start(&settled(1, &["a", "b", "c"]), &["a", "b", "c", "d"]);
+    let lab = TestCluster::with_jobs(
+        &settled(1, &["a", "b", "c"]),
+        &["a", "b", "c", "d"],
+        Job::ALL,
+    );
     lab.wire("c", Wire::Cut);
     lab.gossip("c", MemberStatus::Dead);
     (lab, joining(2, Step::Filling))
@@ -110,7 +115,7 @@ async fn a_source_is_not_scanned_without_a_version_that_only_it_had() {
 #[tokio::test]
 async fn a_recovery_completes_although_a_source_has_a_damaged_body() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::start(&settled(1, &names), &names);
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
     let record = large("w");
     for at in ["b", "c"] {
         store(&lab, at, &key("k"), &record).await;
@@ -131,7 +136,7 @@ async fn a_recovery_completes_although_a_source_has_a_damaged_body() {
 #[tokio::test]
 async fn a_hint_for_a_damaged_record_does_not_block_others() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::start(&settled(1, &names), &names);
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
     store(&lab, "c", &key("k0"), &large("w")).await;
     lab.node("c").replica.store.delete_body(&key("k0"));
     lab.gossip("c", MemberStatus::Dead);
@@ -158,7 +163,7 @@ async fn a_hint_for_a_damaged_record_does_not_block_others() {
 #[tokio::test]
 async fn many_hints_for_damaged_records_do_not_block_others() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::start(&settled(1, &names), &names);
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
     let c = id("c");
     lab.gossip("c", MemberStatus::Dead);
     let (held, there) = (&lab.node("a").replica.store, &lab.node("c").replica.store);
@@ -196,7 +201,7 @@ async fn many_hints_for_damaged_records_do_not_block_others() {
 #[tokio::test]
 async fn a_write_without_a_context_replaces_an_unrecoverable_record() {
     for names in [&["a"][..], &["a", "b", "c"]] {
-        let lab = TestCluster::start(&settled(1, names), names);
+        let lab = TestCluster::with_jobs(&settled(1, names), names, Job::ALL);
         let held = &lab.node("a").replica.store;
         let value = Some(Value::Raw(vec![b'y'; 10].into()));
         for (name, value) in [("put", value), ("deleted", None)] {

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use crate::{
     coordinator::{Condition, ReplicationError, WriteOutcome, WriteRequest},
+    settings::Job,
     testing::{
         found, key,
         lab::{PATIENCE, TestCluster, Wire, settled, until},
@@ -38,8 +39,8 @@ fn with_directories(lab: &TestCluster, epoch: Epoch) -> Topology {
 }
 
 /// Three nodes at epoch 2 that hold elections.
-async fn electing() -> TestCluster {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+async fn electing(jobs: &'static [Job]) -> TestCluster {
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
     lab.adopt_everywhere(&with_directories(&lab, 2), &THREE)
         .await;
     lab
@@ -96,7 +97,7 @@ fn is_proposal(request: &Request) -> bool {
 
 #[tokio::test]
 async fn a_ballot_that_is_outbid_does_not_wait_for_a_silent_replica() {
-    let lab = electing().await;
+    let lab = electing(&[]).await;
     lab.wire("c", Wire::Stalled);
     outbid_at(&lab, "b", "k").await;
     create(&lab, "a", "k", 1)
@@ -116,7 +117,7 @@ async fn a_ballot_that_is_outbid_does_not_wait_for_a_silent_replica() {
 
 #[tokio::test]
 async fn tombstone_gc_waits_for_a_write_that_the_tombstone_covers() {
-    let lab = electing().await;
+    let lab = electing(&[]).await;
     lab.hold(|_, request| is_proposal(request));
     let writing = write(&lab, "a", "k", Some(1), Condition::Absent, PATIENCE);
     let a = &lab.node("a").replica;
@@ -194,13 +195,13 @@ async fn end_the_outage(lab: &TestCluster) {
 #[tokio::test]
 async fn a_write_with_an_unknown_outcome_can_take_effect_until_another_one_succeeds() {
     let unrepeated = async {
-        let lab = electing().await;
+        let lab = electing(&[Job::OpenProposals]).await;
         strand_a_write(&lab).await;
         end_the_outage(&lab).await;
         found(&read(&lab, "b", "k").await)
     };
     let repeated = async {
-        let lab = electing().await;
+        let lab = electing(&[Job::OpenProposals]).await;
         strand_a_write(&lab).await;
         let created = create(&lab, "b", "k", 2).await.expect("the key is absent");
         let release = write(
@@ -220,7 +221,7 @@ async fn a_write_with_an_unknown_outcome_can_take_effect_until_another_one_succe
 
 #[tokio::test]
 async fn a_node_saves_no_promise_that_the_others_refuse() {
-    let mut lab = electing().await;
+    let mut lab = electing(&[]).await;
     lab.restart("a", TWO_YEARS_MS.cast_signed());
     let refused = create(&lab, "a", "k", 1).await;
     assert!(
@@ -237,7 +238,7 @@ async fn a_node_saves_no_promise_that_the_others_refuse() {
 
 #[tokio::test]
 async fn a_node_withdraws_promises_that_are_years_ahead() {
-    let mut lab = electing().await;
+    let mut lab = electing(&[Job::PromiseRepair]).await;
     outbid_at(&lab, "c", "k").await;
     let legitimate = lab.node("c").replica.promises.latest();
     let a = lab.node("a").replica.identity.clone();
@@ -262,7 +263,7 @@ async fn a_node_withdraws_promises_that_are_years_ahead() {
 
 #[tokio::test]
 async fn ballots_of_many_keys_do_not_outrun_the_clock() {
-    let lab = electing().await;
+    let lab = electing(&[]).await;
     let keys: Vec<String> = (0..2000).map(|n| format!("k{n}")).collect();
     let created = join_all(keys.iter().map(|k| create(&lab, "a", k, 1))).await;
     assert!(created.iter().all(Result::is_ok));
@@ -281,7 +282,7 @@ async fn ballots_of_many_keys_do_not_outrun_the_clock() {
 
 #[tokio::test]
 async fn a_ballot_that_is_far_ahead_of_the_clock_lasts_for_a_round() {
-    let lab = electing().await;
+    let lab = electing(&[]).await;
     let mut ahead = record("w", 1, 1);
     ahead.clock = ahead.clock.decided_in(unix_ms() + 3_600_000);
     for node in lab.nodes.values() {

@@ -8,6 +8,7 @@ use ringmaster_shared::{
 
 use crate::{
     coordinator::{Condition, ReplicationError, WriteRequest},
+    settings::Job,
     testing::{
         found, id, key,
         lab::{PATIENCE, TestCluster, Wire, plain, settled, until},
@@ -21,8 +22,8 @@ const DAY_MS: i64 = 24 * 3_600_000;
 /// A deadline that has passed.
 const PAST: u64 = 1;
 
-async fn with_deadlines() -> TestCluster {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+async fn with_deadlines(jobs: &'static [Job]) -> TestCluster {
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
     let mut topology = settled(2, &THREE);
     let directories = lab
         .nodes
@@ -46,7 +47,7 @@ fn expiring_keys(lab: &TestCluster, name: &str) -> u64 {
 
 #[tokio::test]
 async fn no_request_finds_a_due_value() {
-    let lab = with_deadlines().await;
+    let lab = with_deadlines(&[]).await;
     let coordinator = &lab.node("b").coordinator;
     put_until(&lab, "live", unix_ms() + HOUR_MS).await;
 
@@ -128,7 +129,7 @@ async fn no_request_finds_a_due_value() {
 #[tokio::test]
 async fn one_wrong_clock_changes_nothing_and_is_named() {
     for skew in [DAY_MS, -DAY_MS] {
-        let mut lab = with_deadlines().await;
+        let mut lab = with_deadlines(&[]).await;
         lab.restart("b", skew);
         let coordinator = &lab.node("b").coordinator;
         let before = unix_ms();
@@ -172,7 +173,7 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
 
 #[tokio::test]
 async fn a_silent_clock_is_not_waited_for() {
-    let lab = with_deadlines().await;
+    let lab = with_deadlines(&[]).await;
     let rules: [fn(&str, &Request) -> bool; 2] = [|to, _| to == "b", |to, _| to == "c"];
     for rule in rules {
         lab.hold(rule);
@@ -186,7 +187,7 @@ async fn a_silent_clock_is_not_waited_for() {
 
 #[tokio::test]
 async fn the_sweep_needs_no_request_and_no_particular_replica() {
-    let lab = with_deadlines().await;
+    let lab = with_deadlines(Job::ALL).await;
     put_until(&lab, "live", unix_ms() + HOUR_MS).await;
     lab.converge(&["live"]).await;
     // the others take over for it, at first without knowing that it is down
@@ -216,7 +217,7 @@ async fn the_sweep_needs_no_request_and_no_particular_replica() {
 
 #[tokio::test]
 async fn renewals_keep_the_context_and_raise_the_fencing_number() {
-    let lab = with_deadlines().await;
+    let lab = with_deadlines(&[]).await;
     let deadline = unix_ms() + HOUR_MS;
     let take = WriteRequest {
         condition: Condition::Absent,

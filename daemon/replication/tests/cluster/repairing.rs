@@ -7,6 +7,7 @@ use ringmaster_shared::{clock::Hlc, event::EventCode, member::MemberStatus, vers
 
 use ringmaster_shared::version::Record;
 
+use crate::settings::Job;
 use crate::testing::{
     alone, dot, head, id, key,
     lab::{TestCluster, Wire, settled, until},
@@ -22,7 +23,7 @@ fn saw(lab: &TestCluster, at: &str, code: EventCode) -> bool {
 
 #[tokio::test]
 async fn hints_for_a_dead_replica_are_replayed_when_it_returns() {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
     lab.wire("c", Wire::Cut);
     lab.gossip("c", MemberStatus::Dead);
     for n in 0..150 {
@@ -48,9 +49,9 @@ async fn hints_for_a_dead_replica_are_replayed_when_it_returns() {
 
 #[tokio::test]
 async fn anti_entropy_repairs_differences_between_replicas() {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
     // each replica has records that the others miss, as after lost hints
-    let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
+    let donor = TestCluster::with_jobs(&settled(1, &["x"]), &["x"], Job::ALL);
     for (n, at) in (0..90).zip(THREE.iter().cycle()) {
         let k = format!("k{n}");
         let record = Record::clone(&donor.put("x", &k, n + 1).await.expect("written").record);
@@ -74,11 +75,11 @@ async fn anti_entropy_repairs_differences_between_replicas() {
 
 #[tokio::test]
 async fn a_read_repairs_outdated_replicas_before_it_returns() {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
     lab.put("a", "k", 1).await.expect("written");
     lab.converge(&["k"]).await;
     // a newer version that only a has, as left by a coordinator that crashed during the write
-    let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
+    let donor = TestCluster::with_jobs(&settled(1, &["x"]), &["x"], Job::ALL);
     let newer = Record::clone(&donor.put("x", "k", 2).await.expect("written").record);
     let store = &lab.node("a").replica.store;
     assert!(store.merge(key("k"), newer).await.expect("stored"));
@@ -99,7 +100,7 @@ async fn a_read_repairs_outdated_replicas_before_it_returns() {
 /// Merged siblings can exceed the message size; later hints are still replayed.
 #[tokio::test]
 async fn a_record_too_large_to_send_does_not_block_other_hints() {
-    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
     let (store, c) = (&lab.node("a").replica.store, id("c"));
     let sized = |n: u64, bytes: usize| {
         // a recent stamp, because an old hint would expire

@@ -9,6 +9,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
+    settings::Job,
     testing::{
         alone, dot, head, id, key,
         lab::{TestCluster, Wire, ring_member, settled, until},
@@ -61,7 +62,7 @@ async fn all_readable(lab: &TestCluster, at: &[&str], offset: u64) {
 
 #[tokio::test]
 async fn a_new_node_is_bootstrapped_from_a_quorum_and_then_serves() {
-    let lab = TestCluster::start(&settled(1, &["a", "b", "c"]), &FOUR);
+    let lab = TestCluster::with_jobs(&settled(1, &["a", "b", "c"]), &FOUR, Job::ALL);
     // each write misses one of the old replicas in turn, so that none of them has everything
     let mut victims = ["a", "b", "c"].iter().cycle();
     for n in 0..KEYS {
@@ -101,7 +102,7 @@ async fn a_new_node_is_bootstrapped_from_a_quorum_and_then_serves() {
 
 #[tokio::test]
 async fn operations_continue_during_a_ring_change() {
-    let lab = TestCluster::start(&settled(1, &["a", "b", "c"]), &FOUR);
+    let lab = TestCluster::with_jobs(&settled(1, &["a", "b", "c"]), &FOUR, Job::ALL);
     for n in 0..KEYS {
         lab.put("a", &format!("k{n}"), n + 1)
             .await
@@ -136,7 +137,7 @@ async fn operations_continue_during_a_ring_change() {
 #[tokio::test]
 async fn a_node_that_lost_its_data_recovers_it_before_it_serves_reads() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::start(&settled(1, &names), &names);
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
     for n in 0..KEYS {
         lab.put("b", &format!("k{n}"), n + 1)
             .await
@@ -210,7 +211,7 @@ fn first_join(epoch: u64, step: Option<Step>) -> Topology {
 async fn the_first_node_of_a_cluster_recovers_from_joining_nodes() {
     let names = ["a", "b", "c"];
     for step in [Step::Filling, Step::Dual] {
-        let lab = TestCluster::start(&first_join(3, Some(step)), &names);
+        let lab = TestCluster::with_jobs(&first_join(3, Some(step)), &names, Job::ALL);
         let a = &lab.node("a").replica;
         if step == Step::Dual {
             for joined in ["b", "c"] {
@@ -244,7 +245,7 @@ async fn the_first_node_of_a_cluster_recovers_from_joining_nodes() {
 #[tokio::test]
 async fn a_node_that_lost_its_data_directory_refuses_writes_until_it_knows_its_epoch() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::start(&settled(1, &names), &names);
+    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
     let a = &lab.node("a").replica;
     a.identity.mark_acceptor_state_lost().expect("noted");
     let write = || Request::Write {
@@ -290,7 +291,7 @@ async fn a_node_that_lost_its_data_directory_refuses_writes_until_it_knows_its_e
 async fn a_watermark_from_the_far_future_is_not_adopted() {
     let names = ["a", "b", "c"];
     let topology = settled(1, &names);
-    let lab = TestCluster::start(&topology, &names);
+    let lab = TestCluster::with_jobs(&topology, &names, Job::ALL);
     let partition = topology.partition_of(&key("k"));
     let years = ringd_base::time::unix_ms() + 2 * MAX_DRIFT_MS;
     let watermarks = vec![(partition, Hlc::from_parts(years, 0))];
@@ -314,7 +315,7 @@ async fn a_watermark_from_the_far_future_is_not_adopted() {
 
 #[tokio::test]
 async fn partitions_that_moved_away_are_dropped_after_the_ring_change() {
-    let lab = TestCluster::start(&settled(1, &["a", "b", "c"]), &FOUR);
+    let lab = TestCluster::with_jobs(&settled(1, &["a", "b", "c"]), &FOUR, Job::ALL);
     for n in 0..KEYS {
         lab.put("a", &format!("k{n}"), n + 1)
             .await

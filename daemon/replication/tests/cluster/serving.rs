@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::{
     coordinator::{Condition, ListRequest, ReplicationError, WriteRequest},
+    settings::Job,
     testing::{
         alone, dot, found, head, id, key,
         lab::{TestCluster, Wire, settled, until},
@@ -56,7 +57,7 @@ async fn a_write_through_one_node_is_read_through_every_node() {
 
 #[tokio::test]
 async fn a_stalled_replica_delays_no_client_and_is_repaired_later() {
-    let lab = three();
+    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
     // it never answers, so an operation that waited for it would fail
     lab.wire("c", Wire::Held);
     for n in 1..20 {

@@ -12,6 +12,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
+    settings::Job,
     settings::RepairSettings,
     testing::{
         alone, dot_of, head, id, key,
@@ -282,7 +283,7 @@ async fn a_pending_hint_on_any_member_blocks_a_tombstone() {
 #[tokio::test]
 async fn old_copies_are_dropped_before_an_epoch_that_gains_the_partition() {
     let before = settled(1, &THREE);
-    let lab = TestCluster::start(&before, &FOUR);
+    let lab = TestCluster::with_jobs(&before, &FOUR, Job::ALL);
     let old = Record::clone(&lab.put("a", "k", 1).await.expect("written").record);
     let partition = before.partition_of(&key("k"));
     let store = &lab.node("d").replica.store;
@@ -344,7 +345,7 @@ async fn expired_hints_make_partitions_dirty_until_they_are_compared() {
 #[tokio::test]
 async fn a_write_below_the_watermarks_is_retried_above_them() {
     let topology = settled(1, &FOUR);
-    let lab = TestCluster::start(&topology, &FOUR);
+    let lab = TestCluster::with_jobs(&topology, &FOUR, Job::ALL);
     // through a node whose clock is behind, and that holds none of the keys
     let foreign = |n: &u64| {
         let replicas = topology.replicas(topology.partition_of(&key(&format!("k{n}"))));
