@@ -238,7 +238,7 @@ async fn a_node_saves_no_promise_that_the_others_refuse() {
 
 #[tokio::test]
 async fn a_node_withdraws_promises_that_are_years_ahead() {
-    let mut lab = electing(&[Job::PromiseRepair]).await;
+    let mut lab = electing(Job::ALL).await;
     outbid_at(&lab, "c", "k").await;
     let legitimate = lab.node("c").replica.promises.latest();
     let a = lab.node("a").replica.identity.clone();
