@@ -16,6 +16,7 @@ mod idle_clients;
 mod killed;
 mod linearizable;
 mod majority;
+mod merged_order;
 mod next_start;
 mod no_request_lost;
 mod old_disk;

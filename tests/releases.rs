@@ -3,10 +3,10 @@
 mod backups;
 mod batches;
 mod consoles;
-mod deadlines;
 mod features;
 mod figures;
 mod folders;
+mod formats;
 mod lock;
 mod upgrade;
 mod watch;

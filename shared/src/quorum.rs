@@ -231,6 +231,7 @@ mod tests {
             transition: None,
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         }
     }
 

@@ -20,6 +20,7 @@ use crate::{
     id::{ClusterId, DirectoryId, Epoch, NodeId, PartitionId},
     key::Key,
     quorum::{QuorumRequirement, ReplicaGroup},
+    version::RecordFormat,
 };
 
 /// Replicas per partition, if the cluster has enough members.
@@ -101,6 +102,9 @@ pub struct Topology {
     /// Values may have deadlines. Versions that do not know them can no longer be members. It is never unset.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_deadlines: bool,
+    /// The same for anchors, which order conditional writes with plain ones. It implies deadlines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_anchors: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,7 +130,13 @@ impl Topology {
             transition: None,
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         }
+    }
+
+    /// What the records of this cluster may contain, and every member must be able to decode.
+    pub fn record_format(&self) -> RecordFormat {
+        RecordFormat::with(self.accepts_deadlines, self.accepts_anchors)
     }
 
     pub fn partition_count(&self) -> u16 {
@@ -392,6 +402,7 @@ mod tests {
             transition,
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         }
     }
 

@@ -14,6 +14,11 @@
 
 mod counters;
 mod deadlines;
+mod encoding;
+mod rank;
+mod tags;
+#[cfg(test)]
+mod testing;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -23,6 +28,8 @@ use crate::{clock::Hlc, id::NodeId};
 
 pub use counters::Counters;
 pub use deadlines::Presence;
+pub use encoding::RecordFormat;
+pub use rank::Anchor;
 
 /// Issuer of dots: a node and an epoch. The epoch changes when the node may have lost data (first
 /// start, quarantine), and when a new dot must not cover the previous ones.
@@ -128,12 +135,34 @@ impl Value {
 }
 
 /// A version of a key that is not superseded.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sibling {
     pub dot: Dot,
     pub hlc: Hlc,
     /// `None` is a tombstone.
     pub value: Option<Value>,
+    /// Of an elected write: it ranks by this before its timestamp.
+    pub anchor: Option<Anchor>,
+    /// Of a tombstone that an expiry left: the deadline that had passed.
+    pub expired_at: Option<u64>,
+}
+
+impl Sibling {
+    /// A plain write.
+    pub fn new(dot: Dot, hlc: Hlc, value: Option<Value>) -> Self {
+        Self {
+            dot,
+            hlc,
+            value,
+            anchor: None,
+            expired_at: None,
+        }
+    }
+
+    /// Whether a merge takes this copy of a write in place of `other`. Ranks differ only after a cluster merge.
+    fn replaces(&self, other: &Self) -> bool {
+        (self.stage(), self.rank(), &self.anchor) > (other.stage(), other.rank(), &other.anchor)
+    }
 }
 
 /// The state of a key on a replica.
@@ -172,8 +201,8 @@ impl Record {
         Record { clock, siblings }
     }
 
-    /// Joins the records of two replicas. Of two copies of one write, the expired one wins, and then the one with
-    /// the later deadline.
+    /// Joins the records of two replicas. Of two copies of one write, the one with the later deadline wins, and
+    /// then the expired one.
     #[must_use]
     pub fn merge(&self, other: &Record) -> Record {
         let keeps = |mine: &Sibling, theirs: &Record| {
@@ -187,7 +216,7 @@ impl Record {
             .collect();
         for theirs in other.siblings.iter().filter(|s| keeps(s, self)) {
             match siblings.iter_mut().find(|s| s.dot == theirs.dot) {
-                Some(mine) if theirs.presence() > mine.presence() => mine.clone_from(theirs),
+                Some(mine) if theirs.replaces(mine) => mine.clone_from(theirs),
                 Some(_) => {}
                 None => siblings.push(theirs.clone()),
             }
@@ -196,20 +225,6 @@ impl Record {
         let mut clock = self.clock.clone();
         clock.join(&other.clock);
         Record { clock, siblings }
-    }
-
-    /// The winning sibling, which clients get as `value`: latest timestamp, then greatest dot.
-    pub fn winner(&self) -> Option<&Sibling> {
-        self.siblings
-            .iter()
-            .max_by(|a, b| (a.hlc, &a.dot).cmp(&(b.hlc, &b.dot)))
-    }
-
-    /// All siblings, the winner first.
-    pub fn newest_first(&self) -> Vec<&Sibling> {
-        let mut all: Vec<_> = self.siblings.iter().collect();
-        all.sort_by(|a, b| (b.hlc, &b.dot).cmp(&(a.hlc, &a.dot)));
-        all
     }
 
     /// The context returned to the client whose write produced this record. `sent` is the context
@@ -234,11 +249,6 @@ impl Record {
         known
     }
 
-    /// Whether all siblings are tombstones, or there are none.
-    pub fn is_deleted(&self) -> bool {
-        self.siblings.iter().all(|s| s.value.is_none())
-    }
-
     pub fn max_hlc(&self) -> Hlc {
         self.siblings
             .iter()
@@ -256,8 +266,8 @@ impl Record {
             .unwrap_or_default()
     }
 
-    /// Equal on all nodes for equal records. Covers clock, dots, timestamps, tombstone flags and
-    /// deadlines, but not values, because a dot identifies exactly one value.
+    /// Equal on all nodes for equal records. Covers clock, dots, timestamps, tombstone flags,
+    /// deadlines and anchors, but not values, because a dot identifies exactly one value.
     pub fn fingerprint(&self) -> u64 {
         let entries = self.clock.0.len() + 2 * self.siblings.len();
         let mut bytes = Vec::with_capacity(entries * size_of::<Dot>());
@@ -276,8 +286,12 @@ impl Record {
                 &sibling.dot.actor,
                 sibling.hlc.0 ^ u64::from(sibling.value.is_some()),
             );
-            if let Some(deadline) = sibling.deadline() {
+            if let Some(deadline) = sibling.deadline().or(sibling.expired_at) {
                 text(&sibling.dot.actor, deadline);
+            }
+            if let Some(anchor) = &sibling.anchor {
+                let dot = anchor.dot.as_ref().unwrap_or(&sibling.dot);
+                text(&dot.actor, anchor.hlc.0);
             }
         }
         xxh3_64(&bytes).max(1)
@@ -307,14 +321,14 @@ mod tests {
     }
 
     fn sibling(name: &str, counter: u64, hlc: u64) -> Sibling {
-        Sibling {
-            dot: Dot {
+        Sibling::new(
+            Dot {
                 actor: actor(name),
                 counter,
             },
-            hlc: Hlc(hlc),
-            value: Some(Value::Json(Bytes::from(format!("\"{name}{counter}\"")))),
-        }
+            Hlc(hlc),
+            Some(Value::Json(Bytes::from(format!("\"{name}{counter}\"")))),
+        )
     }
 
     #[test]

@@ -292,3 +292,48 @@ async fn a_bad_time_to_live_is_refused_and_stores_nothing() {
         400
     );
 }
+
+#[tokio::test]
+async fn keep_ttl_keeps_a_deadline_that_was_renewed_since_the_read() {
+    let cluster = Cluster::start(3).await;
+    let apis = cluster.apis();
+    put(&apis[0], "s", json!({"value": 1, "ttl": 600})).await;
+    let tag = read(&apis[0], "s").await.context;
+    let renewed: RenewResponse = renew(&apis[1], "s", 3600, &[])
+        .await
+        .json()
+        .expect("renewed");
+
+    let body = json!({"value": 2, "keep_ttl": true});
+    let if_match = [("if-match", tag.as_str())];
+    for reply in [
+        send(
+            &apis[2],
+            Method::PUT,
+            "data/s",
+            &if_match,
+            Some(body.clone()),
+        )
+        .await,
+        put(&apis[0], "s", body.clone()).await,
+        put(&apis[1], "s?keep_ttl=true", json!({"value": 2})).await,
+    ] {
+        let written: WriteResponse = reply.json().expect("written");
+        assert_eq!(written.expires_at, Some(renewed.expires_at));
+    }
+    assert_eq!(
+        read(&apis[0], "s").await.expires_at,
+        Some(renewed.expires_at)
+    );
+
+    put(&apis[0], "permanent", json!({"value": 1})).await;
+    put(&apis[0], "due", json!({"value": 1, "expires_at": PAST})).await;
+    for key in ["permanent", "due", "absent"] {
+        assert_eq!(put(&apis[0], key, body.clone()).await.status, 200);
+        assert_eq!(read(&apis[1], key).await.expires_at, None, "{key}");
+    }
+    for query in ["ttl=5", "consistency=one", &format!("expires_at={PAST}")] {
+        let reply = put(&apis[0], &format!("s?{query}"), body.clone()).await;
+        assert_eq!(reply.status, 400, "{query}: {}", reply.text());
+    }
+}

@@ -113,7 +113,7 @@ async fn a_node_takes_a_new_actor_only_after_a_crash_and_only_when_it_needs_one(
 }
 
 #[tokio::test]
-async fn a_write_with_a_context_queries_a_quorum_at_every_consistency() {
+async fn a_write_with_a_context_needs_no_quorum_at_consistency_one() {
     let mut cluster = Cluster::start(3).await;
     let api = cluster.api(0);
     let token = put(&api, "k", 1, None).await;
@@ -122,10 +122,20 @@ async fn a_write_with_a_context_queries_a_quorum_at_every_consistency() {
         reply.await.expect("a response").status
     };
     assert_eq!(write(json!({ "value": 2, "context": token })).await, 200);
+    cluster.replicas_converge(0, &["k".to_owned()]).await;
     for node in [1, 2] {
         cluster.nodes[node].kill9();
     }
     cluster.sees_quorum(0, false).await;
-    assert_eq!(write(json!({ "value": 3, "context": token })).await, 503);
+    assert_eq!(write(json!({ "value": 3, "context": token })).await, 200);
+    let read: ReadResponse = api
+        .get("/api/v1/data/k?consistency=one")
+        .await
+        .expect("one replica");
+    assert_eq!(
+        read.siblings.map(|all| all.len()),
+        Some(2),
+        "it has not seen 2"
+    );
     assert_eq!(write(json!({ "value": 4 })).await, 200);
 }

@@ -101,6 +101,7 @@ pub fn topology(nodes: usize) -> Topology {
         transition: None,
         directories: Directories::new(),
         accepts_deadlines: false,
+        accepts_anchors: false,
     }
 }
 

@@ -78,8 +78,32 @@ mod active {
         "found-round",
         // a proposal is finished without the stored record that covers it
         "merge-found",
-        // a key is created over a delete that only a minority has stored
+        // a write with a `*` condition is proposed over a version that only a minority has stored
         "base-on-quorum",
+        // an elected write ranks by its own timestamp
+        "base-anchor",
+        // or does so if the key has no record
+        "watermark-anchor",
+        // or then ranks below everything
+        "any-watermark",
+        // or at the highest tombstone GC watermark of its promises
+        "lowest-watermark",
+        // its anchor outranks other writes with the same timestamp
+        "anchor-dot",
+        // it takes the timestamp of its anchor
+        "own-timestamp",
+        // its base is the sibling with the latest timestamp
+        "base-by-rank",
+        // `If-Match: *` holds no election
+        "present-election",
+        // nor does a write that keeps the deadline
+        "deadline-election",
+        // a replica that has accepted a proposal votes for other ballots of that round
+        "one-winner-a-round",
+        // `If-Match` fails for tombstones that have lost
+        "exact-tag",
+        // a write whose query has reached no quorum keeps the actor
+        "actor-without-quorum",
         // refusals are not confirmed by a quorum read
         "refusal-read",
         // a dot may cover a write with an unknown outcome that it has not seen
@@ -205,10 +229,12 @@ mod active {
     }
 
     pub fn broken(word: &str) -> bool {
-        HERE.get() == word || wanted().iter().any(|w| w == word)
+        let here = HERE.get();
+        (!here.is_empty() && here.split(',').any(|w| w == word))
+            || wanted().iter().any(|w| w == word)
     }
 
-    /// Runs `run` with one rule broken, on this thread only.
+    /// Runs `run` with these rules broken, separated by commas, on this thread only.
     pub fn while_broken<T>(word: &'static str, run: impl FnOnce() -> T) -> T {
         let before = HERE.replace(word);
         let result = run();

@@ -32,7 +32,7 @@ use ringmaster_shared::{
     api::health::ProcessInfo,
     id::{ClusterId, Epoch, Generation, NodeId},
     topology::{Step, Topology},
-    version::Actor,
+    version::{Actor, RecordFormat},
 };
 use serde::{Deserialize, Serialize};
 
@@ -409,9 +409,10 @@ impl IdentityStore {
         self.update(|state| state.had_store = true)
     }
 
-    /// Whether the store has belonged to a cluster that accepts deadlines.
-    pub fn may_hold_deadlines(&self) -> bool {
-        self.state().may_hold_deadlines
+    /// The latest format of a cluster to which the store has belonged.
+    pub fn record_format(&self) -> RecordFormat {
+        let state = self.state();
+        RecordFormat::with(state.may_hold_deadlines, state.may_hold_anchors)
     }
 
     /// The ID of the store that belongs to this data directory.

@@ -49,6 +49,7 @@ pub fn topology(names: &[&str]) -> Topology {
         transition: None,
         directories: Directories::new(),
         accepts_deadlines: false,
+        accepts_anchors: false,
     }
 }
 

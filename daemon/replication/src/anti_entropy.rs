@@ -443,6 +443,7 @@ mod tests {
             }),
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         };
         let shared = shared_with(&topology, &id("a"));
         assert_eq!(

@@ -115,6 +115,8 @@ pub struct WriteRequest {
     /// The versions that the client has read; `None` supersedes all existing ones.
     pub context: Option<VersionVector>,
     pub condition: Condition,
+    /// The value takes the deadline of the one that it replaces.
+    pub keeps_deadline: bool,
     pub consistency: Consistency,
     pub timeout: Duration,
     /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
@@ -289,8 +291,7 @@ impl Coordinator {
     /// Stores a value or a tombstone. The write continues when the caller stops waiting; `ended` is
     /// called, and dropped, when it has ended.
     ///
-    /// Of several writes with the same `Absent` or `Exactly` condition at most one succeeds,
-    /// through any coordinators; see `election`.
+    /// A condition is checked atomically with the write, through any coordinator; see `election`.
     pub async fn write_then(
         &self,
         request: WriteRequest,

@@ -21,6 +21,15 @@ use super::{
 /// Keys whose promises are remembered.
 const KEYS_MAX: usize = 65_536;
 
+/// What a coordinator asks of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Vote {
+    Promise,
+    /// After this, the replica votes for no other ballot of the round. So a round has one winner, also when tombstone
+    /// GC has removed the record that shows it.
+    Accept,
+}
+
 /// Clones share the promises.
 #[derive(Clone)]
 pub struct Promises {
@@ -54,8 +63,11 @@ impl Promises {
         &self,
         key: &Key,
         ballot: WriteBallot,
+        vote: Vote,
     ) -> Result<Result<(), WriteBallot>, IdentityError> {
-        Ok(self.reserve(ballot.round)?.promise(key.hash(), ballot))
+        Ok(self
+            .reserve(ballot.round)?
+            .promise(key.hash(), ballot, vote))
     }
 
     /// Takes over what a replica has promised whose data this one copies.
@@ -103,7 +115,7 @@ pub struct PromiseTable {
     /// Every key counts as promised up to this round.
     least: u64,
     /// By key hash.
-    highest: HashMap<u64, WriteBallot>,
+    highest: HashMap<u64, (WriteBallot, Vote)>,
 }
 
 impl PromiseTable {
@@ -116,7 +128,12 @@ impl PromiseTable {
     }
 
     /// Promises `ballot`, or returns the later one that was promised.
-    pub fn promise(&mut self, key_hash: u64, ballot: WriteBallot) -> Result<(), WriteBallot> {
+    pub fn promise(
+        &mut self,
+        key_hash: u64,
+        ballot: WriteBallot,
+        vote: Vote,
+    ) -> Result<(), WriteBallot> {
         if broken("promises") {
             return Ok(());
         }
@@ -125,31 +142,35 @@ impl PromiseTable {
         }
         if self.highest.len() >= KEYS_MAX && !self.highest.contains_key(&key_hash) {
             self.raise(self.latest());
-            return self.promise(key_hash, ballot);
+            return self.promise(key_hash, ballot, vote);
         }
-        let promised = self.highest.entry(key_hash).or_default();
-        if *promised > ballot {
-            return Err(*promised);
+        let latest = self.highest.entry(key_hash).or_insert((ballot, vote));
+        let (promised, voted) = *latest;
+        let is_taken =
+            voted == Vote::Accept && promised.round == ballot.round && promised != ballot;
+        if promised > ballot || (is_taken && !broken("one-winner-a-round")) {
+            return Err(promised);
         }
-        *promised = ballot;
+        *latest = (ballot, vote).max(*latest);
         Ok(())
     }
 
     pub fn raise(&mut self, round: u64) {
         self.least = self.least.max(round);
         let least = self.least;
-        self.highest.retain(|_, promised| promised.round > least);
+        self.highest
+            .retain(|_, (promised, _)| promised.round > least);
     }
 
     pub fn latest(&self) -> u64 {
-        let rounds = self.highest.values().map(|promised| promised.round);
+        let rounds = self.highest.values().map(|(promised, _)| promised.round);
         rounds.max().unwrap_or_default().max(self.least)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Vote::*, *};
 
     fn ballot(round: u64, tie: u64) -> WriteBallot {
         WriteBallot { round, tie }
@@ -158,26 +179,49 @@ mod tests {
     #[test]
     fn lower_ballots_are_refused() {
         let mut table = PromiseTable::after_start(10);
-        assert_eq!(table.promise(1, ballot(10, 0)), Err(ballot(10, u64::MAX)));
-        assert_eq!(table.promise(1, ballot(20, 5)), Ok(()));
-        assert_eq!(table.promise(1, ballot(20, 5)), Ok(()), "repeated");
-        assert_eq!(table.promise(1, ballot(20, 4)), Err(ballot(20, 5)));
-        assert_eq!(table.promise(2, ballot(15, 0)), Ok(()), "another key");
+        assert_eq!(
+            table.promise(1, ballot(10, 0), Promise),
+            Err(ballot(10, u64::MAX))
+        );
+        assert_eq!(table.promise(1, ballot(20, 5), Promise), Ok(()));
+        assert_eq!(table.promise(1, ballot(20, 5), Promise), Ok(()), "repeated");
+        assert_eq!(table.promise(1, ballot(20, 4), Promise), Err(ballot(20, 5)));
+        assert_eq!(
+            table.promise(2, ballot(15, 0), Promise),
+            Ok(()),
+            "another key"
+        );
         assert_eq!(table.latest(), 20);
         table.raise(17);
-        assert_eq!(table.promise(2, ballot(17, 9)), Err(ballot(17, u64::MAX)));
-        assert_eq!(table.promise(1, ballot(18, 0)), Err(ballot(20, 5)));
+        assert_eq!(
+            table.promise(2, ballot(17, 9), Promise),
+            Err(ballot(17, u64::MAX))
+        );
+        assert_eq!(table.promise(1, ballot(18, 0), Promise), Err(ballot(20, 5)));
+    }
+
+    #[test]
+    fn a_round_with_an_accepted_proposal_is_closed_for_its_key() {
+        let mut table = PromiseTable::default();
+        for vote in [Promise, Accept, Promise] {
+            assert_eq!(table.promise(1, ballot(20, 5), vote), Ok(()));
+        }
+        for vote in [Promise, Accept] {
+            assert_eq!(table.promise(1, ballot(20, 6), vote), Err(ballot(20, 5)));
+        }
+        assert_eq!(table.promise(2, ballot(20, 6), Promise), Ok(()));
+        assert_eq!(table.promise(1, ballot(21, 0), Promise), Ok(()));
     }
 
     #[test]
     fn forgotten_promises_stay_in_force() {
         let mut table = PromiseTable::default();
         for key in 0..=KEYS_MAX as u64 {
-            assert_eq!(table.promise(key, ballot(100 + key, 0)), Ok(()));
+            assert_eq!(table.promise(key, ballot(100 + key, 0), Promise), Ok(()));
         }
         assert_eq!(table.highest.len(), 1);
         let latest = 100 + KEYS_MAX as u64 - 1;
-        assert!(table.promise(0, ballot(latest, 0)).is_err());
-        assert_eq!(table.promise(0, ballot(latest + 1, 0)), Ok(()));
+        assert!(table.promise(0, ballot(latest, 0), Promise).is_err());
+        assert_eq!(table.promise(0, ballot(latest + 1, 0), Promise), Ok(()));
     }
 }

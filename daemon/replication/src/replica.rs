@@ -155,6 +155,7 @@ impl LocalReplica {
                 let interrupted = |_| refusal(RefusalCode::Storage, "the request was interrupted");
                 accepting.await.map_err(interrupted)?
             }
+            Request::PromiseAll { round } => self.promise_all(epoch, round),
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
             Request::TombstoneCheck { partition, keys } => {
                 self.check_tombstones(epoch, partition, keys).await

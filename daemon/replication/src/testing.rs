@@ -66,11 +66,7 @@ pub fn dot_of(node: &str, epoch: u64, counter: u64) -> Dot {
 }
 
 pub fn sibling(dot: Dot, hlc: u64, n: u64) -> Sibling {
-    Sibling {
-        dot,
-        hlc: Hlc(hlc),
-        value: Some(number(n)),
-    }
+    Sibling::new(dot, Hlc(hlc), Some(number(n)))
 }
 
 /// A record with only this sibling, written without a context.

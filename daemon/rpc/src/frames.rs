@@ -184,7 +184,7 @@ pub enum Request {
     Prepare {
         key: Key,
         ballot: WriteBallot,
-        /// Whether the answer needs the values that are stored.
+        /// Whether the answer needs the values that are stored. Only 0.3.0 and earlier do without.
         whole: bool,
     },
     /// Epoch-checked, and only once the epoch is settled. One page of the open proposals of a partition,
@@ -235,6 +235,11 @@ pub enum Request {
     },
     /// The receiver's wall clock. Only in a cluster that accepts deadlines.
     Clock,
+    /// Epoch-checked. Promises all rounds up to this one, for all keys. From a node that merges into this cluster, and
+    /// only if that accepts anchors.
+    PromiseAll {
+        round: u64,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -403,6 +408,7 @@ impl From<KeyAnswer> for Response {
         match answer {
             KeyAnswer::Read(Held::Version(version)) => Self::Version { version },
             KeyAnswer::Read(Held::Record(record)) => Self::Record { record },
+            KeyAnswer::Read(Held::Nothing { .. }) => Self::Record { record: None },
             KeyAnswer::Promised { held, proposal } => Self::Promised { held, proposal },
         }
     }
@@ -424,6 +430,10 @@ impl Response {
 pub enum Held {
     Version(Option<RecordVersion>),
     Record(Option<Record>),
+    /// In place of no record, in a promise of a cluster that accepts anchors.
+    Nothing {
+        gc_watermark: Hlc,
+    },
 }
 
 /// A keyring without its keys.

@@ -28,6 +28,7 @@ use ringd_base::time::unix_ms;
 use ringmaster_shared::{
     api::health::{PathFault, ProcessInfo},
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
+    version::RecordFormat,
 };
 use rustc_hash::FxHashMap;
 use tokio::{
@@ -108,8 +109,8 @@ pub struct RemotePeer {
     pub takes_batches: bool,
     /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].
     pub serves_watches: bool,
-    /// Whether it can decode values with deadlines, and the topology that accepts them.
-    pub knows_deadlines: bool,
+    /// The latest format of records and topologies that it can decode.
+    pub record_format: RecordFormat,
 }
 
 /// Tells how far this node's log is on disk.
@@ -225,9 +226,9 @@ impl Peers {
         self.inner.greetings.lock().get(node)?.0.directory
     }
 
-    /// Whether the version of a member knows deadlines; `None` before the first connection.
-    pub fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
-        Some(self.inner.greetings.lock().get(node)?.0.knows_deadlines)
+    /// The latest format that the version of a member knows; `None` before the first connection.
+    pub fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
+        Some(self.inner.greetings.lock().get(node)?.0.record_format)
     }
 
     pub fn set_written(&self, own: OwnWritten) {

@@ -85,7 +85,7 @@ fn written(name: &str, counter: u64, hlc: u64, value: Option<Value>) -> Record {
     let covered = VersionVector([(actor.clone(), counter.saturating_sub(1))].into());
     let dot = Dot { actor, counter };
     let hlc = Hlc(hlc);
-    Record::after_write(&Record::default(), &covered, Sibling { dot, hlc, value })
+    Record::after_write(&Record::default(), &covered, Sibling::new(dot, hlc, value))
 }
 
 /// The `counter`-th write of actor `name`, superseding the earlier ones, `len` bytes.

@@ -27,6 +27,7 @@ use ringmaster_shared::{
     id::{DirectoryId, Epoch, NodeId},
     member::{Lifecycle, MemberStatus, RingStamp},
     topology::{RingMember, Topology},
+    version::RecordFormat,
 };
 use tokio::{
     sync::watch,
@@ -73,8 +74,8 @@ pub(super) trait Environment: Clone + Send + Sync + 'static {
     fn mark_left(&self, node: &NodeId);
     /// The data directory of a member, if it was connected to and has an ID.
     fn directory_of(&self, node: &NodeId) -> Option<DirectoryId>;
-    /// Whether the version of a node knows deadlines; `None` before it was connected to.
-    fn knows_deadlines(&self, node: &NodeId) -> Option<bool>;
+    /// The latest format that the version of a node knows; `None` before it was connected to.
+    fn record_format(&self, node: &NodeId) -> Option<RecordFormat>;
     /// One request to a member, answered or failed within `timeout`.
     fn call(
         &self,
@@ -112,8 +113,8 @@ impl Environment for LiveCluster {
         self.peers.directory_of(node)
     }
 
-    fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
-        self.peers.knows_deadlines(node)
+    fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
+        self.peers.record_format(node)
     }
 
     fn call(
@@ -352,11 +353,12 @@ impl<A: Environment> Driver<A> {
             return IDLE;
         };
         let mut sightings = self.observe();
-        if topology.accepts_deadlines {
-            // gossip still carries an older node that was admitted earlier; its join could never finish
-            let is_older = |id: &NodeId| self.environment.knows_deadlines(id) == Some(false);
-            sightings.retain(|s| topology.contains(&s.id) || !is_older(&s.id));
-        }
+        // gossip still carries an older node that was admitted earlier; its join could never finish
+        let is_older = |id: &NodeId| {
+            let known = self.environment.record_format(id);
+            known.is_some_and(|known| known < topology.record_format())
+        };
+        sightings.retain(|s| topology.contains(&s.id) || !is_older(&s.id));
         let upgraded = self.upgraded(&topology);
         let mut decision = self.decide(&topology, &sightings);
         if let Decision::Await(whom) = decision {
@@ -554,8 +556,11 @@ impl<A: Environment> Versions for Driver<A> {
         self.environment.directory_of(node)
     }
 
-    fn knows_deadlines(&self, node: &NodeId) -> bool {
-        *node == self.me || self.environment.knows_deadlines(node) == Some(true)
+    fn record_format(&self, node: &NodeId) -> RecordFormat {
+        if *node == self.me {
+            return RecordFormat::LATEST;
+        }
+        self.environment.record_format(node).unwrap_or_default()
     }
 
     fn reachable(&self) -> Vec<NodeId> {

@@ -162,6 +162,9 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     if next.accepts_deadlines && !before.accepts_deadlines {
         changes.push("keys may expire, and nodes of 0.2.0 and earlier are refused".to_owned());
     }
+    if next.accepts_anchors && !before.accepts_anchors {
+        changes.push("data format 5 is in use, and nodes before 0.4.0 are refused".to_owned());
+    }
     let changes = if changes.is_empty() {
         "nothing moved".to_owned()
     } else {

@@ -111,6 +111,7 @@ mod tests {
             }),
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         }
     }
 

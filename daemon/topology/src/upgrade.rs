@@ -1,13 +1,14 @@
 //! The epochs that end an upgrade, and when they are due. Pure.
 //!
-//! Earlier versions cannot read these topologies, so each closes the way back to them:
+//! Earlier versions cannot read these topologies, so each ends a rollback window:
 //!
-//! | the topology | closes the way back to |
+//! | the topology | ends rollbacks to |
 //! |---|---|
 //! | lists the data directories | 0.1.0 |
 //! | accepts deadlines | 0.2.0 |
+//! | accepts anchors | 0.3.0 |
 //!
-//! Every later topology is derived from its predecessor, so neither is ever undone.
+//! Every later topology is derived from its predecessor, so none is ever undone.
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     id::{DirectoryId, NodeId},
     topology::Topology,
+    version::RecordFormat,
 };
 use tokio::time::Instant;
 
@@ -27,7 +29,7 @@ pub(super) const WAY_BACK: Duration = Duration::from_secs(3600);
 pub(super) trait Versions {
     /// `None` for a node of 0.1.0, and before the first handshake.
     fn directory_of(&self, node: &NodeId) -> Option<DirectoryId>;
-    fn knows_deadlines(&self, node: &NodeId) -> bool;
+    fn record_format(&self, node: &NodeId) -> RecordFormat;
     /// This node too, and those that wait to join the ring.
     fn reachable(&self) -> Vec<NodeId>;
 }
@@ -37,6 +39,7 @@ pub(super) trait Versions {
 pub(super) struct Upgrade {
     directories: Option<Instant>,
     deadlines: Option<Instant>,
+    anchors: Option<Instant>,
 }
 
 impl Upgrade {
@@ -48,27 +51,33 @@ impl Upgrade {
         versions: &impl Versions,
         now: Instant,
     ) -> Option<Topology> {
-        if ring.accepts_deadlines {
+        if ring.record_format() == RecordFormat::LATEST {
             return None;
         }
         let members = || ring.members.iter().map(|m| &m.id);
         let have_directories = members().all(|id| versions.directory_of(id).is_some());
-        let know_deadlines = members().all(|id| versions.knows_deadlines(id));
+        let all_know = |format| members().all(|id| versions.record_format(id) >= format);
         let lists = has_lasted(&mut self.directories, have_directories, now);
-        let accepts = has_lasted(&mut self.deadlines, know_deadlines, now);
+        let lasted = RecordFormat::with(
+            has_lasted(&mut self.deadlines, all_know(RecordFormat::Deadlines), now),
+            has_lasted(&mut self.anchors, all_know(RecordFormat::Anchors), now),
+        );
 
         let reachable = versions.reachable();
         if ring.transition.is_some() || members().find(|id| reachable.contains(id)) != Some(me) {
             return None;
         }
         // a member that is down may be on its way back, and an older candidate could never join
-        let accepts = accepts
-            && members().all(|id| reachable.contains(id))
-            && reachable.iter().all(|id| versions.knows_deadlines(id));
-        (accepts || lists && ring.directories.is_empty()).then(|| {
+        let known = reachable.iter().map(|id| versions.record_format(id));
+        let mut format = ring.record_format();
+        if members().all(|id| reachable.contains(id)) {
+            format = format.max(known.fold(lasted, Ord::min));
+        }
+        (format > ring.record_format() || lists && ring.directories.is_empty()).then(|| {
             let mut next = Topology {
                 epoch: ring.epoch + 1,
-                accepts_deadlines: accepts,
+                accepts_deadlines: format >= RecordFormat::Deadlines,
+                accepts_anchors: format >= RecordFormat::Anchors,
                 ..ring.clone()
             };
             // expiry needs elections, which come with the list
@@ -100,8 +109,9 @@ mod tests {
             Some(DirectoryId::new(1))
         }
 
-        fn knows_deadlines(&self, node: &NodeId) -> bool {
-            !self.1.contains(&node.as_str())
+        fn record_format(&self, node: &NodeId) -> RecordFormat {
+            let is_new = !self.1.contains(&node.as_str());
+            RecordFormat::with(is_new, is_new && node.as_str() != OF_0_3_0)
         }
 
         fn reachable(&self) -> Vec<NodeId> {
@@ -110,6 +120,7 @@ mod tests {
     }
 
     const ALL: &[&str] = &["a", "b", "c"];
+    const OF_0_3_0: &str = "x";
 
     /// Whether `me` proposes deadlines, for each observation. They are half of the hour apart.
     fn proposes(ring: &Topology, me: &str, observations: &[Seen]) -> Vec<bool> {
@@ -130,6 +141,27 @@ mod tests {
             proposes(&topology(4, ALL), "a", &observations),
             [false, false, false, false, false, true]
         );
+    }
+
+    #[test]
+    fn the_cluster_moves_to_the_latest_format_that_all_nodes_know() {
+        let with_x: &[&str] = &["a", "b", "c", OF_0_3_0];
+        let (deadlines, anchors) = (RecordFormat::Deadlines, RecordFormat::Anchors);
+        for (members, has_deadlines, reachable, expected) in [
+            (ALL, false, ALL, Some(anchors)),
+            (ALL, true, ALL, Some(anchors)),
+            (with_x, false, with_x, Some(deadlines)),
+            (with_x, true, with_x, None),
+            (ALL, true, with_x, None),
+        ] {
+            let (mut ring, seen) = (topology(4, members), Seen(reachable, &[]));
+            directories::complete(&mut ring, |id| seen.directory_of(id));
+            ring.accepts_deadlines = has_deadlines;
+            let (mut upgrade, now) = (Upgrade::default(), Instant::now());
+            assert_eq!(upgrade.next(&ring, &id("a"), &seen, now), None);
+            let next = upgrade.next(&ring, &id("a"), &seen, now + WAY_BACK);
+            assert_eq!(next.map(|next| next.record_format()), expected);
+        }
     }
 
     #[test]

@@ -39,6 +39,9 @@ pub struct PutRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub expires_at: Option<Timestamp>,
+    /// Instead of both: the new value keeps the deadline of the value that it replaces, if that has one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_ttl: bool,
 }
 
 /// Optional body of `DELETE`.

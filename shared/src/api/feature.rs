@@ -49,6 +49,8 @@ features! {
     TTL_IN_QUERY: "put /api/v1/data/{key} ?ttl", "store values that expire";
     DEADLINE: "put /api/v1/data/{key} .expires_at", "store values that expire";
     DEADLINE_IN_QUERY: "put /api/v1/data/{key} ?expires_at", "store values that expire";
+    KEEP_TTL: "put /api/v1/data/{key} .keep_ttl", "keep the deadline of a value";
+    KEEP_TTL_IN_QUERY: "put /api/v1/data/{key} ?keep_ttl", "keep the deadline of a value";
     BATCH_TTL: "post /api/v1/batch/put .entries .ttl", "store values that expire";
     BATCH_DEADLINE: "post /api/v1/batch/put .entries .expires_at", "store values that expire";
     RENEW: "post /api/v1/data/{key}/renew", "renew values that expire";

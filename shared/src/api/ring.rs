@@ -23,6 +23,9 @@ pub struct RingResponse {
     /// Whether writes may have a `ttl`.
     #[serde(default)]
     pub accepts_deadlines: bool,
+    /// Whether plain and conditional writes of one key are linearizable together.
+    #[serde(default)]
+    pub accepts_anchors: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -128,6 +131,7 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
             target: t.target.clone(),
         }),
         accepts_deadlines: topology.accepts_deadlines,
+        accepts_anchors: topology.accepts_anchors,
     }
 }
 
@@ -153,6 +157,7 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
         }),
         directories: Directories::new(),
         accepts_deadlines: ring.accepts_deadlines,
+        accepts_anchors: ring.accepts_anchors,
     };
     topology.is_well_formed().then_some(topology)
 }

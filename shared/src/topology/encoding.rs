@@ -3,7 +3,7 @@
 //! Without data directories it equals that of released versions, where the last field is an
 //! `Option<Transition>` with the tags 0 and 1. Two further tags announce the directories after it.
 //! Released versions refuse these tags, so a topology lists directories only when no member runs such
-//! a version. The last tag, for a cluster that accepts deadlines, is unknown to all of them.
+//! a version. The last two tags, for deadlines and for anchors, are unknown to versions before 0.3.0 and 0.4.0.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -28,6 +28,7 @@ enum Rest<Change, Listed> {
     SettledWith(Listed),
     ChangingWith(Change, Listed),
     WithDeadlines(Option<Change>, Listed),
+    WithAnchors(Option<Change>, Listed),
 }
 
 impl Serialize for Topology {
@@ -43,6 +44,9 @@ impl Serialize for Topology {
             members: &self.members,
             table: &self.table,
             rest: match (&self.transition, listed) {
+                (change, _) if self.accepts_anchors => {
+                    Rest::WithAnchors(change.as_ref(), &self.directories)
+                }
                 (change, _) if self.accepts_deadlines => {
                     Rest::WithDeadlines(change.as_ref(), &self.directories)
                 }
@@ -63,13 +67,16 @@ impl<'de> Deserialize<'de> for Topology {
             return Self::deserialize(deserializer); // the derived function
         }
         let binary = Owned::deserialize(deserializer)?;
-        let accepts_deadlines = matches!(binary.rest, Rest::WithDeadlines(..));
+        let accepts_anchors = matches!(binary.rest, Rest::WithAnchors(..));
+        let accepts_deadlines = accepts_anchors || matches!(binary.rest, Rest::WithDeadlines(..));
         let (transition, directories) = match binary.rest {
             Rest::Settled => (None, Directories::new()),
             Rest::Changing(change) => (Some(change), Directories::new()),
             Rest::SettledWith(listed) => (None, listed),
             Rest::ChangingWith(change, listed) => (Some(change), listed),
-            Rest::WithDeadlines(change, listed) => (change, listed),
+            Rest::WithDeadlines(change, listed) | Rest::WithAnchors(change, listed) => {
+                (change, listed)
+            }
         };
         Ok(Self {
             cluster_id: binary.cluster_id,
@@ -80,6 +87,7 @@ impl<'de> Deserialize<'de> for Topology {
             transition,
             directories,
             accepts_deadlines,
+            accepts_anchors,
         })
     }
 }
@@ -104,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_directories_and_deadlines_change_the_format() {
+    fn only_listed_directories_deadlines_and_anchors_change_the_format() {
         let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
         let id = NodeId::new("a").expect("valid");
         let member = RingMember {
@@ -134,8 +142,8 @@ mod tests {
             };
             let plain = postcard::to_stdvec(&topology).expect("encodes");
             assert_eq!(plain, postcard::to_stdvec(&released).expect("encodes"));
-            for (listed, deadlines) in [(false, false), (true, false), (true, true)] {
-                topology.accepts_deadlines = deadlines;
+            for (listed, deadlines, anchors) in (0..4).map(|n| (n > 0, n > 1, n > 2)) {
+                (topology.accepts_deadlines, topology.accepts_anchors) = (deadlines, anchors);
                 if listed {
                     let directory = DirectoryId::new(7);
                     topology.directories.insert(id.clone(), directory);
@@ -147,6 +155,7 @@ mod tests {
                 let text = serde_json::to_string(&topology).expect("encodes");
                 assert_eq!(text.contains("directories"), listed);
                 assert_eq!(text.contains("deadlines"), deadlines);
+                assert_eq!(text.contains("anchors"), anchors);
                 let read: Topology = serde_json::from_str(&text).expect("decodes");
                 assert_eq!(read, topology);
             }

@@ -3,11 +3,11 @@
 //! Both keep the timestamps too, so every other write wins over them. Only an election may make them
 //! (`docs/design/expiry.md`). Deadlines are Unix milliseconds; a value is due from its deadline on.
 
-use std::{cmp::Ordering, sync::LazyLock};
+use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Actor, Record, Sibling, Value};
+use super::{Actor, Record, Sibling, Value, VersionVector};
 use crate::id::NodeId;
 
 /// The entry of a version vector that counts expiries, so that each makes another context. No node issues dots
@@ -41,18 +41,9 @@ impl Presence {
     }
 }
 
-/// The order in which one write passes through them: renewals, and then its expiry.
-impl Ord for Presence {
-    fn cmp(&self, other: &Self) -> Ordering {
-        let rank = |presence: &Self| (!presence.has_value(), presence.deadline());
-        rank(self).cmp(&rank(other))
-    }
-}
-
-impl PartialOrd for Presence {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
+pub(super) fn expiries(clock: &VersionVector) -> u64 {
+    let count = EXPIRIES.as_ref().and_then(|actor| clock.0.get(actor));
+    count.copied().unwrap_or_default()
 }
 
 impl Value {
@@ -79,6 +70,13 @@ impl Sibling {
         self.value.as_ref().and_then(Value::deadline)
     }
 
+    /// Orders the copies of one write. An expiry beats only the deadline that it has judged, because another cluster
+    /// may have renewed the value. One from before data format 5 has no deadline, and beats all.
+    pub(super) fn stage(&self) -> (u64, bool) {
+        let deadline = self.deadline().or(self.expired_at);
+        (deadline.unwrap_or(u64::MAX), self.value.is_none())
+    }
+
     pub fn presence(&self) -> Presence {
         match &self.value {
             Some(value) => value.deadline().map_or(Presence::Present, Presence::Until),
@@ -103,15 +101,12 @@ impl Record {
         let mut record = self.clone();
         for sibling in &mut record.siblings {
             if sibling.deadline().is_some_and(|deadline| deadline <= now) {
-                sibling.value = None;
+                (sibling.expired_at, sibling.value) = (sibling.deadline(), None);
             }
         }
         if let Some(actor) = EXPIRIES.as_ref() {
-            let count = record.clock.0.get(actor).copied().unwrap_or_default();
-            record
-                .clock
-                .0
-                .insert(actor.clone(), count.saturating_add(1));
+            let count = expiries(&self.clock).saturating_add(1);
+            record.clock.0.insert(actor.clone(), count);
         }
         Some(record)
     }
@@ -132,27 +127,17 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        clock::Hlc,
-        version::{Dot, VersionVector},
-    };
+    use crate::version::testing::{alone, put};
 
     fn written(name: &str, hlc: u64, deadline: Option<u64>) -> Record {
-        let actor = Actor {
-            node: NodeId::new(name).expect("valid"),
-            epoch: 7,
-        };
-        let value = Value::Raw(Bytes::from_static(b"v"));
-        let sibling = Sibling {
-            dot: Dot { actor, counter: 1 },
-            hlc: Hlc(hlc),
-            value: Some(deadline.map_or(value.clone(), |at| value.until(at))),
-        };
-        Record::after_write(&Record::default(), &VersionVector::default(), sibling)
+        let mut write = put(name, hlc);
+        if let Some(deadline) = deadline {
+            write.value = write.value.map(|value| value.until(deadline));
+        }
+        alone(write)
     }
 
     #[test]
@@ -193,6 +178,16 @@ mod tests {
         assert_eq!(record.merge(&renewed).presence(), Presence::Until(200));
         assert_eq!(renewed.renewed(150), Some(renewed));
         assert_eq!(written("a", 1, None).renewed(200), None);
+    }
+
+    #[test]
+    fn an_expiry_beats_only_the_deadline_that_it_has_judged() {
+        let record = written("a", 1, Some(100));
+        let (expired, renewed) = (record.expired(150), record.renewed(200));
+        let (expired, renewed) = (expired.expect("due"), renewed.expect("expires"));
+        assert_eq!(expired.merge(&renewed).presence(), Presence::Until(200));
+        let in_format_4 = expired.without_anchors();
+        assert_eq!(in_format_4.merge(&renewed).presence(), Presence::Absent);
     }
 
     proptest! {

@@ -176,6 +176,7 @@ impl Node<'_> {
                     context,
                     ttl,
                     expires_at,
+                    keep_ttl: false,
                 },
             )?,
             Some(Content::Raw(bytes)) => {

@@ -388,6 +388,7 @@ fn topology(ring: &RingResponse, cluster_id: &str) -> Option<Topology> {
         transition,
         directories: Directories::new(),
         accepts_deadlines: false,
+        accepts_anchors: false,
     };
     topology.is_well_formed().then_some(topology)
 }

@@ -33,6 +33,8 @@ const FORMAT: u32 = 2;
 const FORMAT_WITH_DIRECTORIES: u32 = 3;
 /// The store may hold values with deadlines, which versions with format 3 cannot read.
 const FORMAT_WITH_DEADLINES: u32 = 4;
+/// The store may hold siblings with anchors, which versions with format 4 cannot read.
+const FORMAT_WITH_ANCHORS: u32 = 5;
 /// Larger files are refused; two topologies of 32768 partitions stay below.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -75,6 +77,9 @@ pub(super) struct Persisted {
     /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hold_deadlines: bool,
+    /// The same for anchors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_hold_anchors: bool,
     pub filled_epoch: Epoch,
     /// The lost acceptor state may include votes on top of epochs up to this one; `Epoch::MAX`
     /// while no limit is known.
@@ -129,6 +134,7 @@ impl Persisted {
             had_store: false,
             store: None,
             may_hold_deadlines: false,
+            may_hold_anchors: false,
             filled_epoch: 0,
             abstain_through: 0,
             was_member: false,
@@ -160,6 +166,7 @@ impl Persisted {
         }
         self.note_membership(ring);
         self.may_hold_deadlines |= ring.accepts_deadlines;
+        self.may_hold_anchors |= ring.accepts_anchors;
         let outdated = |a: &AcceptorState| a.base_epoch < ring.epoch;
         if self.acceptor.as_ref().is_some_and(outdated) {
             self.acceptor = None;
@@ -285,11 +292,11 @@ impl IdentityFile {
     fn decode(&self, bytes: &[u8]) -> Result<Persisted, IdentityError> {
         let not_json = |why: serde_json::Error| self.damaged(why.to_string());
         let FormatOnly { format } = serde_json::from_slice(bytes).map_err(not_json)?;
-        if format > FORMAT_WITH_DEADLINES {
+        if format > FORMAT_WITH_ANCHORS {
             return Err(IdentityError::NewerFormat {
                 file: self.path.clone(),
                 found: format,
-                known: FORMAT_WITH_DEADLINES,
+                known: FORMAT_WITH_ANCHORS,
             });
         }
         let envelope: Envelope = serde_json::from_slice(bytes).map_err(not_json)?;
@@ -332,7 +339,9 @@ fn encode(persisted: &Persisted) -> Result<String, serde_json::Error> {
         persisted.topology.iter().chain(accepted.map(|(_, t)| t))
     };
     let envelope = Envelope {
-        format: if persisted.may_hold_deadlines || topologies().any(|t| t.accepts_deadlines) {
+        format: if persisted.may_hold_anchors || topologies().any(|t| t.accepts_anchors) {
+            FORMAT_WITH_ANCHORS
+        } else if persisted.may_hold_deadlines || topologies().any(|t| t.accepts_deadlines) {
             FORMAT_WITH_DEADLINES
         } else if topologies().any(|t| !t.directories.is_empty()) {
             FORMAT_WITH_DIRECTORIES

@@ -466,13 +466,19 @@ fn a_damaged_file_is_refused() {
 }
 
 #[test]
-fn the_format_of_deadlines_lasts_from_the_vote_until_the_store_is_wiped() {
+fn a_new_format_lasts_from_the_vote_until_the_store_is_wiped() {
+    lasts_until_the_store_is_wiped(4);
+    lasts_until_the_store_is_wiped(5);
+}
+
+fn lasts_until_the_store_is_wiped(number: u32) {
     let dir = TempDir::new().expect("temp dir");
     let (store, format) = (open(&dir), || format_of(dir.path()));
     store.set_cluster(cluster('1')).expect("writes");
     store.save_topology(&topology(4)).expect("writes");
     let accepting = Topology {
         accepts_deadlines: true,
+        accepts_anchors: number == 5,
         ..topology(5)
     };
     let ballot = Ballot {
@@ -486,7 +492,11 @@ fn the_format_of_deadlines_lasts_from_the_vote_until_the_store_is_wiped() {
     };
     assert_eq!(format(), Some(2));
     store.save_acceptor(&vote).expect("writes");
-    assert_eq!(format(), Some(4), "0.2.0 would change the accepted value");
+    assert_eq!(
+        format(),
+        Some(number),
+        "older versions would change the vote"
+    );
 
     store.save_topology(&accepting).expect("writes");
     let route = MergeRoute {
@@ -497,7 +507,7 @@ fn the_format_of_deadlines_lasts_from_the_vote_until_the_store_is_wiped() {
     };
     store.leave_cluster(route).expect("writes");
     store.pushed(Vec::new()).expect("writes");
-    assert_eq!((store.topology(), format()), (None, Some(4)));
+    assert_eq!((store.topology(), format()), (None, Some(number)));
     store.mark_wiped(Vec::new()).expect("writes");
     assert_eq!(format(), Some(2));
 }

@@ -100,7 +100,7 @@ pub async fn found(
     topology
         .directories
         .insert(node.facts.id.clone(), directory);
-    topology.accepts_deadlines = true;
+    (topology.accepts_deadlines, topology.accepts_anchors) = (true, true);
     let id = cluster_id.clone();
     on_disk(node, move |identity| identity.set_cluster(id)).await?;
     apply_ring(node, topology).await?;

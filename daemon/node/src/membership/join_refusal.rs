@@ -9,8 +9,8 @@ use std::{
 };
 
 use ringd_base::{failure::Failure, plural::plural};
-use ringd_rpc::accept::handshake::too_old_for_deadlines;
-use ringmaster_shared::id::NodeId;
+use ringd_rpc::accept::handshake::too_old;
+use ringmaster_shared::{id::NodeId, version::RecordFormat};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JoinRefusal {
@@ -61,9 +61,10 @@ pub enum JoinRefusal {
     InvalidState {
         id: NodeId,
     },
-    /// The cluster accepts deadlines, and the version of the node knows none.
+    /// The cluster has a format that the version of the node cannot decode.
     TooOld {
         id: NodeId,
+        format: RecordFormat,
     },
     /// The reason from gossip encryption.
     Keys(String),
@@ -233,7 +234,7 @@ impl fmt::Display for JoinRefusal {
                 f,
                 "invalid member state of {id}: the address must be HOST:PORT, and the other texts short"
             ),
-            Self::TooOld { id } => f.write_str(&too_old_for_deadlines(id)),
+            Self::TooOld { id, format } => f.write_str(&too_old(id, *format)),
             Self::Keys(why) => f.write_str(why),
             Self::EarlierProcess {
                 id,
@@ -333,7 +334,10 @@ mod tests {
             JoinRefusal::EarlierProcess { .. } => {
                 Some(JoinRefusal::InvalidState { id: id.clone() })
             }
-            JoinRefusal::InvalidState { .. } => Some(JoinRefusal::TooOld { id: id.clone() }),
+            JoinRefusal::InvalidState { .. } => Some(JoinRefusal::TooOld {
+                id: id.clone(),
+                format: RecordFormat::LATEST,
+            }),
             JoinRefusal::TooOld { .. } => None,
         };
         std::iter::successors(Some(JoinRefusal::NoCluster), next).collect()

@@ -23,7 +23,9 @@ use ringd_base::{
     identity::{ClusterMerge, IdentityStore, MergeRoute, RememberedMember},
 };
 use ringd_storage::Store;
-use ringmaster_shared::{event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT};
+use ringmaster_shared::{
+    event::EventCode, id::NodeId, key::PARTITION_COUNT_DEFAULT, version::RecordFormat,
+};
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -62,7 +64,7 @@ pub async fn ask_about_merge(
             ..
         }
     );
-    if is_older && node.identity.may_hold_deadlines() {
+    if is_older && node.identity.record_format() >= RecordFormat::Deadlines {
         // only the store knows whether it holds any
         start::isolated_store(node).await?;
         outcome = ask_seeds(node, seeds, patience, trigger).await;

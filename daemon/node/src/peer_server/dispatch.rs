@@ -20,6 +20,7 @@ use ringmaster_shared::{
     id::{ClusterId, DirectoryId, Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
     topology::Topology,
+    version::RecordFormat,
 };
 use tokio::sync::Semaphore;
 
@@ -73,16 +74,18 @@ impl Dispatch {
         refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
     }
 
-    /// The handshake lets an older node pass if it has no cluster, or connected before deadlines were accepted.
+    /// The handshake lets an older node pass if it has no cluster, or connected before the format changed.
     fn too_old(&self, caller: &Caller, request: &Request) -> Option<Response> {
-        if caller.knows_deadlines || matches!(request, Request::Ping | Request::Formation(_)) {
+        let is_current = caller.record_format == RecordFormat::LATEST;
+        if is_current || matches!(request, Request::Ping | Request::Formation(_)) {
             return None;
         }
-        self.node.topology.current()?.accepts_deadlines.then(|| {
+        let format = self.node.topology.current()?.record_format();
+        (caller.record_format < format).then(|| {
             let id = caller.node_id.clone();
             refused(
                 RefusalCode::NotServing,
-                JoinRefusal::TooOld { id }.to_string(),
+                JoinRefusal::TooOld { id, format }.to_string(),
             )
         })
     }
@@ -489,7 +492,7 @@ mod tests {
             directory: None,
             written: None,
             accepts_read_only: true,
-            knows_deadlines: true,
+            record_format: RecordFormat::LATEST,
         };
         match refusal(lifecycle, cluster(ours).as_ref(), &caller, request)? {
             Response::Refused { code, reason } => {

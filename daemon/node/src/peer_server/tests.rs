@@ -78,7 +78,7 @@ impl TestServer {
             directory: None,
             written: None,
             accepts_read_only: true,
-            knows_deadlines: true,
+            record_format: ringmaster_shared::version::RecordFormat::LATEST,
         };
         let request = Request::Join {
             member,
@@ -170,7 +170,7 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
         directory: None,
         written: None,
         accepts_read_only: true,
-        knows_deadlines: true,
+        record_format: ringmaster_shared::version::RecordFormat::LATEST,
     };
     let proof = Vec::new();
     let member = joiner("h:1");
@@ -218,7 +218,7 @@ async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
         directory: None,
         written: None,
         accepts_read_only: true,
-        knows_deadlines: true,
+        record_format: ringmaster_shared::version::RecordFormat::LATEST,
     };
     let member = RingMember {
         id: server.node.node_id.clone(),

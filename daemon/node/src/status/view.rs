@@ -459,6 +459,7 @@ fn no_ring() -> RingResponse {
         table: Vec::new(),
         transition: None,
         accepts_deadlines: false,
+        accepts_anchors: false,
     }
 }
 

@@ -1,7 +1,11 @@
-//! Neither a hint nor a pull brings a deadline to a replica that has not reached the epoch which accepts them.
+//! Neither a hint nor a pull brings a deadline or an anchor to a replica that has not reached the epoch which accepts it.
 
 use ringd_rpc::frames::{Request, Response};
-use ringmaster_shared::{clock::Hlc, topology::Topology};
+use ringmaster_shared::{
+    clock::Hlc,
+    topology::Topology,
+    version::{Record, RecordFormat},
+};
 
 use super::compare::Comparison;
 use crate::testing::{
@@ -12,16 +16,33 @@ use crate::testing::{
 
 #[tokio::test]
 async fn a_deadline_waits_for_the_topology_that_accepts_it() {
+    let mut expiring = record("b", 1, 1000);
+    expiring.siblings[0].value = Some(number(1).until(5000));
+    waits_for_its_format(expiring).await;
+}
+
+#[tokio::test]
+async fn an_anchor_waits_for_the_topology_that_accepts_it() {
+    let mut elected = record("b", 1, 1000);
+    elected.siblings[0].anchor = Some(elected.siblings[0].anchor_for_next());
+    waits_for_its_format(elected).await;
+}
+
+async fn waits_for_its_format(record: Record) {
+    let has_anchor = record.format() == RecordFormat::Anchors;
     let names = ["a", "b"];
-    let lab = PassiveCluster::start(&settled(1, &names), &names);
+    let before = Topology {
+        accepts_deadlines: has_anchor,
+        ..settled(1, &names)
+    };
+    let lab = PassiveCluster::start(&before, &names);
     let (behind, ahead) = (lab.node("a"), lab.node("b"));
     let accepting = Topology {
         accepts_deadlines: true,
+        accepts_anchors: has_anchor,
         ..settled(2, &names)
     };
-    let mut expiring = record("b", 1, 1000);
-    expiring.siblings[0].value = Some(number(1).until(5000));
-    let entry = |name| vec![(key(name), expiring.clone())];
+    let entry = |name| vec![(key(name), record.clone())];
     ahead
         .replica
         .topology

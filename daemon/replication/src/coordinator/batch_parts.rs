@@ -64,6 +64,7 @@ mod tests {
             consistency: Consistency::Quorum,
             timeout: std::time::Duration::ZERO,
             time: None,
+            keeps_deadline: false,
         };
         let parts = batch_parts(writes.iter().map(request).enumerate().collect());
         let indexes = |part: Vec<(usize, _)>| part.into_iter().map(|(at, _)| at).collect();

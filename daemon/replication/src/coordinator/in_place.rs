@@ -25,8 +25,8 @@ pub enum InPlace {
 
 impl InPlace {
     /// Why the change is refused for this record, if it is.
-    pub fn refusal(self, held: &Record, presence: Presence) -> Option<OperationFailure> {
-        match (self, presence) {
+    pub fn refusal(self, held: &Record) -> Option<OperationFailure> {
+        match (self, held.presence()) {
             (Self::Expiry { .. }, _) | (Self::Renewal { .. }, Presence::Until(_)) => None,
             (Self::Renewal { .. }, Presence::Present) => Some(OperationFailure::NoDeadline),
             (Self::Renewal { .. }, Presence::Absent) => Some(OperationFailure::Precondition {

@@ -21,7 +21,7 @@ use ringmaster_shared::{
     id::NodeId,
     key::Key,
     proposal::WriteBallot,
-    version::{Dot, Record, RecordVersion},
+    version::{Actor, Dot, Record, RecordVersion},
 };
 
 use super::{
@@ -30,6 +30,7 @@ use super::{
     in_place::InPlace,
     read::{ReadDone, ReadMachine},
     round::{OperationFailure, Reach, ReplicaRequest, Round, RoundStep},
+    unresolved::UnresolvedDots,
     write::{AGAIN_MAX, Condition, Needs, WriteMachine, Written},
 };
 
@@ -42,6 +43,8 @@ pub struct Replicas {
     pub reach: Reach,
     /// False while a member may run 0.1.0.
     pub hold_elections: bool,
+    /// False while a member may run 0.3.0.
+    pub accepts_anchors: bool,
 }
 
 /// What the driver has to do next.
@@ -128,6 +131,7 @@ pub fn without_client(key: Key) -> WriteRequest {
         consistency: Consistency::Quorum,
         timeout: Duration::ZERO,
         time: None,
+        keeps_deadline: false,
     }
 }
 
@@ -198,7 +202,7 @@ impl WriteOperation {
 
     fn needs_election(&self) -> bool {
         self.replicas.hold_elections
-            && self.request.condition.needs_election()
+            && self.request.needs_election()
             && self.request.consistency != Consistency::One
     }
 
@@ -246,7 +250,7 @@ impl WriteOperation {
         let holds = self
             .request
             .condition
-            .holds(&version.clock, version.presence.has_value());
+            .holds_for(&version.clock, version.presence);
         match fate {
             Some(Fate::Won) => self.next(Start::Read),
             Some(Fate::NotProposed) if !holds => {
@@ -270,8 +274,8 @@ impl WriteOperation {
         };
         let round = least.round.max(self.used_round.saturating_add(1));
         self.used_round = round;
-        let Replicas { needs, reach, .. } = &self.replicas;
-        let (ballot, step) = election.begin(WriteBallot { round, ..least }, needs, reach, &self.me);
+        let number = WriteBallot { round, ..least };
+        let (ballot, step) = Ballot::begin(election, number, &self.replicas, &self.me);
         self.phase = Phase::Ballot(ballot);
         self.after_ballot(step)
     }
@@ -280,8 +284,8 @@ impl WriteOperation {
         match step {
             RoundStep::Wait => Step::Wait,
             RoundStep::Ask(requests) => match requests.first() {
-                Some((_, ReplicaRequest::Propose { .. })) => Step::Begin(requests),
-                _ => Step::Ask(requests),
+                Some((_, ReplicaRequest::Prepare { .. })) => Step::Ask(requests),
+                _ => Step::Begin(requests),
             },
             RoundStep::Stamp { seen } => Step::Stamp { seen },
             RoundStep::Again => self.next(Start::Ballot),
@@ -297,7 +301,7 @@ impl WriteOperation {
                 }
             }
             // after `Idle`, the record that decided the proposal may not have reached this node
-            RoundStep::Done(Decision::Idle | Decision::Unconfirmed) => self.next(Start::Read),
+            RoundStep::Done(Decision::Idle) => self.next(Start::Read),
             RoundStep::Failed(failure) if failure.is_refusal() => self.refuse(failure),
             RoundStep::Failed(failure) => Step::Failed(self.for_client(failure)),
         }
@@ -338,6 +342,9 @@ impl WriteOperation {
                 }
                 Step::Done(Some(written))
             }
+            (RoundStep::Failed(failure), Phase::Write(machine)) if machine.lacks_quorum() => {
+                Step::Failed(failure)
+            }
             (RoundStep::Failed(failure), _) if failure.is_refusal() => self.refuse(failure),
             (RoundStep::Failed(failure), Phase::StoreOwn(machine) | Phase::StoreOther(machine))
                 if machine.is_stale() =>
@@ -358,10 +365,7 @@ impl WriteOperation {
             RoundStep::Done(done) => done.record,
         };
         self.used_round = self.used_round.max(record.clock.decided());
-        let fate = self.election.as_mut().map(|election| {
-            election.note_on_quorum(&record.clock);
-            election.fate(&record.clock)
-        });
+        let fate = self.election.as_mut().map(|e| e.fate(&record.clock));
         let start = match fate {
             Some(Fate::Won) => return self.store(record, true),
             Some(Fate::Open) => return self.next(Start::Ballot),
@@ -374,8 +378,8 @@ impl WriteOperation {
             return Step::Done(Some(Written::unchanged(record)));
         }
         let refusal = match &self.election {
-            Some(election) => election.refusal(&record, record.presence()),
-            None => self.request.refusal(&record, record.presence()),
+            Some(election) => election.refusal(&record),
+            None => self.request.refusal(&record),
         };
         match refusal {
             Some(refusal) => Step::Failed(refusal),
@@ -394,18 +398,25 @@ impl WriteOperation {
         }
     }
 
-    /// Whether the next dot must not cover dots that the write has not seen: it has a context or a condition.
-    pub fn must_keep_unseen(&self) -> bool {
-        self.request.must_keep_unseen()
-    }
-
-    /// Whether the replicas returned this dot before [`Step::Stamp`].
-    pub fn has_seen(&self, dot: &Dot) -> bool {
+    /// After [`Step::Stamp`]: whether the next dot of `actor` could cover a write that this one must keep, and has
+    /// not seen.
+    pub fn needs_new_actor(&self, actor: &Actor, earlier: &UnresolvedDots) -> bool {
+        let key = &self.request.key;
         match &self.phase {
-            Phase::Write(machine) => machine.has_seen(dot),
-            Phase::Ballot(ballot) => ballot.has_seen(dot),
+            Phase::Write(machine)
+                if machine.lacks_quorum() && earlier.may_have_settled(actor, key) =>
+            {
+                true
+            }
+            Phase::Write(machine) => earlier.is_at_risk(actor, key, |dot| !machine.has_seen(dot)),
+            Phase::Ballot(ballot) => earlier.is_at_risk(actor, key, |dot| !ballot.has_seen(dot)),
             _ => false,
         }
+    }
+
+    /// Whether [`Self::needs_new_actor`] applies: the write has a context, or depends on the value.
+    pub fn must_keep_unseen(&self) -> bool {
+        self.request.must_keep_unseen()
     }
 
     /// Continues after [`Step::Stamp`].

@@ -158,11 +158,11 @@ mod tests {
         };
         let mut record = Record::default();
         record.clock.add(&dot);
-        record.siblings.push(Sibling {
+        record.siblings.push(Sibling::new(
             dot,
-            hlc: Hlc(hlc),
-            value: value.map(|text| Value::Json(text.into())),
-        });
+            Hlc(hlc),
+            value.map(|text| Value::Json(text.into())),
+        ));
         record
     }
 

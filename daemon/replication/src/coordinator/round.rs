@@ -4,8 +4,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use ringd_rpc::frames::Held;
 use ringmaster_shared::{
+    clock::Hlc,
     id::NodeId,
     proposal::{Proposal, WriteBallot},
     quorum::{QuorumRequirement, ReplicaGroup},
@@ -53,10 +53,9 @@ pub enum ReplicaRequest {
     Record,
     /// Merge this record and sync it.
     Store(Arc<Record>),
-    /// Promise this ballot; `whole` asks for the values too.
+    /// Promise this ballot.
     Prepare {
         ballot: WriteBallot,
-        whole: bool,
     },
     /// Accept this conditional write and sync it.
     Propose {
@@ -104,8 +103,10 @@ pub const READ_ONLY: &str = "read-only: its disk is nearly full";
 /// What a replica holds of the key, and the open proposal that it has accepted.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Promise {
-    pub held: Held,
+    pub record: Option<Record>,
     pub proposal: Option<Proposal>,
+    /// Only without a record, in a cluster that accepts anchors.
+    pub gc_watermark: Hlc,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -209,7 +210,7 @@ pub enum RoundStep<D> {
     Ask(Vec<(NodeId, ReplicaRequest)>),
     /// Supply a dot and a timestamp above `seen` for the record to be written.
     Stamp {
-        seen: ringmaster_shared::clock::Hlc,
+        seen: Hlc,
     },
     /// Start over with a new `issued` timestamp: the write was refused as stale, and no replica has
     /// it.

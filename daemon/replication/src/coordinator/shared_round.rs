@@ -133,6 +133,7 @@ mod tests {
             consistency: Consistency::Quorum,
             timeout: Duration::from_secs(5),
             time: None,
+            keeps_deadline: false,
         })
     }
 

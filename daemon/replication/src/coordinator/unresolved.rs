@@ -6,6 +6,9 @@
 //! context or a condition would otherwise drop, unseen, what a client may have read. So it takes
 //! its dot from a new actor.
 //!
+//! A query that reaches no quorum may miss acknowledged dots too. So such a write takes a new actor unless
+//! no write of its partition has reached a quorum under the current one.
+//!
 //! The list is in memory, and bounded. With too many unresolved writes, or after a process that did not
 //! stop with an empty list, every key counts as unresolved until the actor changes.
 //!
@@ -13,12 +16,17 @@
 //! holds only some hundreds. So the actor changes only when a write needs it, and a write that would need
 //! too many changes is refused.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::{Mutex, MutexGuard};
 use ringd_base::{failpoints::broken, identity::IdentityStore};
 use ringmaster_shared::{
-    key::Key,
+    id::PartitionId,
+    key::{Key, partition_of_hash},
     version::{Actor, Dot},
 };
 use tokio::time::Instant;
@@ -27,6 +35,8 @@ use super::operation::DotState;
 
 /// Maximum number of tracked keys.
 const KEYS_MAX: usize = 64 * 1024;
+/// Ranges of keys for which [`Settled`] is kept. With no more partitions than this, each is within one partition.
+const RANGES: u16 = 256;
 /// Burst of actor changes, and the time after which one more is allowed.
 const CHANGES_MAX: u32 = 32;
 const CHANGE_EVERY: Duration = Duration::from_secs(120);
@@ -74,6 +84,16 @@ pub struct UnresolvedDots {
     counters: HashMap<u64, u64>,
     /// Every key counts as unresolved.
     every_key: bool,
+    settled: Settled,
+}
+
+/// The keys that may have a dot on a write quorum, of the actor with this epoch.
+#[derive(Debug, Clone, Default)]
+struct Settled {
+    epoch: u64,
+    /// An earlier process may have used the actor.
+    every_key: bool,
+    ranges: BTreeSet<PartitionId>,
 }
 
 /// Why a write must not take a dot.
@@ -86,12 +106,17 @@ pub enum ActorChangeError {
 }
 
 impl UnresolvedDots {
-    /// For a new process. `unresolved`: the actor of which an earlier process may have left such writes, of
-    /// any key.
-    pub fn after_start(unresolved: Option<Actor>) -> Self {
+    /// For a new process that continues with `actor`. `is_unresolved`: an earlier process may have left such writes
+    /// of that actor, of any key.
+    pub fn after_start(actor: Actor, is_unresolved: bool) -> Self {
         Self {
-            every_key: unresolved.is_some() && !broken("actor-after-crash"),
-            actor: unresolved,
+            every_key: is_unresolved && !broken("actor-after-crash"),
+            settled: Settled {
+                epoch: actor.epoch,
+                every_key: true,
+                ranges: BTreeSet::new(),
+            },
+            actor: Some(actor),
             counters: HashMap::new(),
         }
     }
@@ -118,6 +143,7 @@ impl UnresolvedDots {
         if self.actor.as_ref() != Some(&dot.actor) {
             *self = Self {
                 actor: Some(dot.actor.clone()),
+                settled: std::mem::take(&mut self.settled),
                 ..Self::default()
             };
         }
@@ -132,12 +158,32 @@ impl UnresolvedDots {
 
     /// Records that `dot` is on a write quorum after all, where every later query sees it.
     fn settle(&mut self, key: &Key, dot: &Dot) {
-        let hash = key.hash();
+        let (hash, epoch) = (key.hash(), dot.actor.epoch);
+        if epoch > self.settled.epoch {
+            self.settled = Settled {
+                epoch,
+                ..Settled::default()
+            };
+        }
+        if epoch == self.settled.epoch && !self.settled.every_key {
+            self.settled.ranges.insert(partition_of_hash(hash, RANGES));
+        }
         let same = self.actor.as_ref() == Some(&dot.actor);
         // a higher counter belongs to a later write, which has seen or superseded this one
         if same && self.counters.get(&hash).is_some_and(|n| *n <= dot.counter) {
             self.counters.remove(&hash);
         }
+    }
+
+    /// Whether a write quorum may have a dot of `actor` for `key`.
+    pub fn may_have_settled(&self, actor: &Actor, key: &Key) -> bool {
+        let Settled {
+            epoch,
+            every_key,
+            ranges,
+        } = &self.settled;
+        let has_key = *every_key || ranges.contains(&key.partition(RANGES));
+        actor.epoch == *epoch && has_key && !broken("actor-without-quorum")
     }
 
     /// Whether the next dot of `actor` for `key` would cover an unresolved one that is `unseen`.
@@ -157,25 +203,26 @@ impl UnresolvedDots {
 impl UnresolvedWrites {
     pub fn of_this_node(identity: &IdentityStore) -> Self {
         Self {
-            dots: Mutex::new(UnresolvedDots::after_start(identity.unresolved_actor())),
+            dots: Mutex::new(UnresolvedDots::after_start(
+                identity.actor(),
+                identity.unresolved_actor().is_some(),
+            )),
             changes: Arc::default(),
         }
     }
 
-    /// Ensures that the next dot of `identity` covers no unresolved and `unseen` one of `key`;
-    /// changes the actor if needed. The caller holds the key's lock and sets the deadline.
-    pub async fn protect_unseen(
+    /// Changes the actor of `identity` if a write needs that. The caller holds the key's lock and sets the deadline.
+    pub async fn change_actor_if(
         &self,
         identity: &IdentityStore,
-        key: &Key,
-        unseen: impl Fn(&Dot) -> bool,
+        is_needed: impl Fn(&Actor, &UnresolvedDots) -> bool,
     ) -> Result<(), ActorChangeError> {
-        if !self.dots().is_at_risk(&identity.actor(), key, &unseen) {
+        if !is_needed(&identity.actor(), &self.dots()) {
             return Ok(());
         }
         let mut budget = self.changes.clone().lock_owned().await;
         // another write may have changed the actor while this one waited
-        if !self.dots().is_at_risk(&identity.actor(), key, &unseen) {
+        if !is_needed(&identity.actor(), &self.dots()) {
             return Ok(());
         }
         if !budget.take(Instant::now()) {

@@ -35,7 +35,11 @@ impl ReplicaRequest {
                 issued,
                 record: Arc::unwrap_or_clone(record),
             },
-            Self::Prepare { ballot, whole } => Request::Prepare { key, ballot, whole },
+            Self::Prepare { ballot } => Request::Prepare {
+                key,
+                ballot,
+                whole: true,
+            },
             Self::Propose { ballot, record } => Request::Propose {
                 key,
                 issued,
@@ -56,7 +60,18 @@ impl ReplicaResponse {
             Response::Record { record } => Self::Record(record),
             Response::Done => Self::Stored,
             Response::Outbid { promised } => Self::Outbid(promised),
-            Response::Promised { held, proposal } => Self::Promised(Promise { held, proposal }),
+            Response::Promised { held, proposal } => {
+                let (record, gc_watermark) = match held {
+                    Held::Record(record) => (record, Hlc::default()),
+                    Held::Nothing { gc_watermark } => (None, gc_watermark),
+                    Held::Version(_) => return None,
+                };
+                Self::Promised(Promise {
+                    record,
+                    proposal,
+                    gc_watermark,
+                })
+            }
             Response::ReadOnly {
                 takes_deletes,
                 answer,
@@ -71,16 +86,10 @@ impl ReplicaResponse {
     /// The latest timestamp of what the replica has stored.
     pub(super) fn hlc(&self) -> Option<Hlc> {
         match self {
-            Self::Version(version)
-            | Self::Promised(Promise {
-                held: Held::Version(version),
-                ..
-            }) => version.as_ref().map(|version| version.hlc),
-            Self::Record(record)
-            | Self::Promised(Promise {
-                held: Held::Record(record),
-                ..
-            }) => record.as_ref().map(Record::max_hlc),
+            Self::Version(version) => version.as_ref().map(|version| version.hlc),
+            Self::Record(record) | Self::Promised(Promise { record, .. }) => {
+                record.as_ref().map(Record::max_hlc)
+            }
             Self::ReadOnly { answer, .. } => answer.hlc(),
             Self::Stored | Self::Outbid(_) => None,
         }

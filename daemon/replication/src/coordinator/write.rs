@@ -10,17 +10,18 @@
 //!   and overwritten the first, and would see the value return. The write starts over only when
 //!   every replica that was sent the record is known not to have stored it (refused as stale).
 //!
-//! **Conditional writes** (`Exactly`, `Absent`) win an election before they come here: see `election`.
+//! **Conditional writes** win an election before they come here: see `election`.
 //! In a batch, and while nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::sync::Arc;
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
+    api::data::Consistency,
     clock::Hlc,
     id::NodeId,
     quorum::QuorumRequirement,
-    version::{Dot, Presence, Record, RecordVersion},
+    version::{Dot, Record, RecordVersion},
 };
 
 mod condition;
@@ -102,36 +103,26 @@ pub struct WriteMachine {
     /// Restarts left after a stale refusal.
     attempts_left: u32,
     exclusion: Exclusion,
+    /// No read quorum is reachable, so a write with `consistency=one` queries a single replica.
+    lacks_quorum: bool,
 }
 
 /// The merged responses of the version query.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen {
-    pub base: Record,
-    pub hlc: Hlc,
-    /// Of the sibling with the timestamp `hlc`.
-    pub presence: Presence,
+struct Seen {
+    base: Record,
+    hlc: Hlc,
 }
 
 impl Seen {
-    pub fn version(&mut self, version: &RecordVersion) {
-        // an expiry or a renewal keeps the timestamp
-        let is_later = match version.hlc.cmp(&self.hlc) {
-            Ordering::Equal if version.clock.dominates(&self.base.clock) => true,
-            Ordering::Equal if self.base.clock.dominates(&version.clock) => false,
-            Ordering::Equal => version.presence > self.presence,
-            order => order.is_gt(),
-        };
-        if is_later {
-            (self.hlc, self.presence) = (version.hlc, version.presence);
-        }
+    fn version(&mut self, version: &RecordVersion) {
         self.base.clock.join(&version.clock);
+        self.hlc = self.hlc.max(version.hlc);
     }
 
-    pub fn record(&mut self, record: &Record) {
+    fn record(&mut self, record: &Record) {
         self.base = self.base.merge(record);
         self.hlc = self.hlc.max(record.max_hlc());
-        self.presence = self.base.presence();
     }
 }
 
@@ -160,6 +151,7 @@ impl WriteMachine {
             stale: false,
             attempts_left: AGAIN_MAX,
             exclusion: Exclusion::Query,
+            lacks_quorum: false,
         }
     }
 
@@ -198,16 +190,31 @@ impl WriteMachine {
             return RoundStep::Stamp { seen: Hlc(0) };
         }
         if !self.round.can_be_met() {
-            return RoundStep::Failed(self.round.quorum_unmet());
+            return self.after_failed_query();
         }
         self.send_query(self.round.waiting())
+    }
+
+    fn after_failed_query(&mut self) -> RoundStep<Written> {
+        let needs_one = self.request.consistency == Consistency::One;
+        if !needs_one || !self.request.must_keep_unseen() || self.lacks_quorum {
+            return RoundStep::Failed(self.round.quorum_unmet());
+        }
+        self.lacks_quorum = true;
+        self.needs.read = self.needs.read.clone().one();
+        RoundStep::Again
+    }
+
+    /// Whether the query may have missed acknowledged writes, although this write must keep them.
+    pub fn lacks_quorum(&self) -> bool {
+        self.lacks_quorum
     }
 
     fn send_query(&self, to: &[NodeId]) -> RoundStep<Written> {
         if to.is_empty() {
             return RoundStep::Wait;
         }
-        let ask = if self.request.needs_values() {
+        let ask = if self.request.must_keep_unseen() || broken("keep-superseded") {
             ReplicaRequest::Record
         } else {
             ReplicaRequest::Version
@@ -283,9 +290,7 @@ impl WriteMachine {
     fn next_step(&mut self) -> RoundStep<Written> {
         match &self.phase {
             WritePhase::Query if self.round.is_met() => self.decide(),
-            WritePhase::Query if !self.round.can_be_met() => {
-                RoundStep::Failed(self.round.quorum_unmet())
-            }
+            WritePhase::Query if !self.round.can_be_met() => self.after_failed_query(),
             WritePhase::Query => {
                 let more = self.round.ask_for_failed();
                 self.send_query(&more)
@@ -328,7 +333,7 @@ impl WriteMachine {
 
     /// The version query is complete: continues unless the write is refused.
     fn decide(&mut self) -> RoundStep<Written> {
-        let refusal = self.request.refusal(&self.seen.base, self.seen.presence);
+        let refusal = self.request.refusal(&self.seen.base);
         if let Some(unmet) = refusal {
             return RoundStep::Failed(unmet);
         }
@@ -355,7 +360,8 @@ impl WriteMachine {
     /// Continues after [`RoundStep::Stamp`].
     pub fn stamp(&mut self, dot: Dot, hlc: Hlc, unreachable: &Reach) -> RoundStep<Written> {
         let base = std::mem::take(&mut self.seen.base);
-        let record = Arc::new(self.request.over(&base, dot, hlc));
+        let write = self.request.sibling(&base, dot, hlc);
+        let record = Arc::new(self.request.over(&base, write));
         self.store(record, false, unreachable)
     }
 
@@ -395,6 +401,7 @@ impl WriteMachine {
         unreachable: &Reach,
     ) -> RoundStep<Written> {
         self.quorum = needs.write.clone();
+        self.lacks_quorum = false;
         self.needs = needs_at(&self.request, needs);
         match &mut self.phase {
             WritePhase::Query | WritePhase::Stamping => self.query(unreachable),

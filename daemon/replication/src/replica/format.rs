@@ -1,7 +1,7 @@
-//! A store gets its first deadline only when the data directory has the format that older versions refuse.
+//! A store gets its first deadline or anchor only when the data directory has the format that older versions refuse.
 //!
 //! Requests with an epoch ensure that by themselves. Hints and fetched records have none, and can reach a node
-//! before the topology that accepts deadlines.
+//! before the topology that accepts their format.
 
 use ringmaster_shared::version::Record;
 
@@ -13,10 +13,10 @@ impl LocalReplica {
         &self,
         records: impl IntoIterator<Item = &'a Record>,
     ) -> Result<(), &'static str> {
-        let has_deadline = |record: &Record| record.earliest_deadline().is_some();
-        if self.identity.may_hold_deadlines() || !records.into_iter().any(has_deadline) {
+        let accepted = self.identity.record_format();
+        if records.into_iter().all(|r| r.format() <= accepted) {
             return Ok(());
         }
-        Err("this node is not yet at the epoch that accepts deadlines")
+        Err("this node is not yet at the epoch that accepts the record's data format")
     }
 }

@@ -11,6 +11,7 @@ use ringmaster_shared::{
 };
 
 use super::{LocalReplica, PAGE_BYTES_MAX, ReplicaRefusal, SKEWED, refusal, rules};
+use crate::promises::Vote;
 
 fn outbid(promised: WriteBallot) -> ReplicaRefusal {
     ReplicaRefusal::with(Response::Outbid { promised })
@@ -30,13 +31,18 @@ impl LocalReplica {
         ballot: WriteBallot,
         whole: bool,
     ) -> Result<Response, ReplicaRefusal> {
-        let _guard = self.guard_read(epoch, key)?;
+        let guard = self.guard_read(epoch, key)?;
         let _lock = self.promises.lock(key).await?;
-        self.promise(key, ballot)?;
+        self.promise(key, ballot, Vote::Promise)?;
         // first: it is removed only after the record that decides it is stored
         let proposal = self.store.proposal(key)?;
         let held = if whole {
-            Held::Record(self.store.get(key)?)
+            match self.store.get(key)? {
+                None if guard.topology.accepts_anchors => Held::Nothing {
+                    gc_watermark: self.store.gc_watermark(guard.topology.partition_of(key)),
+                },
+                record => Held::Record(record),
+            }
         } else {
             Held::Version(self.store.version(key)?)
         };
@@ -54,7 +60,7 @@ impl LocalReplica {
         self.must_know_topology()?;
         let _guard = self.guard_read(epoch, &key)?;
         let _lock = self.promises.lock(&key).await?;
-        self.promise(&key, proposal.ballot)?;
+        self.promise(&key, proposal.ballot, Vote::Accept)?;
         self.must_not_be_far_ahead(proposal.record.max_hlc())?;
         let stored = self.store.version(&key)?.unwrap_or_default();
         rules::check_undecided(&proposal, &stored.clock).map_err(outbid)?;
@@ -69,12 +75,22 @@ impl LocalReplica {
     }
 
     /// Refuses if a later ballot was promised for the key.
-    fn promise(&self, key: &Key, ballot: WriteBallot) -> Result<(), ReplicaRefusal> {
+    fn promise(&self, key: &Key, ballot: WriteBallot, vote: Vote) -> Result<(), ReplicaRefusal> {
         if self.is_round_too_far_ahead(ballot.round) {
             return Err(refusal(RefusalCode::BadRequest, SKEWED));
         }
-        let promised = self.promises.promise(key, ballot);
+        let promised = self.promises.promise(key, ballot, vote);
         promised.map_err(not_saved)?.map_err(outbid)
+    }
+
+    /// Takes over the promises of a node of another cluster, so that the fencing tokens of its keys keep growing.
+    pub(super) fn promise_all(&self, epoch: Epoch, round: u64) -> Result<Response, ReplicaRefusal> {
+        let _guard = self.topology.guard(epoch)?;
+        // no replica accepts ballots of such a round, so no client has its token
+        if !self.is_round_too_far_ahead(round) {
+            self.promises.raise(round).map_err(not_saved)?;
+        }
+        Ok(Response::Done)
     }
 
     /// One page of the open proposals of a partition. The caller copies its records afterwards, so it misses

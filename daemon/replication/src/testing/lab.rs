@@ -464,6 +464,20 @@ impl TestCluster {
         }
     }
 
+    /// Moves all nodes to an epoch with elections, deadlines and anchors.
+    pub async fn use_latest_format(&self) {
+        let any = self.nodes.values().next().expect("nodes");
+        let mut topology = (*any.replica.topology.current().expect("a topology")).clone();
+        topology.epoch += 1;
+        (topology.accepts_deadlines, topology.accepts_anchors) = (true, true);
+        for (id, node) in &self.nodes {
+            let directory = node.replica.identity.directory();
+            topology.directories.insert(id.clone(), directory);
+        }
+        let names: Vec<&str> = self.nodes.keys().map(NodeId::as_str).collect();
+        self.adopt_everywhere(&topology, &names).await;
+    }
+
     pub async fn put(&self, at: &str, k: &str, n: u64) -> Result<WriteOutcome, ReplicationError> {
         self.write(at, k, Some(number(n)), None).await
     }
@@ -525,6 +539,7 @@ pub fn plain(k: &str, value: Option<Value>) -> WriteRequest {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(10),
         time: None,
+        keeps_deadline: false,
     }
 }
 

@@ -36,6 +36,7 @@ fn topology(rf: u16, transition: Option<Transition>) -> Topology {
         transition,
         directories: Directories::new(),
         accepts_deadlines: false,
+        accepts_anchors: false,
     }
 }
 

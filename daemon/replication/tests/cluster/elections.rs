@@ -62,6 +62,7 @@ fn write(
         consistency: Consistency::Quorum,
         timeout,
         time: None,
+        keeps_deadline: false,
     };
     let coordinator = lab.node(at).coordinator.clone();
     tokio::spawn(async move { coordinator.write(request).await })

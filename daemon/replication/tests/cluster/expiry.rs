@@ -24,13 +24,7 @@ const PAST: u64 = 1;
 
 async fn with_deadlines(jobs: &'static [Job]) -> TestCluster {
     let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, jobs);
-    let mut topology = settled(2, &THREE);
-    let directories = lab
-        .nodes
-        .iter()
-        .map(|(id, node)| (id.clone(), node.replica.identity.directory()));
-    (topology.directories, topology.accepts_deadlines) = (directories.collect(), true);
-    lab.adopt_everywhere(&topology, &THREE).await;
+    lab.use_latest_format().await;
     lab
 }
 

@@ -133,6 +133,7 @@ async fn a_timeout_says_whether_the_write_may_have_been_stored() {
             consistency: Consistency::Quorum,
             timeout: Duration::from_millis(800),
             time: None,
+            keeps_deadline: false,
         };
         let error = lab.node("a").coordinator.write(request).await;
         let Err(ReplicationError::Deadline {
@@ -159,6 +160,7 @@ async fn creating_an_existing_key_is_refused() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(10),
         time: None,
+        keeps_deadline: false,
     };
     let at = |name| &lab.node(name).coordinator;
     at("a").write(create(1)).await.expect("created");
@@ -194,6 +196,7 @@ async fn later_reads_return_the_version_that_a_refusal_showed() {
             consistency: Consistency::Quorum,
             timeout: Duration::from_secs(10),
             time: None,
+            keeps_deadline: false,
         };
         let refused = lab.node("b").coordinator.write(request).await;
         let Err(ReplicationError::Precondition {
@@ -344,6 +347,7 @@ async fn a_write_is_in_flight_until_it_ends_even_if_its_client_disconnected() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(5),
         time: None,
+        keeps_deadline: false,
     };
     let coordinator = &lab.node("a").coordinator;
     let mut write = Box::pin(coordinator.write(request));
@@ -442,6 +446,7 @@ async fn a_retry_with_a_context_keeps_a_write_of_unknown_outcome() {
         consistency: Consistency::Quorum,
         timeout: Duration::from_secs(if n == 2 { 1 } else { 30 }),
         time: None,
+        keeps_deadline: false,
     };
     let write = |n, context, condition| d.coordinator.write(request(n, context, condition));
     let lost = write(2, None, Condition::Always).await;

@@ -136,11 +136,11 @@ async fn one_cycle_drops_many_pages_of_a_partition() {
         ..RepairSettings::default()
     };
     let lab = TestCluster::start_with(&topology, &THREE, settings);
-    let tombstone = alone(Sibling {
-        dot: dot_of("a", 1, 1),
-        hlc: Hlc::from_parts(ringd_base::time::unix_ms() - 60_000, 0),
-        value: None,
-    });
+    let tombstone = alone(Sibling::new(
+        dot_of("a", 1, 1),
+        Hlc::from_parts(ringd_base::time::unix_ms() - 60_000, 0),
+        None,
+    ));
     let keys = (0..).map(|n| key(&format!("k{n}")));
     let keys = keys
         .filter(|k| topology.partition_of(k) == 0)

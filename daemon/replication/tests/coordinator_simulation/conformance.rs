@@ -11,7 +11,7 @@ use ringmaster_shared::{
     version::{Record, Sibling},
 };
 
-use super::replica::{Refusal, Replica};
+use super::replica::{Refusal, Replica, end_of};
 use crate::{
     coordinator::round::{FailureKind, ReplicaRequest, ReplicaResponse},
     replica::LocalReplica,
@@ -58,11 +58,11 @@ impl Pair<'_> {
             base
         };
         let n = self.records.len() as u64 + 1;
-        let sibling = Sibling {
-            dot: dot(&format!("w{n}"), 1),
-            hlc: Hlc(n),
-            value: self.random.random_bool(0.4).then(|| number(n)),
-        };
+        let sibling = Sibling::new(
+            dot(&format!("w{n}"), 1),
+            Hlc(n),
+            self.random.random_bool(0.4).then(|| number(n)),
+        );
         self.records
             .push(Record::after_write(&base, &base.clock, sibling));
         self.records[self.records.len() - 1].clone()
@@ -80,16 +80,18 @@ impl Pair<'_> {
 
     async fn ask(&mut self) {
         let Proposal { ballot, record } = self.proposal();
-        let (record, whole) = (Arc::new(record), self.random.random());
+        let record = Arc::new(record);
         let request = match self.random.random_range(0..5) {
             0 => ReplicaRequest::Version,
             1 => ReplicaRequest::Record,
             2 => ReplicaRequest::Store(record),
-            3 => ReplicaRequest::Prepare { ballot, whole },
+            3 => ReplicaRequest::Prepare { ballot },
             _ => ReplicaRequest::Propose { ballot, record },
         };
         let issued = self.around_now();
-        let wire = request.clone().into_wire(self.key.clone(), Hlc(issued));
+        let wire = request
+            .clone()
+            .into_wire(self.key.clone(), Hlc::from_parts(issued, 0));
         let real = self.real.serve(EPOCH, wire).await;
         let in_memory = self.memory.answer(request.clone(), issued, EPOCH);
         let kind = format!("{real:?}");
@@ -124,7 +126,7 @@ impl Pair<'_> {
         };
         assert_eq!(states, [self.memory.facts().tombstone_state(tombstone)]);
         self.compared.push(format!("{:?}", states[0]));
-        let gc_watermark = Hlc(self.now);
+        let gc_watermark = end_of(self.now);
         let drop = Request::TombstoneDrop {
             partition,
             keys,
@@ -152,7 +154,9 @@ impl Pair<'_> {
 
 #[tokio::test]
 async fn the_replica_in_memory_answers_as_the_real_one() {
-    let cluster = PassiveCluster::start(&settled(EPOCH, &["a"]), &["a"]);
+    let mut topology = settled(EPOCH, &["a"]);
+    (topology.accepts_deadlines, topology.accepts_anchors) = (true, true);
+    let cluster = PassiveCluster::start(&topology, &["a"]);
     let mut pair = Pair {
         real: &cluster.node("a").replica,
         memory: Replica::default(),

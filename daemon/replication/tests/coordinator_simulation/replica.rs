@@ -2,8 +2,8 @@
 //! in place of a store. `conformance` shows that both give the same answers.
 
 use ringd_base::failpoints::broken;
-use ringd_rpc::frames::Held;
 use ringmaster_shared::{
+    clock::Hlc,
     id::NodeId,
     proposal::Proposal,
     quorum::{QuorumRequirement, ReplicaGroup},
@@ -15,7 +15,7 @@ use crate::{
         round::{FailureKind, Promise, ReplicaFailure, ReplicaRequest, ReplicaResponse},
         write::Needs,
     },
-    promises::PromiseTable,
+    promises::{PromiseTable, Vote},
     replica::rules::{self, KeyFacts},
     testing::{fails, id},
 };
@@ -40,6 +40,11 @@ pub fn needs() -> Needs {
         read: need.clone(),
         write: need,
     }
+}
+
+/// The watermark that refuses what was issued up to this millisecond; none for 0.
+pub fn end_of(ms: u64) -> Hlc {
+    Hlc::from_parts(ms, if ms == 0 { 0 } else { u16::MAX })
 }
 
 /// Why a replica did not do what it was asked.
@@ -100,21 +105,20 @@ impl Replica {
                 self.merge(&record);
                 ReplicaResponse::Stored
             }
-            ReplicaRequest::Prepare { ballot, whole } => match self.promises.promise(KEY, ballot) {
-                Err(promised) => ReplicaResponse::Outbid(promised),
-                Ok(()) => ReplicaResponse::Promised(Promise {
-                    held: if whole {
-                        Held::Record(record)
-                    } else {
-                        Held::Version(version)
-                    },
-                    proposal: self.proposal.clone(),
-                }),
-            },
+            ReplicaRequest::Prepare { ballot } => {
+                match self.promises.promise(KEY, ballot, Vote::Promise) {
+                    Err(promised) => ReplicaResponse::Outbid(promised),
+                    Ok(()) => ReplicaResponse::Promised(Promise {
+                        gc_watermark: record.as_ref().map_or(end_of(self.watermark), |_| Hlc(0)),
+                        record,
+                        proposal: self.proposal.clone(),
+                    }),
+                }
+            }
             ReplicaRequest::Propose { ballot, record } => {
                 let record = (*record).clone();
                 let proposal = Proposal { ballot, record };
-                let promised = self.promises.promise(KEY, ballot);
+                let promised = self.promises.promise(KEY, ballot, Vote::Accept);
                 match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
                     Ok(()) if is_stale => return stale,

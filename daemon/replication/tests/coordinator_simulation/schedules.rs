@@ -17,6 +17,7 @@ use super::{
 use crate::{
     coordinator::{
         election::{Ballot, Decision, Election},
+        operation::Replicas,
         round::{FailureKind, Reach, ReplicaRequest, ReplicaResponse, RoundStep},
         write::Condition,
     },
@@ -104,12 +105,20 @@ impl Trio {
             ..Reach::default()
         };
         attempt.decision = None;
-        let (ballot, step) = attempt
-            .election
-            .begin(ballot, &needs(), &reach, &id(attempt.name));
+        let replicas = Replicas {
+            needs: needs(),
+            reach,
+            hold_elections: true,
+            accepts_anchors: true,
+        };
+        let (ballot, step) = Ballot::begin(&attempt.election, ballot, &replicas, &id(attempt.name));
         attempt.ballot = Some(ballot);
         self.take(attempt, step);
         self.deliver(attempt, &asked);
+        // the write-back of the base
+        while let Some(&(to, ReplicaRequest::Store(_))) = attempt.requests.first() {
+            self.deliver(attempt, &[to]);
+        }
         if std::mem::take(&mut attempt.begins_again) {
             self.ballot(attempt, asked);
         }
@@ -145,13 +154,6 @@ impl Trio {
                 let ballot = attempt.ballot.as_mut().expect("begun");
                 let step = ballot.stamp(&mut attempt.election, dot(attempt.name, 1), hlc);
                 self.take(attempt, step);
-            }
-            // as after a quorum read that has found the latest record
-            RoundStep::Done(Decision::Unconfirmed) => {
-                for node in &self.nodes {
-                    attempt.election.note_on_quorum(&node.stored.clock);
-                }
-                attempt.begins_again = true;
             }
             RoundStep::Done(decision) => attempt.decision = Some(decision),
             RoundStep::Failed(_) => attempt.refused = true,

@@ -243,6 +243,8 @@ pub struct Simulation {
     left: Vec<usize>,
     contexts: Vec<Option<VersionVector>>,
     pub history: Vec<Operation>,
+    /// Elected writes that ranked below a plain delete, and were collected with it.
+    overruled: Vec<Dot>,
     loss: f64,
     /// The share of records and proposals that are late.
     lateness: f64,
@@ -276,6 +278,7 @@ impl Simulation {
             left: vec![OPERATIONS; CLIENTS],
             contexts: vec![None; CLIENTS],
             history: Vec::new(),
+            overruled: Vec::new(),
             loss,
             lateness,
             bidders: BTreeMap::new(),
@@ -382,7 +385,7 @@ impl Simulation {
                 let node = &mut self.nodes[node];
                 node.up = true;
                 node.replica.restart();
-                node.unresolved = UnresolvedDots::after_start(Some(node.dot().actor));
+                node.unresolved = UnresolvedDots::after_start(node.dot().actor, true);
                 node.clock = first_of_process(self.now + node.skew, node.clock_bound);
             }
         }
@@ -432,5 +435,6 @@ pub fn request_for(value: u64, condition: Condition) -> WriteRequest {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        keeps_deadline: false,
     }
 }

@@ -117,10 +117,8 @@ fn each_disabled_rule_is_detected() {
 
 /// A value of the key, and the tombstone that supersedes it.
 fn value_and_tombstone(world: &mut World, key: usize) -> (Record, Record) {
-    let sibling = |n: usize, at: u64, value| Sibling {
-        dot: dot(n, (2 * key + n) as u64),
-        hlc: Hlc::from_parts(at, 0),
-        value,
+    let sibling = |n: usize, at: u64, value| {
+        Sibling::new(dot(n, (2 * key + n) as u64), Hlc::from_parts(at, 0), value)
     };
     let value = sibling(0, world.now, Some(number(1)));
     world.superseded.insert(value.dot.clone());

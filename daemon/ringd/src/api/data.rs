@@ -35,7 +35,7 @@ use serde_json::json;
 
 use self::{
     conditions::Form,
-    lifetime::{Deadlines, Lifetime, TimeLeft, given_once},
+    lifetime::{Deadlines, Lifetime, TimeLeft, check_keep_ttl, given_once},
     service::DataService,
 };
 use super::{
@@ -72,6 +72,8 @@ pub struct WriteOptions {
     consistency: Consistency,
     ttl: Option<f64>,
     expires_at: Option<Timestamp>,
+    #[serde(default)]
+    keep_ttl: bool,
 }
 
 /// Reads one key.
@@ -125,7 +127,7 @@ fn read_answer(
         return Err(absent(service, key, outcome));
     };
     let token = service.token(key, &outcome.record.clock);
-    let siblings = outcome.record.siblings.len();
+    let siblings = outcome.record.visible().count();
     let prefers_raw = || accept::prefers(headers, "application/octet-stream", "application/json");
     let raw = (head.is_raw() && prefers_raw()).then(|| head.bytes());
     let form = raw.map_or(Form::Json, |_| Form::Raw);
@@ -188,6 +190,7 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
            ("consistency" = Option<Consistency>, Query, description = "quorum by default"),
            ("ttl" = Option<f64>, Query, description = "Seconds after which the value expires, unless they are in the body"),
            ("expires_at" = Option<String>, Query, format = DateTime, description = "Instead of ttl: the deadline that a read returned"),
+           ("keep_ttl" = Option<bool>, Query, description = "Instead of both: keep the deadline of the value that this one replaces"),
            ("If-Match" = Option<String>, Header, description = "An ETag: writes only if the key still has exactly this version; *: only if it has a value"),
            ("If-None-Match" = Option<String>, Header, description = "*: writes only if the key is absent"),
            ("X-Ring-Context" = Option<String>, Header, description = "The context of raw bytes")),
@@ -222,12 +225,18 @@ pub async fn write(
             value: Value::Raw(held.bytes.clone()),
             context: None,
             lifetime: None,
+            keep_ttl: false,
         },
     };
     let in_body = put.context.as_deref();
     let mut order = order(&service, key, &headers, in_body, options.consistency)?;
     let in_query = Lifetime::parse(options.ttl, options.expires_at)?;
-    order.value = Some(match given_once(put.lifetime, in_query)? {
+    let lifetime = given_once(put.lifetime, in_query)?;
+    order.keeps_deadline = put.keep_ttl || options.keep_ttl;
+    if order.keeps_deadline {
+        check_keep_ttl(lifetime, order.consistency)?;
+    }
+    order.value = Some(match lifetime {
         // boxed: its state would enlarge the future of every write
         Some(lifetime) => put
             .value
@@ -287,12 +296,17 @@ fn order(
         consistency,
         timeout: service.timeout(),
         time: None,
+        keeps_deadline: false,
     })
 }
 
 async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<Response> {
-    let (key, value) = (order.key.clone(), order.value.clone());
+    let (key, mut value) = (order.key.clone(), order.value.clone());
+    let keeps_deadline = order.keeps_deadline;
     let outcome = service.write(order).await?;
+    if keeps_deadline && let Some(deadline) = outcome.record.presence().deadline() {
+        value = value.map(|value| value.until(deadline));
+    }
     let token = service.token(&key, &outcome.context);
     let left = value.as_ref().and_then(|value| service.time_left(value));
     let answer =

@@ -15,15 +15,16 @@ use ringmaster_shared::{
     error::{ErrorBody, ErrorCode},
     id::{ClusterId, DirectoryId, Generation, NodeId},
     topology::Topology,
+    version::RecordFormat,
 };
 use serde_json::{Value, json};
 
 use crate::{
     frames::PROTOCOL,
     peers::handshake::{
-        HEADER_CLUSTER, HEADER_DEADLINES, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE,
-        HEADER_READ_ONLY, HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers,
-        add_process_header, add_state_headers,
+        HEADER_CLUSTER, HEADER_DIRECTORY, HEADER_GENERATION, HEADER_NODE, HEADER_READ_ONLY,
+        HEADER_SET_BACK, HEADER_TARGET, HEADER_WRITTEN, add_identity_headers, add_process_header,
+        add_state_headers, record_format,
     },
     written::{Written, WrittenMarks},
 };
@@ -40,8 +41,8 @@ pub struct Caller {
     pub written: Option<Written>,
     /// Whether it can decode `Response::ReadOnly`.
     pub accepts_read_only: bool,
-    /// Whether it can decode values with deadlines, and the topology that accepts them.
-    pub knows_deadlines: bool,
+    /// The latest format of records and topologies that it can decode.
+    pub record_format: RecordFormat,
 }
 
 /// Checks handshakes for this node.
@@ -128,9 +129,9 @@ impl Handshake {
             return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
         }
         // a caller without a cluster gets in: an older cluster may ask a vacant node to join it
-        let accepts_deadlines = ring.is_some_and(|ring| ring.accepts_deadlines);
-        if accepts_deadlines && !caller.knows_deadlines && caller.cluster.is_some() {
-            let sentence = too_old_for_deadlines(&caller.node_id);
+        let format = ring.map(|ring| ring.record_format()).unwrap_or_default();
+        if caller.record_format < format && caller.cluster.is_some() {
+            let sentence = too_old(&caller.node_id, format);
             return Err(HandshakeRefusal::new(ErrorCode::UpgradeRequired, sentence));
         }
         match text(headers, HEADER_TARGET) {
@@ -214,10 +215,14 @@ impl Handshake {
     }
 }
 
-/// Why a cluster that accepts deadlines refuses a node.
-pub fn too_old_for_deadlines(node: &NodeId) -> String {
+/// Why a cluster with this format refuses a node.
+pub fn too_old(node: &NodeId, format: RecordFormat) -> String {
+    let (feature, version) = match format {
+        RecordFormat::Basic | RecordFormat::Deadlines => ("has keys that can expire", "0.3.0"),
+        RecordFormat::Anchors => ("uses data format 5", "0.4.0"),
+    };
     format!(
-        "this cluster has keys that can expire, which the version of {node} does not support: upgrade it to 0.3.0 or later"
+        "this cluster {feature}, which the version of {node} does not support: upgrade it to {version} or later"
     )
 }
 
@@ -238,7 +243,7 @@ fn caller(headers: &HeaderMap) -> Result<Caller, HandshakeRefusal> {
     };
     Ok(Caller {
         accepts_read_only: headers.contains_key(HEADER_READ_ONLY),
-        knows_deadlines: headers.contains_key(HEADER_DEADLINES),
+        record_format: record_format(headers),
         node_id: node_id.ok_or_else(|| bad(HEADER_NODE))?,
         generation: generation.ok_or_else(|| bad(HEADER_GENERATION))?,
         cluster,

@@ -369,7 +369,7 @@ mod tests {
             directory: None,
             written: None,
             accepts_read_only: true,
-            knows_deadlines: true,
+            record_format: ringmaster_shared::version::RecordFormat::LATEST,
         };
         let session = run(there, caller, Arc::clone(handler), CancellationToken::new());
         tokio::spawn(session);

@@ -49,6 +49,7 @@ fn topology() -> Topology {
         }),
         directories: Directories::new(),
         accepts_deadlines: false,
+        accepts_anchors: false,
     }
 }
 
@@ -105,11 +106,9 @@ fn record() -> Record {
         Some(Value::Raw(vec![0xff].into())),
         None,
     ];
-    let siblings = (2..).zip(values).map(|(counter, value)| Sibling {
-        dot: dot(counter),
-        hlc: Hlc(9),
-        value,
-    });
+    let siblings = (2..)
+        .zip(values)
+        .map(|(counter, value)| Sibling::new(dot(counter), Hlc(9), value));
     Record {
         clock: clock(),
         siblings: siblings.collect(),
@@ -244,6 +243,7 @@ fn requests() -> Vec<Request> {
             limit: 2,
         },
         Request::Clock,
+        Request::PromiseAll { round: 1 },
     ]
 }
 
@@ -431,6 +431,12 @@ fn responses() -> Vec<Response> {
     all.push(Response::Clock { unix_ms: 1 });
     let keys = vec![(key("k"), Some(2))];
     all.push(Response::KeysWithDeadlines { keys });
+    all.push(Response::Promised {
+        held: super::Held::Nothing {
+            gc_watermark: Hlc(1),
+        },
+        proposal: None,
+    });
     all
 }
 

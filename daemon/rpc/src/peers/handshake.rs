@@ -25,6 +25,7 @@ use ringmaster_shared::{
     },
     error::ErrorBody,
     id::{ClusterId, DirectoryId, NodeId},
+    version::RecordFormat,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -62,7 +63,9 @@ pub const HEADER_WATCHES: &str = "x-ring-watches";
 /// The sender accepts `Response::ReadOnly`; 0.2.0 and earlier would close the connection.
 pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
 /// The version of the sender or responder knows values with deadlines; 0.2.0 and earlier cannot decode them.
-pub const HEADER_DEADLINES: &str = "x-ring-deadlines";
+const HEADER_DEADLINES: &str = "x-ring-deadlines";
+/// The same for siblings with anchors; 0.3.0 and earlier cannot decode them.
+const HEADER_ANCHORS: &str = "x-ring-anchors";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -250,6 +253,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(HEADER_NODE, hello.local.node_id.as_str())
         .header(HEADER_READ_ONLY, "1")
         .header(HEADER_DEADLINES, "1")
+        .header(HEADER_ANCHORS, "1")
         .header(HEADER_GENERATION, hello.local.generation);
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());
@@ -351,8 +355,14 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
         has_figures: headers.contains_key(HEADER_FIGURES),
         takes_batches: headers.contains_key(HEADER_BATCHES),
         serves_watches: headers.contains_key(HEADER_WATCHES),
-        knows_deadlines: headers.contains_key(HEADER_DEADLINES),
+        record_format: record_format(headers),
     })
+}
+
+/// The latest format that the sender of a request or response can decode.
+pub fn record_format(headers: &HeaderMap) -> RecordFormat {
+    let has = |name| headers.contains_key(name);
+    RecordFormat::with(has(HEADER_DEADLINES), has(HEADER_ANCHORS))
 }
 
 fn process_of(headers: &HeaderMap) -> Option<Box<ProcessInfo>> {
@@ -396,6 +406,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_BATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_DEADLINES), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_ANCHORS), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

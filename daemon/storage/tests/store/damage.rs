@@ -182,7 +182,7 @@ fn pool(steps: Vec<(u8, u8, u8, bool)>) -> Vec<Record> {
                 counter: counters[actor],
             };
             let (hlc, value) = (Hlc(n as u64 + 1), None);
-            Record::after_write(base, &other.clock, Sibling { dot, hlc, value })
+            Record::after_write(base, &other.clock, Sibling::new(dot, hlc, value))
         } else {
             base.merge(other)
         };

@@ -169,6 +169,7 @@ mod tests {
             transition: None,
             directories: Directories::new(),
             accepts_deadlines: false,
+            accepts_anchors: false,
         }
     }
 

@@ -9,6 +9,7 @@
 //! pushing a record twice changes nothing.
 
 mod damaged;
+mod ordering;
 mod record_pusher;
 
 use ringd_base::{failure::Failure, identity::MergeRoute, plural::plural};
@@ -51,6 +52,7 @@ pub async fn everything(
         plural(thousands(pusher.total), "record"),
         route.into
     );
+    pusher.push_promises(node).await;
     let mut damaged = Damaged::default();
     for partition in 0..route.partition_count {
         let mut after: Option<Key> = None;

@@ -20,8 +20,7 @@ use super::{
 };
 use crate::{
     coordinator::{
-        Condition, Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest,
-        WriteResult,
+        Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, WriteResult,
         in_place::InPlace,
         interrupted,
         operation::WriteOperation,
@@ -141,7 +140,7 @@ async fn run_round(
     let supersede = |next| std::mem::replace(&mut last, next).caller;
     let superseded: Vec<Caller> = followers.into_iter().map(supersede).collect();
     let mut again = None;
-    if last.request.condition != Condition::Always {
+    if last.request.depends_on_value() {
         last.request.time = inner.remembered_time();
         again = Some((Arc::clone(&inner), last.request.clone()));
     }
@@ -252,7 +251,7 @@ async fn write_free_keys(
     let time = inner.remembered_time();
     let lock = |(at, request): (usize, &WriteRequest)| {
         let is_alike = request.value.is_some() == first.value.is_some();
-        if !is_alike || request.condition.needs_election() {
+        if !is_alike || request.needs_election() {
             return None;
         }
         let locked = Locked {

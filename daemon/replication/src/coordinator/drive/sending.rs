@@ -161,11 +161,11 @@ mod tests {
                 node: NodeId::new("a").expect("valid"),
                 epoch: 1,
             };
-            let sibling = Sibling {
-                dot: Dot { actor, counter: 1 },
-                hlc: Hlc(1),
-                value: Some(Value::Raw(vec![0; bytes].into())),
-            };
+            let sibling = Sibling::new(
+                Dot { actor, counter: 1 },
+                Hlc(1),
+                Some(Value::Raw(vec![0; bytes].into())),
+            );
             let nothing = (Record::default(), VersionVector::default());
             let record = Record::after_write(&nothing.0, &nothing.1, sibling);
             class(&ReplicaRequest::Store(Arc::new(record)))

@@ -71,7 +71,7 @@ impl Writes {
     ) -> Result<Self, ReplicationError> {
         let keys = locked.iter().map(|write| write.request.key.clone());
         let mut drive = Drive::new(inner, keys, deadline)?;
-        if locked.iter().any(|w| w.request.condition.excludes_others()) {
+        if locked.iter().any(|w| w.request.depends_on_value()) {
             drive.end_before_tombstone_gc();
         }
         if locked.iter().any(|w| w.request.value.is_some()) {
@@ -295,6 +295,7 @@ impl Drive {
             needs: self.needs(at),
             reach: self.reach.clone(),
             hold_elections: self.quorums.topology.holds_elections(),
+            accepts_anchors: self.quorums.topology.accepts_anchors,
         }
     }
 
@@ -335,9 +336,8 @@ impl Drive {
         }
         let (identity, operation) = (&self.inner.ctx.replica.identity, &write.operation);
         if operation.must_keep_unseen() {
-            let unseen = |dot: &Dot| !operation.has_seen(dot);
-            let unresolved = &self.inner.unresolved;
-            let protecting = unresolved.protect_unseen(identity, self.batch.key(at), unseen);
+            let is_needed = |actor: &_, earlier: &_| operation.needs_new_actor(actor, earlier);
+            let protecting = self.inner.unresolved.change_actor_if(identity, is_needed);
             let Ok(protected) = timeout_at(self.deadline, protecting).await else {
                 return Err(self.error(at, operation.on_deadline()));
             };

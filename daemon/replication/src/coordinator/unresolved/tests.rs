@@ -112,7 +112,9 @@ async fn a_write_that_needs_too_many_actor_changes_is_refused() {
         let dot = identity.next_dots(1).expect("given");
         unresolved.dots().note(&key("k"), &dot);
         let spared = unresolved
-            .protect_unseen(&identity, &key("k"), |_| true)
+            .change_actor_if(&identity, |actor, dots| {
+                dots.is_at_risk(actor, &key("k"), |_| true)
+            })
             .await;
         let wanted = if n < CHANGES_MAX {
             Ok(())
@@ -122,7 +124,9 @@ async fn a_write_that_needs_too_many_actor_changes_is_refused() {
         assert_eq!(spared, wanted, "{n}");
     }
     let other = unresolved
-        .protect_unseen(&identity, &key("other"), |_| true)
+        .change_actor_if(&identity, |actor, dots| {
+            dots.is_at_risk(actor, &key("other"), |_| true)
+        })
         .await;
     assert_eq!(other, Ok(()), "a key without unresolved writes");
 }
@@ -143,6 +147,7 @@ fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        keeps_deadline: false,
     };
     // its query asks b and c
     let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));
@@ -178,11 +183,7 @@ fn retried(
 
     let mut second = begin(condition, context.cloned());
     for who in ["b", "c"] {
-        let said = match context {
-            Some(_) => ReplicaResponse::Record(Some(before.clone())),
-            None => ReplicaResponse::Version(Some(before.version())),
-        };
-        second.on_response(&id(who), said);
+        second.on_response(&id(who), ReplicaResponse::Record(Some(before.clone())));
     }
     let at_risk = unresolved
         .dots()

@@ -23,44 +23,62 @@ pub enum Condition {
     /// As `Absent`, but with a [final query](super::final_query) in place of an election. So it can run in a batch.
     AbsentWithoutElection,
     Present,
-    /// A read would return exactly this version.
+    /// A read would return this version: see [`Record::matches`].
     Exactly(VersionVector),
 }
 
 impl Condition {
-    pub fn holds(&self, clock: &VersionVector, present: bool) -> bool {
+    fn holds(&self, held: &Record) -> bool {
+        match self {
+            Self::Exactly(tag) if !broken("exact-tag") => held.matches(tag),
+            _ => self.holds_for(&held.clock, held.presence()),
+        }
+    }
+
+    /// Whether it holds for every record with this version. A tag can also match a record with another one.
+    pub fn holds_for(&self, clock: &VersionVector, presence: Presence) -> bool {
         match self {
             Self::Always => true,
-            Self::Absent | Self::AbsentWithoutElection => !present,
-            Self::Present => present,
-            Self::Exactly(wanted) => clock.is_same_version(wanted),
+            Self::Absent | Self::AbsentWithoutElection => !presence.has_value(),
+            Self::Present => presence.has_value(),
+            Self::Exactly(tag) => clock.is_same_version(tag),
         }
     }
 
     /// Whether at most one of several writes with this condition may succeed.
     pub fn excludes_others(&self) -> bool {
-        self.needs_election() || *self == Self::AbsentWithoutElection
-    }
-
-    /// Whether a write with this condition holds an election, if the cluster does.
-    pub fn needs_election(&self) -> bool {
-        matches!(self, Self::Absent | Self::Exactly(_))
+        !matches!(self, Self::Always | Self::Present)
     }
 }
 
 impl WriteRequest {
-    /// Why this write is refused for a key that holds `held`, if it is. `held` may lack its siblings.
-    pub fn refusal(&self, held: &Record, presence: Presence) -> Option<OperationFailure> {
+    /// Whether the write depends on the key's value, by a condition or for its deadline.
+    pub fn depends_on_value(&self) -> bool {
+        self.condition != Condition::Always || self.keeps_deadline
+    }
+
+    /// Whether the write holds an election, if the cluster does.
+    pub fn needs_election(&self) -> bool {
+        match self.condition {
+            Condition::Always => self.keeps_deadline && !broken("deadline-election"),
+            Condition::AbsentWithoutElection => false,
+            Condition::Present => !broken("present-election"),
+            Condition::Absent | Condition::Exactly(_) => true,
+        }
+    }
+
+    /// Why this write is refused for a key that holds `held`, if it is.
+    pub fn refusal(&self, held: &Record) -> Option<OperationFailure> {
+        let (clock, presence) = (&held.clock, held.presence());
         if let Some(deadline) = presence.deadline()
-            && self.condition != Condition::Always
+            && self.depends_on_value()
             && self.time.is_none_or(|now| deadline <= now)
             && !broken("conditions-look")
         {
             return Some(OperationFailure::MayBeDue { deadline });
         }
-        let (clock, present) = (&held.clock, presence.has_value());
-        if !self.condition.holds(clock, present) {
-            let clock = clock.clone();
+        if !self.condition.holds(held) {
+            let (clock, present) = (clock.clone(), presence.has_value());
             return Some(OperationFailure::Precondition { clock, present });
         }
         let covered = self.context.as_ref()?.limited_to(clock);

@@ -9,7 +9,7 @@ use ringmaster_shared::{
     version::{Dot, Record, Sibling, VersionVector},
 };
 
-use super::{super::WriteRequest, Condition};
+use super::super::WriteRequest;
 
 /// The requirements of the current topology.
 #[derive(Debug, Clone)]
@@ -31,27 +31,31 @@ impl Needs {
 }
 
 impl WriteRequest {
-    /// The record after this write, for a key that holds `base`.
-    pub fn over(&self, base: &Record, dot: Dot, hlc: Hlc) -> Record {
+    /// The sibling that this write adds to a key that holds `base`.
+    pub fn sibling(&self, base: &Record, dot: Dot, hlc: Hlc) -> Sibling {
+        let mut value = self.value.clone();
+        if self.keeps_deadline
+            && let Some(deadline) = base.presence().deadline()
+        {
+            value = value.map(|value| value.until(deadline));
+        }
+        Sibling::new(dot, hlc, value)
+    }
+
+    /// The record after this write.
+    pub fn over(&self, base: &Record, write: Sibling) -> Record {
         let covered = match &self.context {
             Some(context) if !broken("ignore-context") => context.limited_to(&base.clock),
             None if broken("keep-superseded") => VersionVector::default(),
             _ => base.clock.clone(),
         };
-        let value = self.value.clone();
-        Record::after_write(base, &covered, Sibling { dot, hlc, value })
+        Record::after_write(base, &covered, write)
     }
 
-    /// Whether this write must keep versions that it has not seen, because it has a context or a
-    /// condition.
+    /// Whether this write must keep versions that it has not seen, because it has a context or depends on the value.
+    /// Such a write queries whole records.
     pub fn must_keep_unseen(&self) -> bool {
-        self.context.is_some() || self.condition != Condition::Always
-    }
-
-    /// What to ask a replica for before the write.
-    pub fn needs_values(&self) -> bool {
-        // siblings that the context does not cover must be kept
-        self.context.is_some() || broken("keep-superseded")
+        self.context.is_some() || self.depends_on_value()
     }
 }
 
@@ -61,7 +65,7 @@ pub(in super::super) fn needs_at(request: &WriteRequest, needs: Needs) -> Needs 
             write: needs.write.one(),
             ..needs
         },
-        // its dot covers all earlier ones of the actor, so it must see those that were acknowledged
+        // its dot covers all earlier ones of the actor, so it must see those that were acknowledged, or take a new actor
         Consistency::One if request.must_keep_unseen() && !broken("quorum-query") => Needs {
             write: needs.write.one(),
             ..needs

@@ -3,7 +3,7 @@ mod conditional;
 use bytes::Bytes;
 use ringmaster_shared::{
     api::data::Consistency,
-    version::{RecordVersion, Value, VersionVector},
+    version::{Value, VersionVector},
 };
 
 use super::*;
@@ -25,6 +25,7 @@ fn intent() -> WriteRequest {
         key: crate::testing::key("k"),
         timeout: std::time::Duration::ZERO,
         time: None,
+        keeps_deadline: false,
     }
 }
 
@@ -46,7 +47,7 @@ fn storing(intent: WriteRequest) -> WriteMachine {
     assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 2));
     machine.on_response(&id("a"), ReplicaResponse::Version(None));
     assert_eq!(
-        machine.on_response(&id("b"), version("z", 4, 70)),
+        machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("z", 4, 70)))),
         RoundStep::Stamp { seen: Hlc(70) }
     );
     let step = machine.stamp(dot("me", 1), Hlc(71), &off(&["c"]));

@@ -10,7 +10,7 @@ use ringmaster_shared::{
 use super::{
     super::replica::{Answer, Refusal, index_of, needs, node_id},
     scenario::{Known, Op, Program, When},
-    verdict::{Call, Outcome, Report, Requires, Times, WriteId},
+    verdict::{Call, Effect, Outcome, Report, Requires, Times, WriteId},
 };
 use crate::{
     coordinator::{
@@ -98,6 +98,7 @@ pub fn replicas() -> Replicas {
         needs: needs(),
         reach: Reach::default(),
         hold_elections: true,
+        accepts_anchors: true,
     }
 }
 
@@ -135,7 +136,7 @@ impl Client {
         let mut turn = Turn {
             client: self,
             program,
-            now,
+            now: now + program.clock_lead,
             output: Output::default(),
         };
         turn.handle(input);
@@ -168,7 +169,7 @@ impl Turn<'_> {
                     0,
                 )
                 .actor;
-                self.client.unresolved = UnresolvedDots::after_start(Some(actor));
+                self.client.unresolved = UnresolvedDots::after_start(actor, true);
             }
             (Input::Timeout, Some(Running::Write(operation))) => {
                 let failure = operation.on_deadline();
@@ -223,8 +224,11 @@ impl Turn<'_> {
                 return self.read(Box::new(machine), step);
             }
             Op::Superseded => {
-                let (requires, deletes) = (Requires::Nothing, false);
-                self.call(Call::Write { requires, deletes });
+                let requires = Requires::Nothing;
+                self.call(Call::Write {
+                    requires,
+                    effect: Effect::Put,
+                });
                 self.client.ended += 1;
                 return self.start();
             }
@@ -234,9 +238,14 @@ impl Turn<'_> {
                 let requires = self.request(op).1;
                 self.call(Call::Renew { requires, deadline });
             }
-            op @ (Op::Put(_) | Op::Delete(_) | Op::Add(..)) => {
-                let (requires, deletes) = (self.request(op).1, matches!(op, Op::Delete(_)));
-                self.call(Call::Write { requires, deletes });
+            op @ (Op::Put(_) | Op::Update(_) | Op::Delete(_) | Op::Add(..)) => {
+                let effect = match op {
+                    Op::Delete(_) => Effect::Delete,
+                    Op::Update(_) => Effect::Update,
+                    _ => Effect::Put,
+                };
+                let requires = self.request(op).1;
+                self.call(Call::Write { requires, effect });
             }
         }
         self.begin_operation();
@@ -307,6 +316,7 @@ impl Turn<'_> {
             consistency: Consistency::Quorum,
             timeout: std::time::Duration::ZERO,
             time: Some(self.program.time),
+            keeps_deadline: matches!(op, Op::Update(_)),
         };
         let mut requires = Requires::Nothing;
         match op {
@@ -314,7 +324,13 @@ impl Turn<'_> {
                 (request.condition, requires) = (Condition::Absent, Requires::Absent);
             }
             Op::Renew(When::Always, _) => request.condition = Condition::Present,
+            Op::Put(when @ (When::Present | When::PresentAsSibling))
+            | Op::Delete(when @ When::Present) => {
+                (request.condition, requires) = (Condition::Present, Requires::Present);
+                request.context = (when == When::PresentAsSibling).then(VersionVector::default);
+            }
             Op::Put(When::Matches(known))
+            | Op::Update(When::Matches(known))
             | Op::Delete(When::Matches(known))
             | Op::Renew(When::Matches(known), _) => {
                 let version = self.known(known).winner().map(|s| write_of(&s.dot));
@@ -470,9 +486,7 @@ impl Turn<'_> {
         client.dots += dots;
         assert!(client.dots < DOTS_OF_A_WRITE);
         let mut dot = dot_of(me.as_str(), client.actor_epoch, first + client.dots);
-        let unseen = |dot: &Dot| !operation.has_seen(dot);
-        if operation.must_keep_unseen()
-            && client.unresolved.is_at_risk(&dot.actor, &key("k"), unseen)
+        if operation.must_keep_unseen() && operation.needs_new_actor(&dot.actor, &client.unresolved)
         {
             client.actor_epoch += 1;
             dot.actor.epoch = client.actor_epoch;

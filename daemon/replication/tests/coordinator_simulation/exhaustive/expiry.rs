@@ -61,6 +61,23 @@ fn a_renewal_restores_no_deleted_value() {
 }
 
 #[test]
+fn an_update_that_keeps_the_deadline_undoes_no_renewal() {
+    let scenario = |when| {
+        expiring(Register)
+            .client(2, &[Op::Update(when)])
+            .client(2, &[RENEW])
+    };
+    needs(&["deadline-election"], scenario(Always));
+    holds(scenario(Matches(First)));
+}
+
+#[test]
+fn an_update_keeps_no_deadline_that_has_passed() {
+    let scenario = expiring(Register).client(3, &[Op::Update(Always)]).at(DUE);
+    needs(&["conditions-look"], scenario.in_every_order());
+}
+
+#[test]
 fn a_value_is_replaced_or_expires_but_not_both() {
     let scenario = expiring(Register)
         .client(2, &[REPLACE])
@@ -124,10 +141,10 @@ fn conditions_and_renewals_find_no_due_value() {
 }
 
 #[test]
-fn a_write_that_is_proposed_again_keeps_its_fencing_number() {
+fn a_write_that_is_proposed_again_keeps_its_fencing_token() {
     let scenario = Scenario::absent(Fenced)
         .client(2, &[TAKE])
-        .client(1, &[Finish, Read, Put(Matches(Last))]);
+        .client(2, &[Finish, Read, Put(Matches(Last))]);
     needs(
         &["first-round"],
         scenario.with(|faults| faults.interruptions = 1),

@@ -9,6 +9,7 @@
 mod batches;
 mod client;
 mod expiry;
+mod mixed;
 mod scenario;
 mod search;
 mod steps;
@@ -70,6 +71,11 @@ fn needs(rules: &[&'static str], scenario: Scenario) {
     holds(scenario);
 }
 
+/// For a rule that matters while replicas vote for further ballots of a round in which they have accepted a proposal.
+fn needs_with_replicas_of_0_3_0(rules: &'static str, scenario: Scenario) {
+    while_broken("one-winner-a-round", || needs(&[rules], scenario));
+}
+
 fn two_writes(ballots: u8) -> Scenario {
     Scenario::present(Register)
         .client(ballots, &[REPLACE])
@@ -87,7 +93,7 @@ fn a_lock_changes_hands() -> Scenario {
 fn a_late_proposal() -> Scenario {
     Scenario::absent(Mixed)
         .client(1, &[TAKE, Delete(Always)])
-        .client(1, &[Finish, Finish])
+        .client(2, &[Finish, Finish])
         .with(|faults| (faults.collections, faults.timeouts) = (1, 1))
 }
 
@@ -159,7 +165,7 @@ fn rounds_may_differ_and_replicas_may_coordinate() {
 
 #[test]
 fn a_lock_has_one_holder() {
-    needs(&["found-round"], a_lock_changes_hands());
+    holds(a_lock_changes_hands());
 }
 
 #[test]
@@ -168,7 +174,7 @@ fn a_round_decides_one_write() {
         .client(1, &[RELEASE])
         .client(1, &[TAKE])
         .client(1, &[TAKE]);
-    needs(&["decided-round"], scenario);
+    needs_with_replicas_of_0_3_0("one-winner-a-round,decided-round", scenario);
 }
 
 #[test]
@@ -215,14 +221,6 @@ fn a_refusal_is_final_although_a_release_is_under_way() {
 }
 
 #[test]
-fn plain_writes_come_between_check_and_write() {
-    let scenario = Scenario::present(Mixed)
-        .client(1, &[RELEASE])
-        .client(2, &[TAKE]);
-    holds(scenario.client(0, &[Delete(Always)]));
-}
-
-#[test]
 fn a_write_takes_effect_once_despite_tombstone_gc() {
     let scenario = Scenario::absent(Mixed)
         .client(2, &[TAKE])
@@ -265,6 +263,14 @@ fn an_acknowledged_element_outlasts_a_write_to_one_replica() {
             .client(0, &[Read, Add(Last, Quorum)])
             .in_every_order(),
     );
+}
+
+#[test]
+fn an_acknowledged_element_outlasts_a_write_that_reaches_no_quorum() {
+    let scenario = Scenario::absent(Set)
+        .client(0, &[Add(First, Quorum), Add(First, One)])
+        .with(|faults| faults.broken_connections = 2);
+    needs(&["actor-without-quorum"], scenario.in_every_order());
 }
 
 /// How the operation with this number can end, in runs that all keep the promise.

@@ -22,6 +22,9 @@ pub enum Known {
 pub enum When {
     Always,
     Absent,
+    Present,
+    /// The same, with an empty context.
+    PresentAsSibling,
     Matches(Known),
 }
 
@@ -29,6 +32,8 @@ pub enum When {
 pub enum Op {
     Read,
     Put(When),
+    /// A put that keeps the deadline.
+    Update(When),
     Delete(When),
     /// Adds an element to the set of this version, and writes it with that context.
     Add(Known, Consistency),
@@ -53,6 +58,8 @@ pub struct Program {
     /// What the coordinator's clock makes it bid at least.
     pub least_round: u64,
     pub tie: u64,
+    /// Milliseconds by which its timestamps are ahead.
+    pub clock_lead: u64,
     /// What two clocks tell its coordinator. A client with an earlier time is one that was paused.
     pub time: u64,
     /// Of the values that it writes.
@@ -89,6 +96,8 @@ pub struct Scenario {
     pub faults: Faults,
     /// So many replicas are read-only from the start.
     pub read_only: usize,
+    /// So many have collected the tombstones of other keys, at the time when the run begins.
+    pub with_watermark: usize,
 }
 
 impl Scenario {
@@ -99,6 +108,7 @@ impl Scenario {
             programs: Vec::new(),
             faults: Faults::default(),
             read_only: 0,
+            with_watermark: 0,
         }
     }
 
@@ -107,6 +117,13 @@ impl Scenario {
             initial: record("first", 1, 1),
             ..Self::absent(promise)
         }
+    }
+
+    /// All replicas hold a tombstone, which may be collected.
+    pub fn deleted(promise: Promise) -> Self {
+        let mut scenario = Self::present(promise).with(|faults| faults.collections = 1);
+        scenario.initial.siblings[0].value = None;
+        scenario
     }
 
     /// Adds a client. All clocks are equal, and a later client has the higher ties. Its coordinator is no replica.
@@ -119,6 +136,7 @@ impl Scenario {
             ballots,
             least_round: 1,
             tie: self.programs.len() as u64,
+            clock_lead: 0,
             time: 0,
             deadline: None,
             reports_fences: self.promise == Promise::Fenced,
@@ -134,6 +152,12 @@ impl Scenario {
     /// The clock of the last client's coordinator is so many rounds ahead.
     pub fn ahead(mut self, rounds: u64) -> Self {
         self.last().least_round += rounds;
+        self
+    }
+
+    /// The timestamps of the last client's coordinator are later than those of the others.
+    pub fn with_fast_clock(mut self) -> Self {
+        self.last().clock_lead = 1;
         self
     }
 

@@ -465,7 +465,7 @@ impl Search {
                     ballot.tie
                 )
             }
-            ReplicaRequest::Prepare { ballot, .. } => {
+            ReplicaRequest::Prepare { ballot } => {
                 format!("Prepare {}.{}", ballot.round, ballot.tie)
             }
             read => format!("{read:?}"),
@@ -505,6 +505,7 @@ pub fn search(scenario: Scenario) -> Searched {
         programs,
         faults,
         read_only,
+        with_watermark,
     } = scenario;
     let is_symmetric = faults.wipes == 0 && programs.iter().all(|p| p.node >= REPLICAS);
     let mut steps = Steps::new(programs);
@@ -513,6 +514,7 @@ pub fn search(scenario: Scenario) -> Searched {
         replicas: std::array::from_fn(|at| {
             let mut replica = Replica::holding(initial.clone());
             replica.is_read_only = at < read_only;
+            replica.watermark = if at < with_watermark { WATERMARK } else { 0 };
             steps.replicas.id(replica)
         }),
         history: steps.histories.id(History::new(promise, &initial)),

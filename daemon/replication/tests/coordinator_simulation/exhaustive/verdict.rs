@@ -16,9 +16,9 @@ pub type WriteId = u8;
 pub enum Promise {
     /// The key is one linearizable compare-and-set register.
     Register,
-    /// The same, but a conditional write is a check and a later write, with no other check in between.
+    /// The same with plain writes. These leave siblings, so `If-Match` may fail although the value is unchanged.
     Mixed,
-    /// As `Register`, and the fencing numbers grow from each winner to the next.
+    /// As `Register`, and the fencing tokens grow from each winner to the next.
     Fenced,
     /// Every acknowledged element stays in the set.
     Set,
@@ -28,7 +28,16 @@ pub enum Promise {
 pub enum Requires {
     Nothing,
     Absent,
+    Present,
     Version(Option<WriteId>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Effect {
+    Put,
+    /// A put that keeps the deadline.
+    Update,
+    Delete,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,7 +45,7 @@ pub enum Call {
     Read,
     Write {
         requires: Requires,
-        deletes: bool,
+        effect: Effect,
     },
     Renew {
         requires: Requires,
@@ -90,8 +99,6 @@ pub enum Outcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Progress {
     Called,
-    /// Its condition held; it has not written yet.
-    Checked,
     /// A renewal has taken effect, and is repeated because its coordinator does not know that.
     Repeating,
     Ended(Outcome),
@@ -114,6 +121,7 @@ impl Linearization {
         match requires {
             Requires::Nothing => true,
             Requires::Absent => self.value.is_none(),
+            Requires::Present => self.value.is_some(),
             Requires::Version(version) => self.version == version,
         }
     }
@@ -140,7 +148,7 @@ pub struct History {
 impl History {
     pub fn new(promise: Promise, initial: &Record) -> Self {
         let first = Linearization {
-            version: visible(initial),
+            version: initial.winner().map(|winner| write_of(&winner.dot)),
             value: visible(initial),
             deadline: initial.presence().deadline(),
             winners: Vec::new(),
@@ -226,7 +234,7 @@ impl History {
             call,
             Call::Write {
                 requires: Requires::Nothing,
-                ..
+                effect: Effect::Put | Effect::Delete,
             }
         );
         let progress = match (call, order.open[&id]) {
@@ -239,21 +247,16 @@ impl History {
                 next.deadline = order.deadline.max(Some(deadline));
                 Progress::Ended(Outcome::Acknowledged)
             }
-            (Call::Renew { .. }, _) => Progress::Ended(Outcome::Refused),
-            (Call::Write { requires, deletes }, progress) => {
-                let holds = order.fits(requires);
-                let checks_first = self.promise == Promise::Mixed && requires != Requires::Nothing;
-                if progress == Progress::Called && !holds {
-                    Progress::Ended(Outcome::Refused)
-                } else if progress == Progress::Called && checks_first {
-                    let is_alone = order.open.values().all(|p| *p != Progress::Checked);
-                    is_alone.then_some(Progress::Checked)?
-                } else {
-                    (next.version, next.value) = (Some(id), (!deletes).then_some(id));
-                    next.deadline = times.deadline.filter(|_| !deletes);
-                    Progress::Ended(Outcome::Acknowledged)
-                }
+            (Call::Write { requires, effect }, _) if order.fits(requires) => {
+                (next.version, next.value) = (Some(id), (effect != Effect::Delete).then_some(id));
+                next.deadline = match effect {
+                    Effect::Put => times.deadline,
+                    Effect::Update => order.deadline,
+                    Effect::Delete => None,
+                };
+                Progress::Ended(Outcome::Acknowledged)
             }
+            (Call::Renew { .. } | Call::Write { .. }, _) => Progress::Ended(Outcome::Refused),
         };
         if self.promise == Promise::Fenced && progress == Progress::Ended(Outcome::Acknowledged) {
             next.winners.push(id);
@@ -264,13 +267,18 @@ impl History {
 
     pub fn returned(&mut self, id: WriteId, outcome: Outcome) {
         let condition = self.calls.get(&id).and_then(|call| call.condition());
+        let shows_nothing =
+            self.promise == Promise::Mixed && matches!(condition, Some(Requires::Version(_)));
+        let outcome = match outcome {
+            Outcome::Refused if shows_nothing => Outcome::NoEffect,
+            outcome => outcome,
+        };
         // a write with an unknown outcome takes no effect after a later success, or a refusal of the same write
         for earlier in self.unknown_before.remove(&id).unwrap_or_default() {
             let is_same = self.calls.get(&earlier).and_then(|call| call.condition()) == condition;
-            let is_final =
-                outcome == Outcome::Refused && is_same && self.promise == Promise::Register;
+            let is_final = outcome == Outcome::Refused && is_same;
             if (outcome == Outcome::Acknowledged || is_final) && self.unknown.remove(&earlier) {
-                self.close(earlier, |progress| progress != Progress::Checked);
+                self.close(earlier, |_| true);
             }
         }
         match outcome {
@@ -317,7 +325,7 @@ impl History {
             fences.is_sorted_by(|earlier, later| earlier < later)
         };
         if !self.possible.iter().any(fences_grow) {
-            return Some("a fencing number does not grow");
+            return Some("a fencing token does not grow");
         }
         let found = (visible(record), record.presence().deadline());
         let is_allowed = self

@@ -47,6 +47,8 @@ impl Simulation {
         if !is_old || !self.nodes.iter().enumerate().all(confirms) {
             return;
         }
+        let elected = held.stored.siblings.iter().filter(|s| s.anchor.is_some());
+        self.overruled.extend(elected.map(|s| s.dot.clone()));
         self.counters.collected += 1;
         let watermark = self.now;
         for replica in 0..REPLICAS {

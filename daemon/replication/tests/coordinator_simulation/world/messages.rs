@@ -29,7 +29,7 @@ impl Simulation {
 
     fn longest_delay(&mut self, op: OpId, ask: &ReplicaRequest) -> u64 {
         match ask {
-            ReplicaRequest::Prepare { ballot, .. } => {
+            ReplicaRequest::Prepare { ballot } => {
                 let before = self.bidders.insert(ballot.round, op);
                 self.counters.equal_rounds += usize::from(before.is_some_and(|other| other != op));
             }

@@ -13,7 +13,7 @@ impl Simulation {
             let Some(dot) = op.dot.as_ref().filter(|_| op.acknowledged && !op.deletes) else {
                 return false;
             };
-            let there = end.siblings.iter().any(|s| s.dot == *dot);
+            let there = end.siblings.iter().any(|s| s.dot == *dot) || self.overruled.contains(dot);
             let superseded =
                 |other: &Op| other.dot.as_ref() != Some(dot) && other.covered.covers(dot);
             !there && !self.ops.iter().any(superseded)

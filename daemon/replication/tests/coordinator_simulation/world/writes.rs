@@ -23,6 +23,7 @@ impl Simulation {
             needs: needs(),
             reach: self.unreachable(),
             hold_elections: self.elections,
+            accepts_anchors: self.elections,
         }
     }
 
@@ -125,11 +126,8 @@ impl Simulation {
         let Machine::Write(operation) = &mut op.machine else {
             panic!("only writes stamp");
         };
-        let unseen = |dot: &Dot| !operation.has_seen(dot);
         if operation.must_keep_unseen()
-            && node
-                .unresolved
-                .is_at_risk(&node.dot().actor, &key("k"), unseen)
+            && operation.needs_new_actor(&node.dot().actor, &node.unresolved)
         {
             node.actor_epoch += 1;
         }

@@ -101,11 +101,7 @@ impl World {
                 } else {
                     number(which)
                 };
-                let sibling = Sibling {
-                    dot: dot(at, which),
-                    hlc,
-                    value: (!deletes).then_some(value),
-                };
+                let sibling = Sibling::new(dot(at, which), hlc, (!deletes).then_some(value));
                 let record = Record::after_write(&base, &covered, sibling);
                 let by_stamp = self.broken == Broken::WritesByStamp;
                 let issued = if by_stamp { hlc } else { issued };
@@ -119,6 +115,16 @@ impl World {
         let (at, key) = (self.any_node(), self.any_key());
         let issued = self.stamp(at, Hlc(0));
         let Some(base) = self.read(key) else { return };
+        // an election would first finish an earlier winner that this read has missed
+        let stage = |s: &Sibling| (s.deadline().or(s.expired_at), s.value.is_none());
+        let mut copies = self.writes.iter().flat_map(|w| &w.record.siblings);
+        if copies.any(|c| {
+            base.siblings
+                .iter()
+                .any(|s| s.dot == c.dot && stage(c) > stage(s))
+        }) {
+            return;
+        }
         let changed = if self.random.random_bool(0.7) {
             base.expired(self.now)
         } else {
@@ -162,11 +168,7 @@ impl World {
         });
         let hlc = self.stamp(at, base.max_hlc());
         let which = (100 + self.writes.len()) as u64;
-        let sibling = Sibling {
-            dot: dot(at, which),
-            hlc,
-            value: Some(number(which)),
-        };
+        let sibling = Sibling::new(dot(at, which), hlc, Some(number(which)));
         let record = Record::after_write(&base, &base.clock, sibling);
         self.writes.push(Write {
             key,

@@ -24,11 +24,7 @@ impl World {
         let base = stored
             .chain(sent)
             .fold(Record::default(), |all, r| all.merge(r));
-        let sibling = Sibling {
-            dot: dot_of("writer", n, 1),
-            hlc: Hlc(n),
-            value: has_value.then(|| number(n)),
-        };
+        let sibling = Sibling::new(dot_of("writer", n, 1), Hlc(n), has_value.then(|| number(n)));
         let record = Record::after_write(&base, &base.clock, sibling);
         Write { key, record }
     }

@@ -425,6 +425,7 @@ impl<'a> Batch<'a> {
             consistency: self.level,
             timeout: self.service.timeout(),
             time: None,
+            keeps_deadline: false,
         })
     }
 

@@ -6,7 +6,10 @@ use axum::{http::HeaderValue, response::Response};
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_replication::coordinator::Coordinator;
-use ringmaster_shared::api::expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of};
+use ringmaster_shared::api::{
+    data::Consistency,
+    expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of},
+};
 use serde::{Serialize, Serializer};
 
 use super::service::DataService;
@@ -46,6 +49,18 @@ pub fn parse_ttl(seconds: f64) -> ApiResult<Duration> {
             "ttl must be {least} to {most} seconds (ten years); a value without a ttl never expires"
         ))
     })
+}
+
+/// Only an election can keep a deadline, and `consistency=one` holds none.
+pub fn check_keep_ttl(lifetime: Option<Lifetime>, consistency: Consistency) -> ApiResult<()> {
+    let why = if lifetime.is_some() {
+        "give only one of ttl, expires_at and keep_ttl"
+    } else if consistency == Consistency::One {
+        "keep_ttl needs a quorum; leave out consistency=one, or send ttl"
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::bad_request(why))
 }
 
 /// What stands either in the body or in the query.

@@ -45,6 +45,7 @@ pub struct Put {
     pub value: Value,
     pub context: Option<String>,
     pub lifetime: Option<Lifetime>,
+    pub keep_ttl: bool,
 }
 
 /// `PutRequest` with the value as text.
@@ -57,6 +58,8 @@ struct PutBody<'a> {
     context: Option<String>,
     ttl: Option<f64>,
     expires_at: Option<Timestamp>,
+    #[serde(default)]
+    keep_ttl: bool,
 }
 
 /// `max_bytes`: bytes a value may have.
@@ -70,6 +73,7 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
         value: kept(put.value, max_bytes)?,
         context: put.context,
         lifetime: Lifetime::parse(put.ttl, put.expires_at)?,
+        keep_ttl: put.keep_ttl,
     })
 }
 
@@ -223,7 +227,7 @@ pub fn read_answer<'a>(
     value: &'a Value,
     left: impl Fn(&Value) -> Option<TimeLeft>,
 ) -> ApiResult<ReadAnswer<'a>> {
-    let concurrent = outcome.record.siblings.len() > 1;
+    let concurrent = outcome.record.visible().count() > 1;
     Ok(ReadAnswer {
         key,
         value: shown(value)?,
@@ -349,11 +353,9 @@ mod tests {
                 counter: 1,
             };
             record.clock.add(&dot);
-            record.siblings.push(Sibling {
-                dot,
-                hlc: Hlc(*hlc),
-                value: value.clone(),
-            });
+            record
+                .siblings
+                .push(Sibling::new(dot, Hlc(*hlc), value.clone()));
         }
         record
     }

@@ -53,11 +53,7 @@ mod tests {
                     },
                     counter: counters[actor],
                 };
-                let written = Sibling {
-                    dot,
-                    hlc: Hlc(n as u64 + 1),
-                    value: None,
-                };
+                let written = Sibling::new(dot, Hlc(n as u64 + 1), None);
                 Record::after_write(base, &other.clock, written)
             } else {
                 base.merge(other)
@@ -96,7 +92,7 @@ mod tests {
             };
             let hlc = Hlc(counter);
             let value = None;
-            Record::after_write(on, &on.clock, Sibling { dot, hlc, value })
+            Record::after_write(on, &on.clock, Sibling::new(dot, hlc, value))
         };
         let first = write(&Record::default(), "a", 1);
         let next = write(&first, "b", 1);

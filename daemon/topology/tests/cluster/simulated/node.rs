@@ -1,5 +1,7 @@
 //! What one node does in the simulated cluster, and how it reaches the others.
 
+use ringmaster_shared::version::RecordFormat;
+
 use super::*;
 
 impl SimulatedNode {
@@ -184,8 +186,9 @@ impl Environment for SimulatedNode {
         Some(handle.inner.identity.directory())
     }
 
-    fn knows_deadlines(&self, node: &NodeId) -> Option<bool> {
-        Some(!self.cluster.lock().released.contains(node))
+    fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
+        let is_new = !self.cluster.lock().released.contains(node);
+        Some(RecordFormat::with(is_new, is_new))
     }
 
     async fn call(

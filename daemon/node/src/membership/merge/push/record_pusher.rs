@@ -22,6 +22,7 @@ use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
     key::Key,
+    quorum::QuorumRequirement,
     topology::{Access, Topology},
     version::Record,
 };
@@ -79,7 +80,7 @@ impl Book {
 }
 
 /// Why one attempt to write a record failed.
-enum WriteError {
+pub(super) enum WriteError {
     /// The other cluster is at a later epoch, and its ring was taken over.
     RingChanged,
     Failed(String),
@@ -133,7 +134,9 @@ impl RecordPusher {
     pub(super) async fn push(&self, node: &SharedNode, entries: Vec<(Key, Record)>) {
         self.show(node);
         let mut in_flight = stream::iter(entries)
-            .map(|(key, record)| self.write(node, key, record))
+            .map(|(key, record)| async move {
+                self.until_done(node, || self.write(&key, &record)).await;
+            })
             .buffer_unordered(IN_FLIGHT);
         while in_flight.next().await.is_some() {
             self.progress.lock().pushed += 1;
@@ -142,12 +145,15 @@ impl RecordPusher {
         sleep(PAGE_PAUSE).await;
     }
 
-    /// Retries one record until it is written.
-    async fn write(&self, node: &SharedNode, key: Key, record: Record) {
+    /// Repeats a step until it succeeds, and reports why it has not.
+    pub(super) async fn until_done<F>(&self, node: &SharedNode, step: impl Fn() -> F)
+    where
+        F: Future<Output = Result<(), WriteError>>,
+    {
         let mut moves = 0;
         let mut attempt = 0;
         loop {
-            let why = match self.try_write(&key, &record).await {
+            let why = match step().await {
                 Ok(()) => {
                     self.progress.lock().trouble = None;
                     return;
@@ -170,9 +176,8 @@ impl RecordPusher {
         }
     }
 
-    /// Sends the record to all replicas, and returns when a write quorum has stored it. Calls in flight
-    /// then end by themselves.
-    async fn try_write(&self, key: &Key, record: &Record) -> Result<(), WriteError> {
+    /// Returns when a write quorum has stored the record.
+    async fn write(&self, key: &Key, record: &Record) -> Result<(), WriteError> {
         let topology = self.topology();
         // the check before the merge does not see hints, nor a write that came after it
         if !topology.accepts_deadlines && record.earliest_deadline().is_some() {
@@ -180,22 +185,37 @@ impl RecordPusher {
             return Err(WriteError::Failed(why.into()));
         }
         let need = topology.requirement(topology.partition_of(key), Access::Write);
+        let record = self.ranked(&topology, key, record).await?;
+        let bytes = weight(&record);
+        let request = Request::Write {
+            key: key.clone(),
+            issued: issued(&record, self.is_former_member(), unix_ms()),
+            record,
+        };
+        self.ask(&topology, &need, &request, bytes).await.map(drop)
+    }
+
+    /// Sends a request of about so many bytes to all replicas, and returns the responses of a quorum. Calls in flight
+    /// then end by themselves.
+    pub(super) async fn ask(
+        &self,
+        topology: &Topology,
+        need: &QuorumRequirement,
+        request: &Request,
+        bytes: usize,
+    ) -> Result<Vec<Response>, WriteError> {
         let others: Vec<NodeId> = need
             .replicas()
             .into_iter()
             .filter(|id| *id != self.me)
             .collect();
         let (answers, mut answered) = mpsc::channel(others.len().max(1));
-        let kib = (weight(record) / 1024 + 1).min(BUDGET_KIB) as u32;
+        let kib = (bytes / 1024 + 1).min(BUDGET_KIB) as u32;
         for id in others {
             let Ok(permit) = self.budget.clone().acquire_many_owned(kib).await else {
                 return Err(WriteError::Failed("this node is stopping".into()));
             };
-            let request = Request::Write {
-                key: key.clone(),
-                record: record.clone(),
-                issued: issued(record, self.is_former_member(), unix_ms()),
-            };
+            let request = request.clone();
             let (peers, answers, epoch) = (self.peers.clone(), answers.clone(), topology.epoch);
             tokio::spawn(async move {
                 let call = peers.call(&id, Class::Bulk, epoch, request, CALL_TIMEOUT);
@@ -206,16 +226,19 @@ impl RecordPusher {
             });
         }
         drop(answers);
-        let mut stored = BTreeSet::new();
+        let (mut responders, mut responses) = (BTreeSet::new(), Vec::new());
         let mut reasons = Vec::new();
         while let Some((id, answer)) = answered.recv().await {
-            match self.judge(&topology, &id, answer).await {
-                Ok(()) => drop(stored.insert(id)),
+            match self.judge(topology, &id, answer).await {
+                Ok(response) => {
+                    responders.insert(id);
+                    responses.push(response);
+                }
                 Err(WriteError::RingChanged) => return Err(WriteError::RingChanged),
                 Err(WriteError::Failed(why)) => reasons.push(why),
             }
-            if need.is_met(&stored) {
-                return Ok(());
+            if need.is_met(&responders) {
+                return Ok(responses);
             }
         }
         reasons.sort();
@@ -230,10 +253,12 @@ impl RecordPusher {
         under: &Topology,
         id: &NodeId,
         answer: Result<Response, PeerError>,
-    ) -> Result<(), WriteError> {
+    ) -> Result<Response, WriteError> {
         let trouble = |why: String| Err(WriteError::Failed(why));
-        match answer {
-            Ok(Response::Done | Response::Merged { .. }) => Ok(()),
+        match answer.map(Response::without_read_only) {
+            Ok(
+                response @ (Response::Done | Response::Version { .. } | Response::Record { .. }),
+            ) => Ok(response),
             Ok(Response::EpochBehind { topology }) => {
                 if self.take_over(topology) {
                     Err(WriteError::RingChanged)
@@ -246,7 +271,7 @@ impl RecordPusher {
                 trouble(format!("{id}: still at epoch {epoch}"))
             }
             // older than the tombstone GC watermark: deleted there, with the tombstone collected since
-            Ok(Response::Stale { .. }) if self.is_former_member() => Ok(()),
+            Ok(Response::Stale { .. }) if self.is_former_member() => Ok(Response::Done),
             Ok(Response::Stale { .. }) => trouble(format!(
                 "{id}: its tombstone GC watermark has passed this write"
             )),
@@ -406,14 +431,14 @@ mod tests {
 
     fn written(by: &str, at_ms: u64) -> Record {
         let node = NodeId::new(by).expect("valid");
-        let sibling = Sibling {
-            dot: Dot {
+        let sibling = Sibling::new(
+            Dot {
                 actor: Actor { node, epoch: 1 },
                 counter: 1,
             },
-            hlc: Hlc::from_parts(at_ms, 0),
-            value: Some(Value::Raw(vec![1].into())),
-        };
+            Hlc::from_parts(at_ms, 0),
+            Some(Value::Raw(vec![1].into())),
+        );
         Record::after_write(&Record::default(), &VersionVector::default(), sibling)
     }
 

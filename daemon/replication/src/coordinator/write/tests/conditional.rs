@@ -1,24 +1,29 @@
 //! Conditional writes.
 
+use ringmaster_shared::version::Anchor;
+
 use super::*;
 
 #[test]
-fn the_absent_condition_uses_the_latest_version() {
-    let tombstone = |hlc| {
-        ReplicaResponse::Version(Some(RecordVersion {
-            presence: ringmaster_shared::version::Presence::Absent,
-            ..record("z", 5, hlc).version()
-        }))
+fn the_absent_condition_uses_the_winner() {
+    let found = |record| ReplicaResponse::Record(Some(record));
+    let value = || found(record("z", 4, 70));
+    let tombstone = |hlc, anchor: Option<u64>| {
+        let mut gone = record("y", 1, hlc);
+        gone.siblings[0].value = None;
+        gone.siblings[0].anchor = anchor.map(|at| Anchor {
+            hlc: Hlc(at),
+            dot: None,
+        });
+        found(gone)
     };
+    let nothing = || ReplicaResponse::Record(None);
     let cases = [
-        (version("z", 4, 70), ReplicaResponse::Version(None), true),
-        (version("z", 4, 70), tombstone(71), false),
-        (tombstone(69), version("z", 4, 70), true),
-        (
-            ReplicaResponse::Version(None),
-            ReplicaResponse::Version(None),
-            false,
-        ),
+        (value(), nothing(), true),
+        (value(), tombstone(71, None), false),
+        (tombstone(69, None), value(), true),
+        (value(), tombstone(71, Some(69)), true),
+        (nothing(), nothing(), false),
     ];
     for (n, (a, b, exists)) in cases.into_iter().enumerate() {
         let create = WriteRequest {
@@ -73,7 +78,7 @@ fn the_exactly_condition_needs_the_same_version() {
     ] {
         let (mut machine, _) = WriteMachine::start(exactly(wrong), needs(), &off(&["c"]));
         machine.on_response(&id("a"), ReplicaResponse::Version(None));
-        let step = machine.on_response(&id("b"), version("z", 4, 70));
+        let step = machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("z", 4, 70))));
         let clock = versions(&[("z", 4)]);
         let present = true;
         let refused = RoundStep::Failed(OperationFailure::Precondition { clock, present });

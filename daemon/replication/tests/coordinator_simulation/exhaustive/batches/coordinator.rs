@@ -8,7 +8,7 @@ use super::super::{
         world::request_for,
     },
     client::{DOTS_OF_A_WRITE, outcome_of, replicas, visible},
-    verdict::{Call, Outcome, Requires, WriteId},
+    verdict::{Call, Effect, Outcome, Requires, WriteId},
 };
 use crate::{
     coordinator::{
@@ -75,10 +75,10 @@ impl Coordinator {
     }
 
     pub fn call(&self) -> Call {
-        let (requires, deletes) = (Requires::Nothing, false);
+        let (requires, effect) = (Requires::Nothing, Effect::Put);
         match self.kind {
             Kind::Reads => Call::Read,
-            Kind::Writes | Kind::Adds => Call::Write { requires, deletes },
+            Kind::Writes | Kind::Adds => Call::Write { requires, effect },
         }
     }
 

@@ -1,6 +1,7 @@
-//! The epoch that accepts deadlines: when it comes, and what it means for the programs of the releases.
+//! The epochs that accept deadlines and anchors: when they come, and what they mean for the binaries of the releases.
 
-use ringmaster_shared::event::EventCode;
+use reqwest::Method;
+use ringmaster_shared::{api::data::WriteResponse, event::EventCode};
 use serde_json::{Value, json};
 use test_support::{
     binaries::{Binaries, binaries},
@@ -8,17 +9,17 @@ use test_support::{
     cluster::Cluster,
     command::{endpoints, ringmaster},
     node::copy_dir,
-    released::{Release, V0_2_0, refuses_deadlines},
+    released::{Release, V0_2_0, V0_3_0, refuses_deadlines},
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds, same},
-    with_releases_before_0_3_0,
+    with_each_release,
 };
 
-with_releases_before_0_3_0!(they_are_accepted_after_the_upgrade_and_close_the_way_back);
+with_each_release!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks);
 
 /// Takes the hour after an upgrade away.
 const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
-const TOO_OLD: &str = "upgrade it to 0.3.0 or later";
+const TOO_OLD: &str = "upgrade it to 0.4.0 or later";
 
 async fn writes_expiring(api: &Api, key: &str, ttl: u64) {
     eventually("a write with a ttl", GENEROUS, async || {
@@ -28,9 +29,22 @@ async fn writes_expiring(api: &Api, key: &str, ttl: u64) {
     .await;
 }
 
-async fn accepts_deadlines(api: &Api) {
-    eventually("deadlines are accepted", GENEROUS, async || {
-        holds(api.ring().await?.accepts_deadlines, "not yet")
+/// Returns the value's tag.
+async fn put_if(api: &Api, key: &str, condition: (&str, &str), value: u64) -> String {
+    let (path, body) = (format!("/api/v1/data/{key}"), json!({"value": value}));
+    let headers = [condition];
+    let reply = api
+        .send_with(Method::PUT, &path, &headers, Some(&body))
+        .await;
+    let reply = reply.expect("response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    reply.json::<WriteResponse>().expect("written").context
+}
+
+async fn uses_latest_format(api: &Api) {
+    eventually("deadlines and anchors are accepted", GENEROUS, async || {
+        let ring = api.ring().await?;
+        holds(ring.accepts_deadlines && ring.accepts_anchors, "not yet")
     })
     .await;
 }
@@ -54,7 +68,10 @@ async fn versions(cluster: &Cluster) -> Vec<[Value; 2]> {
     all
 }
 
-async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, old: &Binaries) {
+async fn the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks(
+    release: Release,
+    old: &Binaries,
+) {
     let mut cluster = Cluster::empty();
     cluster.set_env(NO_HOUR.0, NO_HOUR.1);
     cluster.install(&old.ringd);
@@ -62,23 +79,31 @@ async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, 
     cluster.seed_keys(KEYS).await;
     let (apis, before) = (cluster.apis(), versions(&cluster).await);
 
+    let mut tag = put_if(&apis[0], "counter", ("if-none-match", "*"), 0).await;
+
     cluster.install(&binaries().ringd);
     for (upgraded, next) in apis.iter().enumerate() {
-        for api in &apis[..upgraded] {
-            refuses_deadlines(api).await;
-        }
-        for api in &apis[upgraded..] {
-            let reply = api.put_expiring("refused", 60).await;
-            assert_eq!(reply.expect("response").status, 400);
+        for (n, api) in apis.iter().enumerate() {
+            assert!(!api.ring().await.expect("a ring").accepts_anchors);
+            tag = put_if(api, "counter", ("if-match", &tag), 1).await;
+            match (release.has_deadlines, n < upgraded) {
+                (true, _) => writes_expiring(api, "brief", 1).await,
+                (false, true) => refuses_deadlines(api).await,
+                (false, false) => {
+                    let reply = api.put_expiring("refused", 60).await;
+                    assert_eq!(reply.expect("response").status, 400);
+                }
+            }
         }
         next.restart().await;
         cluster.agree().await;
     }
     for api in &apis {
-        accepts_deadlines(api).await;
+        uses_latest_format(api).await;
     }
     writes_expiring(&apis[0], "brief", 1).await;
     writes_expiring(&apis[1], "lasting", 3600).await;
+    tag = put_if(&apis[2], "counter", ("if-match", &tag), 2).await;
 
     let joiner = cluster.prepare(1);
     let seed = cluster.seed(0);
@@ -95,18 +120,19 @@ async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, 
     eventually("the nodes refuse the old program", GENEROUS, async || {
         let back = ringmaster(members, &["restart", "--rolling", "--yes"]).await;
         assert_ne!(back.code, Some(0), "{back:?}");
-        holds(back.err.contains("format 4"), back.err)
+        holds(back.err.contains("format 5"), back.err)
     })
     .await;
     switch(&mut cluster, 2, old).await;
     cluster.nodes[2].exits_with(1).await;
-    cluster.nodes[2].prints("by a newer ringd (format 4").await;
+    cluster.nodes[2].prints("by a newer ringd (format 5").await;
     cluster.nodes[2].set_program(binaries().ringd.clone());
     cluster.nodes[2].start(&[]);
     cluster.agree().await;
 
     assert_eq!(versions(&cluster).await, before);
     cluster.reads(2, "lasting", &json!(1)).await;
+    put_if(&apis[2], "counter", ("if-match", &tag), 3).await;
     for gone in ["brief", "refused"] {
         eventually(gone, GENEROUS, async || {
             same("value", &apis[2].value(gone).await?, &None)
@@ -119,7 +145,7 @@ async fn they_are_accepted_after_the_upgrade_and_close_the_way_back(_: Release, 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
 async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded() {
-    let old = V0_2_0.programs();
+    let old = V0_3_0.programs();
     let mut cluster = Cluster::empty();
     cluster.set_program(&old.ringd);
     cluster.form(3).await;
@@ -135,7 +161,7 @@ async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded
         node.start(&[]);
     }
     for api in cluster.apis() {
-        accepts_deadlines(&api).await;
+        uses_latest_format(&api).await;
     }
     assert!(cluster.nodes[2].stop().await.success());
     copy_dir(&earlier, &identity);
@@ -220,4 +246,29 @@ async fn values_with_deadlines_do_not_merge_into_a_cluster_of_0_2_0() {
     for (key, value) in [("theirs", 1), ("ours", 2), ("session", 3)] {
         cluster.reads(kept, key, &json!(value)).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn a_merge_into_a_cluster_of_0_3_0_leaves_no_anchor() {
+    let old = V0_3_0.programs();
+    let mut cluster = Cluster::start(1).await;
+    cluster.set_program(&old.ringd);
+    let kept = cluster.add(&[]).await;
+    let api = cluster.api(0);
+    let tag = put_if(&api, "counter", ("if-none-match", "*"), 1).await;
+    put_if(&api, "counter", ("if-match", &tag), 2).await;
+    writes_expiring(&api, "brief", 1).await;
+    eventually("it expires", GENEROUS, async || {
+        same("value", &api.value("brief").await?, &None)
+    })
+    .await;
+
+    assert!(cluster.nodes[0].stop().await.success());
+    let flags = [cluster.seed(kept), vec!["--adopt".to_owned()]].concat();
+    cluster.nodes[0].start(&flags);
+    cluster.all_agree().await;
+    switch(&mut cluster, 0, &old).await;
+    cluster.all_agree().await;
+    cluster.reads(0, "counter", &json!(2)).await;
 }

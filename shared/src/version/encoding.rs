@@ -1,0 +1,120 @@
+//! The binary form of a sibling, and the data format that it needs.
+//!
+//! Up to data format 4, its last field is an `Option<Value>` with the tags 0 and 1. A third tag introduces the fields
+//! of format 5, so a sibling without them keeps its bytes.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::{Anchor, Dot, Record, Sibling, Value};
+use crate::clock::Hlc;
+
+/// What records may contain. Each includes the earlier ones, and versions that lack it cannot decode it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RecordFormat {
+    #[default]
+    Basic,
+    /// Data format 4, since 0.3.0.
+    Deadlines,
+    /// Data format 5, since 0.4.0: anchors, and the deadlines of expired siblings.
+    Anchors,
+}
+
+impl RecordFormat {
+    pub const LATEST: Self = Self::Anchors;
+
+    pub fn with(deadlines: bool, anchors: bool) -> Self {
+        match (deadlines, anchors) {
+            (_, true) => Self::Anchors,
+            (true, false) => Self::Deadlines,
+            (false, false) => Self::Basic,
+        }
+    }
+}
+
+impl Record {
+    /// The earliest format that has this record.
+    pub fn format(&self) -> RecordFormat {
+        let is_extended = self.siblings.iter().any(Sibling::is_extended);
+        RecordFormat::with(self.earliest_deadline().is_some(), is_extended)
+    }
+}
+
+impl Sibling {
+    fn is_extended(&self) -> bool {
+        self.anchor.is_some() || self.expired_at.is_some()
+    }
+}
+
+/// The order of the variants and fields is the format.
+#[derive(Serialize, Deserialize)]
+enum Content<V, A> {
+    Tombstone,
+    Value(V),
+    Extended {
+        value: Option<V>,
+        anchor: Option<A>,
+        expired_at: Option<u64>,
+    },
+}
+
+impl Serialize for Sibling {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let content = match &self.value {
+            value if self.is_extended() => Content::Extended {
+                value: value.as_ref(),
+                anchor: self.anchor.as_ref(),
+                expired_at: self.expired_at,
+            },
+            Some(value) => Content::Value(value),
+            None => Content::Tombstone,
+        };
+        (&self.dot, self.hlc, content).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Sibling {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (dot, hlc, content) = <(Dot, Hlc, Content<Value, Anchor>)>::deserialize(deserializer)?;
+        Ok(match content {
+            Content::Tombstone => Self::new(dot, hlc, None),
+            Content::Value(value) => Self::new(dot, hlc, Some(value)),
+            Content::Extended {
+                value,
+                anchor,
+                expired_at,
+            } => Self {
+                dot,
+                hlc,
+                value,
+                anchor,
+                expired_at,
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::version::testing::{alone, delete, elected, put};
+
+    #[test]
+    fn a_sibling_without_the_new_fields_keeps_its_bytes() {
+        for sibling in [put("a", 1), delete("a", 1)] {
+            let released = postcard::to_stdvec(&(&sibling.dot, sibling.hlc, &sibling.value));
+            assert_eq!(postcard::to_stdvec(&sibling), released);
+            assert_eq!(alone(sibling).format(), RecordFormat::Basic);
+        }
+    }
+
+    #[test]
+    fn the_bytes_of_format_5_stay() {
+        let mut record = elected(&alone(put("a", 3)), delete("b", 4));
+        record.siblings[0].expired_at = Some(5);
+        let bytes = b"\x01b\x01\x01\x04\x02\x00\x01\x03\x01\x01a\x01\x01\x01\x05";
+        let sibling = &record.siblings[0];
+        assert_eq!(postcard::to_stdvec(sibling), Ok(bytes.to_vec()));
+        assert_eq!(postcard::from_bytes(bytes).as_ref(), Ok(sibling));
+        assert_eq!(record.format(), RecordFormat::Anchors);
+    }
+}
