@@ -38,7 +38,7 @@ impl WriteBallot {
 
     /// Whether a proposal with this ballot has won or lost, for a key with this version vector.
     ///
-    /// The tie need not be compared: the later of two ballots in one round finds the winner of the earlier one.
+    /// The tie need not be compared: a round has at most one winner.
     pub fn is_decided_in(self, clock: &VersionVector) -> bool {
         self.round <= clock.decided()
     }

@@ -141,7 +141,7 @@ pub struct Sibling {
     pub hlc: Hlc,
     /// `None` is a tombstone.
     pub value: Option<Value>,
-    /// Of an elected write: it ranks by this before its timestamp.
+    /// Of an elected write, or a delete with a context: it ranks by this before its timestamp.
     pub anchor: Option<Anchor>,
     /// Of a tombstone that an expiry left: the deadline that had passed.
     pub expired_at: Option<u64>,
@@ -161,7 +161,8 @@ impl Sibling {
 
     /// Whether a merge takes this copy of a write in place of `other`. Ranks differ only after a cluster merge.
     fn replaces(&self, other: &Self) -> bool {
-        (self.stage(), self.rank(), &self.anchor) > (other.stage(), other.rank(), &other.anchor)
+        (self.copy_order(), self.rank(), &self.anchor)
+            > (other.copy_order(), other.rank(), &other.anchor)
     }
 }
 
@@ -203,6 +204,9 @@ impl Record {
 
     /// Joins the records of two replicas. Of two copies of one write, the one with the later deadline wins, and
     /// then the expired one.
+    ///
+    /// A plain delete also turns the elected writes that rank below it into tombstones. That alone depends on the order
+    /// of merges, because a later write may have superseded the delete. Replicas converge on the tombstone.
     #[must_use]
     pub fn merge(&self, other: &Record) -> Record {
         let keeps = |mine: &Sibling, theirs: &Record| {
@@ -224,7 +228,9 @@ impl Record {
         siblings.sort_by(|a, b| a.dot.cmp(&b.dot));
         let mut clock = self.clock.clone();
         clock.join(&other.clock);
-        Record { clock, siblings }
+        let mut merged = Record { clock, siblings };
+        merged.apply_deletes();
+        merged
     }
 
     /// The context returned to the client whose write produced this record. `sent` is the context
@@ -247,6 +253,11 @@ impl Record {
             return sent.clone();
         }
         known
+    }
+
+    /// Whether all siblings are tombstones, or there are none.
+    pub fn is_deleted(&self) -> bool {
+        self.siblings.iter().all(|s| s.value.is_none())
     }
 
     pub fn max_hlc(&self) -> Hlc {

@@ -71,8 +71,8 @@ impl Sibling {
     }
 
     /// Orders the copies of one write. An expiry beats only the deadline that it has judged, because another cluster
-    /// may have renewed the value. One from before data format 5 has no deadline, and beats all.
-    pub(super) fn stage(&self) -> (u64, bool) {
+    /// may have renewed the value. A tombstone without a deadline beats all.
+    pub(super) fn copy_order(&self) -> (u64, bool) {
         let deadline = self.deadline().or(self.expired_at);
         (deadline.unwrap_or(u64::MAX), self.value.is_none())
     }

@@ -2,7 +2,7 @@
 //!
 //! A plain write ranks by its timestamp. An elected write inherits the *anchor* of the version that it checked, and so
 //! ranks directly after that version: no concurrent plain write comes between them (the carstamps of Burke, Cheng and
-//! Lloyd, "Gryff"). Merging records ignores the rank.
+//! Lloyd, "Gryff").
 
 use std::cmp::Reverse;
 
@@ -28,6 +28,15 @@ impl Sibling {
         })
     }
 
+    /// A delete with an anchor keeps its rank, and [deletes](Record::merge) no write that it has not seen.
+    #[must_use]
+    pub fn sparing_unseen(mut self) -> Self {
+        if self.value.is_none() {
+            self.anchor = Some(self.anchor_for_next());
+        }
+        self
+    }
+
     pub(super) fn rank(&self) -> (Hlc, Option<&Dot>, Hlc, &Dot) {
         match &self.anchor {
             Some(anchor) => (anchor.hlc, anchor.dot.as_ref(), self.hlc, &self.dot),
@@ -46,24 +55,24 @@ impl Record {
         self.siblings.iter().max_by_key(|sibling| sibling.rank())
     }
 
-    /// The siblings that clients see. An elected write that ranks below a plain delete is deleted by it.
-    pub fn visible(&self) -> impl Iterator<Item = &Sibling> {
-        let deletes = self.siblings.iter().filter(|s| s.is_plain_delete());
-        let last_delete = deletes.map(Sibling::rank).max();
-        let is_visible = move |s: &&Sibling| s.anchor.is_none() || Some(s.rank()) > last_delete;
-        self.siblings.iter().filter(is_visible)
-    }
-
-    /// The visible siblings, the winner first.
-    pub fn newest_first(&self) -> Vec<&Sibling> {
-        let mut all: Vec<_> = self.visible().collect();
+    /// All siblings, the winner first.
+    pub fn by_rank(&self) -> Vec<&Sibling> {
+        let mut all: Vec<_> = self.siblings.iter().collect();
         all.sort_by_key(|sibling| Reverse(sibling.rank()));
         all
     }
 
-    /// Whether clients see no value, not even as a sibling.
-    pub fn is_deleted(&self) -> bool {
-        self.visible().all(|sibling| sibling.value.is_none())
+    /// Turns the elected writes that rank below a plain delete into tombstones, as if the delete had seen them.
+    pub(super) fn apply_deletes(&mut self) {
+        let deletes = self.siblings.iter().filter(|s| s.is_plain_delete());
+        let Some(last) = deletes.max_by_key(|s| s.rank()).cloned() else {
+            return;
+        };
+        for sibling in &mut self.siblings {
+            if sibling.anchor.is_some() && sibling.rank() < last.rank() {
+                (sibling.value, sibling.expired_at) = (None, None);
+            }
+        }
     }
 
     /// This record for a merge into another cluster, which holds `theirs` for the key.
@@ -72,12 +81,12 @@ impl Record {
     /// delete of this cluster deletes no value of the other one.
     #[must_use]
     pub fn ranked_against(&self, theirs: &Record) -> Record {
-        let mut ours = self.only(|_| true);
         let (Some(own), Some(other)) = (self.winner(), theirs.winner()) else {
-            return ours;
+            return self.clone();
         };
         // with their anchor, ours also rank below the elected writes that follow there
         let below = other.anchor.as_ref().filter(|_| other.hlc > own.hlc);
+        let mut ours = below.map_or_else(|| self.clone(), |_| self.without_later_losers());
         for sibling in &mut ours.siblings {
             if let Some(copy) = theirs.siblings.iter().find(|s| s.dot == sibling.dot) {
                 sibling.anchor.clone_from(&copy.anchor);
@@ -85,32 +94,28 @@ impl Record {
                 sibling.anchor = below.cloned();
             } else {
                 sibling.anchor.take_if(|_| sibling.dot == own.dot);
-                if sibling.value.is_none() {
-                    sibling.anchor = Some(sibling.anchor_for_next());
-                }
+                *sibling = sibling.clone().sparing_unseen();
             }
         }
         ours
     }
 
-    /// The same winner in data format 4, where timestamps alone decide. Overwritten siblings that would win there are
-    /// left out.
+    /// The same winner in data format 4, where timestamps alone decide.
     #[must_use]
     pub fn without_anchors(&self) -> Record {
-        let last = self.winner().map(|winner| (winner.hlc, &winner.dot));
-        let mut record = self.only(|s| Some((s.hlc, &s.dot)) <= last);
+        let mut record = self.without_later_losers();
         for sibling in &mut record.siblings {
             (sibling.anchor, sibling.expired_at) = (None, None);
         }
         record
     }
 
-    /// The record that supersedes all siblings but the visible ones that are `kept`.
-    fn only(&self, kept: impl Fn(&Sibling) -> bool) -> Record {
-        Record {
-            clock: self.clock.clone(),
-            siblings: self.visible().filter(|s| kept(s)).cloned().collect(),
-        }
+    /// Supersedes the elected writes that were overwritten, and would win by their timestamps.
+    fn without_later_losers(&self) -> Record {
+        let last = self.winner().map(|winner| (winner.hlc, &winner.dot));
+        let mut record = self.clone();
+        record.siblings.retain(|s| Some((s.hlc, &s.dot)) <= last);
+        record
     }
 }
 
@@ -125,14 +130,21 @@ mod tests {
         let (next, plain) = (elected(&base, put("b", 30)), alone(put("c", 20)));
         assert_eq!(winner(&next.merge(&alone(put("d", 9)))), "b");
         let both = next.merge(&plain);
-        assert_eq!((winner(&both), both.visible().count()), ("c", 2));
+        assert_eq!((winner(&both), both.siblings.len()), ("c", 2));
     }
 
     #[test]
     fn a_plain_delete_deletes_the_elected_writes_below_it_and_no_plain_one() {
         let update = elected(&alone(put("a", 10)), put("b", 30));
         let logout = alone(delete("c", 20));
-        assert!(update.merge(&logout).is_deleted());
+        let deleted = update.merge(&logout);
+        assert!(deleted.is_deleted() && deleted == logout.merge(&update));
+        let next = Record::after_write(&logout, &logout.clock, put("d", 40));
+        let all = next.merge(&deleted).merge(&update);
+        assert!(all.by_rank()[1].value.is_none(), "it outlasts the delete");
+        let with_context = alone(delete("c", 20).sparing_unseen());
+        let both = update.merge(&with_context);
+        assert!(winner(&both) == "c" && !both.is_deleted());
         assert!(!update.merge(&alone(delete("c", 5))).is_deleted());
         assert!(!logout.merge(&alone(put("d", 15))).is_deleted());
     }
@@ -149,12 +161,26 @@ mod tests {
                 for theirs in kinds("theirs", 200).concat() {
                     let merged = theirs.merge(&ours.ranked_against(&theirs));
                     assert_eq!(winner(&merged), expected, "{merged:?}");
-                    let values = |r: &Record| r.visible().filter(|s| s.value.is_some()).count();
+                    let values =
+                        |r: &Record| r.siblings.iter().filter(|s| s.value.is_some()).count();
                     assert_eq!(values(&merged), values(&ours) + values(&theirs));
                     let again = merged.merge(&ours.ranked_against(&merged));
                     assert_eq!(again, merged, "the next replica pushes the same record");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn an_overwritten_write_does_not_win_a_cluster_merge() {
+        let overwritten = elected(&alone(put("a", 10)), put("b", 30));
+        let ours = overwritten.merge(&alone(put("ours", 20)));
+        for (hlc, expected) in [(15, "ours"), (25, "theirs")] {
+            let theirs = elected(&alone(put("c", 5)), put("theirs", hlc));
+            assert_eq!(
+                winner(&theirs.merge(&ours.ranked_against(&theirs))),
+                expected
+            );
         }
     }
 

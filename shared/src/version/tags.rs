@@ -3,10 +3,13 @@
 use super::{Record, VersionVector, deadlines::expiries};
 
 impl Record {
-    /// Whether a client that holds `tag` has seen the winner and every visible value. Tombstones that have lost make
+    /// Whether a client that holds `tag` has seen the winner and every value. Tombstones that have lost make
     /// no difference, such as a collected one that a replica brings back.
     pub fn matches(&self, tag: &VersionVector) -> bool {
-        let mut values = self.visible().filter(|sibling| sibling.value.is_some());
+        let mut values = self
+            .siblings
+            .iter()
+            .filter(|sibling| sibling.value.is_some());
         let knows_winner = self.winner().is_none_or(|winner| {
             // an expiry keeps the dot
             let is_unchanged = winner.value.is_some() || expiries(tag) == expiries(&self.clock);

@@ -381,13 +381,15 @@ impl WriteOperation {
             Some(election) => election.refusal(&record),
             None => self.request.refusal(&record),
         };
-        match refusal {
-            Some(refusal) => Step::Failed(refusal),
-            // another write has superseded the reason
-            None => self
-                .retry(start)
-                .unwrap_or(Step::Failed(OperationFailure::Contended)),
+        if let Some(refusal) = refusal {
+            return Step::Failed(refusal);
         }
+        // Another write has superseded the reason, or the tag lacks only tombstones. Later looks accept this version.
+        if let Condition::Exactly(tag) = &mut self.request.condition {
+            tag.clone_from(&record.clock);
+        }
+        let again = self.retry(start);
+        again.unwrap_or(Step::Failed(OperationFailure::Contended))
     }
 
     /// The failure of a step, with the outcome of the whole write.
@@ -404,7 +406,7 @@ impl WriteOperation {
         let key = &self.request.key;
         match &self.phase {
             Phase::Write(machine)
-                if machine.lacks_quorum() && earlier.may_have_settled(actor, key) =>
+                if machine.lacks_quorum() && earlier.may_be_on_quorum(actor, key) =>
             {
                 true
             }
@@ -424,6 +426,7 @@ impl WriteOperation {
         self.dot = Some(dot.clone());
         match (&mut self.phase, &mut self.election) {
             (Phase::Write(machine), _) => {
+                machine.set_accepts_anchors(self.replicas.accepts_anchors);
                 let step = machine.stamp(dot, hlc, &self.replicas.reach);
                 self.after_write(step)
             }

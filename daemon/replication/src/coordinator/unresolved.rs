@@ -35,7 +35,7 @@ use super::operation::DotState;
 
 /// Maximum number of tracked keys.
 const KEYS_MAX: usize = 64 * 1024;
-/// Ranges of keys for which [`Settled`] is kept. With no more partitions than this, each is within one partition.
+/// Ranges of keys for which [`QuorumKeys`] is kept. With no more partitions than this, each is within one partition.
 const RANGES: u16 = 256;
 /// Burst of actor changes, and the time after which one more is allowed.
 const CHANGES_MAX: u32 = 32;
@@ -84,12 +84,12 @@ pub struct UnresolvedDots {
     counters: HashMap<u64, u64>,
     /// Every key counts as unresolved.
     every_key: bool,
-    settled: Settled,
+    on_quorum: QuorumKeys,
 }
 
 /// The keys that may have a dot on a write quorum, of the actor with this epoch.
 #[derive(Debug, Clone, Default)]
-struct Settled {
+struct QuorumKeys {
     epoch: u64,
     /// An earlier process may have used the actor.
     every_key: bool,
@@ -111,7 +111,7 @@ impl UnresolvedDots {
     pub fn after_start(actor: Actor, is_unresolved: bool) -> Self {
         Self {
             every_key: is_unresolved && !broken("actor-after-crash"),
-            settled: Settled {
+            on_quorum: QuorumKeys {
                 epoch: actor.epoch,
                 every_key: true,
                 ranges: BTreeSet::new(),
@@ -143,7 +143,7 @@ impl UnresolvedDots {
         if self.actor.as_ref() != Some(&dot.actor) {
             *self = Self {
                 actor: Some(dot.actor.clone()),
-                settled: std::mem::take(&mut self.settled),
+                on_quorum: std::mem::take(&mut self.on_quorum),
                 ..Self::default()
             };
         }
@@ -159,14 +159,16 @@ impl UnresolvedDots {
     /// Records that `dot` is on a write quorum after all, where every later query sees it.
     fn settle(&mut self, key: &Key, dot: &Dot) {
         let (hash, epoch) = (key.hash(), dot.actor.epoch);
-        if epoch > self.settled.epoch {
-            self.settled = Settled {
+        if epoch > self.on_quorum.epoch {
+            self.on_quorum = QuorumKeys {
                 epoch,
-                ..Settled::default()
+                ..QuorumKeys::default()
             };
         }
-        if epoch == self.settled.epoch && !self.settled.every_key {
-            self.settled.ranges.insert(partition_of_hash(hash, RANGES));
+        if epoch == self.on_quorum.epoch && !self.on_quorum.every_key {
+            self.on_quorum
+                .ranges
+                .insert(partition_of_hash(hash, RANGES));
         }
         let same = self.actor.as_ref() == Some(&dot.actor);
         // a higher counter belongs to a later write, which has seen or superseded this one
@@ -176,12 +178,12 @@ impl UnresolvedDots {
     }
 
     /// Whether a write quorum may have a dot of `actor` for `key`.
-    pub fn may_have_settled(&self, actor: &Actor, key: &Key) -> bool {
-        let Settled {
+    pub fn may_be_on_quorum(&self, actor: &Actor, key: &Key) -> bool {
+        let QuorumKeys {
             epoch,
             every_key,
             ranges,
-        } = &self.settled;
+        } = &self.on_quorum;
         let has_key = *every_key || ranges.contains(&key.partition(RANGES));
         actor.epoch == *epoch && has_key && !broken("actor-without-quorum")
     }

@@ -105,6 +105,7 @@ pub struct WriteMachine {
     exclusion: Exclusion,
     /// No read quorum is reachable, so a write with `consistency=one` queries a single replica.
     lacks_quorum: bool,
+    accepts_anchors: bool,
 }
 
 /// The merged responses of the version query.
@@ -152,6 +153,7 @@ impl WriteMachine {
             attempts_left: AGAIN_MAX,
             exclusion: Exclusion::Query,
             lacks_quorum: false,
+            accepts_anchors: false,
         }
     }
 
@@ -357,10 +359,18 @@ impl WriteMachine {
         })
     }
 
+    /// Says whether the record may have an anchor.
+    pub fn set_accepts_anchors(&mut self, accepts: bool) {
+        self.accepts_anchors = accepts;
+    }
+
     /// Continues after [`RoundStep::Stamp`].
     pub fn stamp(&mut self, dot: Dot, hlc: Hlc, unreachable: &Reach) -> RoundStep<Written> {
         let base = std::mem::take(&mut self.seen.base);
-        let write = self.request.sibling(&base, dot, hlc);
+        let mut write = self.request.sibling(&base, dot, hlc);
+        if self.accepts_anchors && self.request.context.is_some() {
+            write = write.sparing_unseen();
+        }
         let record = Arc::new(self.request.over(&base, write));
         self.store(record, false, unreachable)
     }

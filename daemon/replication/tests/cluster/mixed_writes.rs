@@ -51,6 +51,25 @@ async fn a_conditional_write_that_lost_against_a_delete_is_collected_with_it() {
 }
 
 #[tokio::test]
+async fn a_delete_with_a_context_keeps_a_conditional_write_that_it_has_not_seen() {
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
+    lab.use_latest_format().await;
+    let seen = lab.put("a", "k", 1).await.expect("written").context;
+    let update = WriteRequest {
+        condition: Condition::Present,
+        ..plain("k", Some(number(2)))
+    };
+    lab.node("b").coordinator.write(update).await.expect("won");
+    lab.write("c", "k", None, Some(seen))
+        .await
+        .expect("deleted");
+    lab.converge(&["k"]).await;
+    let record = lab.get("a", "k").await.expect("read").record;
+    let values: Vec<_> = record.by_rank().iter().map(|s| s.value.clone()).collect();
+    assert_eq!(values, [None, Some(number(2))]);
+}
+
+#[tokio::test]
 async fn a_write_with_a_context_needs_only_one_replica_if_the_client_says_so() {
     let lab = TestCluster::start(&settled(1, &THREE), &THREE);
     lab.put("a", "cart", 1).await.expect("written");

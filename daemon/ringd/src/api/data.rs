@@ -127,7 +127,7 @@ fn read_answer(
         return Err(absent(service, key, outcome));
     };
     let token = service.token(key, &outcome.record.clock);
-    let siblings = outcome.record.visible().count();
+    let siblings = outcome.record.siblings.len();
     let prefers_raw = || accept::prefers(headers, "application/octet-stream", "application/json");
     let raw = (head.is_raw() && prefers_raw()).then(|| head.bytes());
     let form = raw.map_or(Form::Json, |_| Form::Raw);

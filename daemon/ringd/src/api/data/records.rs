@@ -88,7 +88,7 @@ pub async fn records(
         ApiResult::Ok(page.await?)
     };
     let found = api.backup.read(&node.metrics.rates, read).await?;
-    let newest_is_wanted = |record: &Record| {
+    let winner_is_wanted = |record: &Record| {
         record
             .winner()
             .and_then(|s| s.value.as_ref())
@@ -97,7 +97,7 @@ pub async fn records(
     let records = found
         .records
         .into_iter()
-        .filter(|(_, record)| newest_is_wanted(record));
+        .filter(|(_, record)| winner_is_wanted(record));
     let answer = RecordsAnswer {
         records: records
             .map(|(key, record)| answer(key, &record, is_wanted))
@@ -112,7 +112,7 @@ fn answer(
     record: &Record,
     is_wanted: impl Fn(&Value) -> bool,
 ) -> ApiResult<RecordAnswer> {
-    let values = record.newest_first().into_iter();
+    let values = record.by_rank().into_iter();
     let values = values.filter_map(|sibling| sibling.value.as_ref());
     let values = values.filter(|value| is_wanted(value)).map(|value| {
         Ok(ValueAnswer {

@@ -227,7 +227,7 @@ pub fn read_answer<'a>(
     value: &'a Value,
     left: impl Fn(&Value) -> Option<TimeLeft>,
 ) -> ApiResult<ReadAnswer<'a>> {
-    let concurrent = outcome.record.visible().count() > 1;
+    let concurrent = outcome.record.siblings.len() > 1;
     Ok(ReadAnswer {
         key,
         value: shown(value)?,
@@ -256,7 +256,7 @@ pub fn siblings(
     left: impl Fn(&Value) -> Option<TimeLeft>,
 ) -> Vec<SiblingAnswer<'_>> {
     record
-        .newest_first()
+        .by_rank()
         .into_iter()
         .map(|s| SiblingAnswer {
             value: s.value.as_ref().and_then(|v| shown(v).ok()),

@@ -112,7 +112,7 @@ pub fn of_key(cluster: &ClusterId, key: &Key, record: &Record, has_values: bool)
                 key,
                 value: value.and_then(|value| value::shown(value).ok()),
                 raw: value.and_then(value::is_raw),
-                siblings: (has_values && record.visible().count() > 1)
+                siblings: (has_values && record.siblings.len() > 1)
                     .then(|| value::siblings(record, |_| None)),
                 context: token(cluster, key, &record.clock),
             }
