@@ -2,6 +2,7 @@
 
 mod backups;
 mod batches;
+mod compaction;
 mod consoles;
 mod features;
 mod figures;

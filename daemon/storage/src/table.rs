@@ -103,7 +103,7 @@ pub(super) struct Table {
 
 impl Table {
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<Self, TableError> {
-        compaction::install_successor(dir)?;
+        compaction::recover_successor(dir)?;
         let db = Database::open(dir, cache_bytes)?;
         Ok(Self {
             records: RecordTree::open(&db, dir, "records")?,

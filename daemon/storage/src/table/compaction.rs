@@ -5,9 +5,9 @@
 //! **Invariant in memory.** Up to the cursor, the copy equals the current sled, except for the keys in
 //! the queue of changes. The switch empties that queue while it excludes writers.
 //!
-//! **Invariant on disk.** `db` with sled's snapshots holds all that the last checkpoint covers, until the
-//! synced copy is renamed to [`SUCCESSOR`]. From then on the copy does, and no checkpoint runs between the switch
-//! and that rename. So a start deletes [`DIRECTORY`], and puts a successor in place.
+//! **Invariant on disk.** `db` holds all that the last checkpoint covers, as long as it has its snapshots. They are
+//! deleted only after the synced copy is renamed to [`SUCCESSOR`], and no checkpoint runs until that has replaced `db`.
+//! So a start deletes [`DIRECTORY`], and installs a successor only if there is no snapshot.
 
 use std::{
     collections::BTreeSet,
@@ -298,23 +298,41 @@ fn truncate(file: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces `db` by its successor, if there is one.
+/// Completes or reverts a replacement of `db` that a crash has interrupted.
 ///
-/// A snapshot says where the pages are in the old file. That file is lost without it, because a start clears the
-/// segments without live pages, and sled takes such a gap for the end of its log. The copy has seen no start.
-pub(super) fn install_successor(table: &Path) -> io::Result<()> {
+/// 0.2.0 and earlier ignore the successor, so after a rollback `db` may be far ahead of it. sled leaves a snapshot
+/// whenever it opens a file with data, so a snapshot shows that `db` is either untouched or in use again.
+pub(super) fn recover_successor(table: &Path) -> io::Result<()> {
     let successor = table.join(SUCCESSOR);
     if !successor.try_exists()? {
         return Ok(());
     }
-    for name in own_names(Directory::Table, table)? {
-        if name.as_encoded_bytes().starts_with(b"snap.") {
-            fs::remove_file(table.join(name))?;
-        }
+    if snapshots(table)?.is_empty() {
+        return install_successor(table);
+    }
+    fs::remove_file(successor)?;
+    sync_dir(table)
+}
+
+/// Replaces `db` by its successor.
+///
+/// A snapshot says where the pages are in the old file. That file is lost without it, because a start clears the
+/// segments without live pages, and sled takes such a gap for the end of its log. The copy has seen no start.
+fn install_successor(table: &Path) -> io::Result<()> {
+    // the newest one last: `db` is intact only with that one
+    for name in snapshots(table)? {
+        fs::remove_file(table.join(name))?;
     }
     sync_dir(table)?;
-    fs::rename(successor, table.join("db"))?;
+    fs::rename(table.join(SUCCESSOR), table.join("db"))?;
     sync_dir(table)
+}
+
+/// sled's snapshots, the oldest first. Recovery has set the unfinished ones aside.
+fn snapshots(table: &Path) -> io::Result<BTreeSet<OsString>> {
+    let mut names = own_names(Directory::Table, table)?;
+    names.retain(|name| name.as_encoded_bytes().starts_with(b"snap."));
+    Ok(names)
 }
 
 fn blobs(dir: &Path) -> io::Result<BTreeSet<OsString>> {

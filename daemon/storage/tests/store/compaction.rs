@@ -22,7 +22,7 @@ use crate::{
     StorageError, Store, StoreConfig,
     table::{
         Table, TableError,
-        compaction::{Compaction, DIRECTORY, Switched},
+        compaction::{Compaction, DIRECTORY, SUCCESSOR, Switched},
     },
     testing::{key, node, record, tombstone},
 };
@@ -338,20 +338,58 @@ fn a_crash_at_the_switch_right_after_a_start_loses_nothing() {
         written.checkpoint();
         drop(written.table);
         written.table = open_table(dir.path());
-        let crashed = [(); 2].map(|()| tempfile::tempdir().expect("temp dir"));
+        let crashed = [(); 3].map(|()| tempfile::tempdir().expect("temp dir"));
         let switched = copied(&written.table).switch().expect("switched");
         for after in &crashed {
             copy_dir(dir.path(), after.path());
         }
         drop(switched);
-        // the second crash comes after the copy has been committed
-        let table = crashed[1].path().join("table");
-        fs::rename(table.join(DIRECTORY).join("db"), table.join("db.new")).expect("renamed");
+        // the second crash comes after the first rename, and the third after the snapshots are deleted
+        for after in &crashed[1..] {
+            let table = after.path().join("table");
+            fs::rename(table.join(DIRECTORY).join("db"), table.join(SUCCESSOR)).expect("renamed");
+        }
+        for entry in fs::read_dir(crashed[2].path().join("table")).expect("readable") {
+            let entry = entry.expect("readable");
+            if entry.file_name().to_string_lossy().starts_with("snap.") {
+                fs::remove_file(entry.path()).expect("removed");
+            }
+        }
         for after in &crashed {
             written.assert_equals(&open_table(after.path()), &format!("round {round}"));
         }
         drop(written.table);
         written.table = open_table(dir.path());
+    }
+}
+
+#[test]
+fn a_copy_never_replaces_a_table_that_an_earlier_release_has_used_since() {
+    for has_snapshot in [false, true] {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (table, copy) = (dir.path().join("table"), dir.path().join("copy"));
+        let mut written = Written::open(dir.path());
+        written.change(100);
+        written.checkpoint();
+        if has_snapshot {
+            drop(written.table);
+            written.table = open_table(dir.path());
+        }
+        let switched = copied(&written.table).switch().expect("switched");
+        fs::rename(table.join(DIRECTORY).join("db"), &copy).expect("renamed");
+        drop(switched);
+        drop(written.table);
+
+        // as 0.2.0, which does not see the copy
+        written.table = open_table(dir.path());
+        written.change(100);
+        written.checkpoint();
+        drop(written.table);
+        fs::rename(&copy, table.join(SUCCESSOR)).expect("renamed");
+
+        written.table = open_table(dir.path());
+        written.assert_equals(&written.table, "after the next upgrade");
+        assert!(!table.join(SUCCESSOR).exists());
     }
 }
 
