@@ -15,6 +15,7 @@ mod dots;
 mod error;
 mod file;
 mod founding;
+mod spare;
 #[cfg(test)]
 mod tests;
 

@@ -19,13 +19,13 @@ use serde_json::value::RawValue;
 
 use super::{
     AcceptorState, ClusterMerge, Departure, FoundingClaim, IdentityError, REMEMBERED_MAX,
-    RememberedMember, Successor,
+    RememberedMember, Successor, spare,
 };
-use crate::durable;
 use crate::failpoints::broken;
 use crate::permissions;
 
 pub(super) const FILE_NAME: &str = "identity.json";
+/// The [`spare`]. Every release tolerates and overwrites a file of this name.
 pub(super) const TEMP_NAME: &str = "identity.json.tmp";
 /// Format 2: the commit log has entries that versions with format 1 cannot read.
 const FORMAT: u32 = 2;
@@ -325,7 +325,7 @@ impl IdentityFile {
             why: permissions::explained(&self.dir, why),
         };
         let text = encode(persisted).map_err(|why| failed(why.into()))?;
-        durable::replace(&self.dir, FILE_NAME, TEMP_NAME, text.as_bytes()).map_err(failed)
+        spare::replace(&self.dir, FILE_NAME, TEMP_NAME, &text).map_err(failed)
     }
 }
 
