@@ -116,6 +116,8 @@ mod active {
         "read-only-query",
         // a read fails although the replicas that refused its write-back are a quorum
         "read-only-quorum",
+        // a read-only store refuses the open renewal that an expiry has to finish
+        "read-only-renewal",
         // writes that share a round all get the context of the last one
         "shared-context",
         // a key of a batch gets the answers to requests that it has dropped

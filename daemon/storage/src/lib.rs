@@ -26,6 +26,7 @@ mod hinting;
 mod hints;
 mod own_files;
 mod proposals;
+pub mod read_only;
 mod reading;
 mod record;
 mod recovery;
@@ -72,6 +73,7 @@ use self::{
     },
     core::Core,
     own_files::Directory,
+    read_only::Origin,
     space::guard::Guard,
     table::TableError,
 };
@@ -84,7 +86,7 @@ pub use self::change_buffer::{ChangeCursor, Changes};
 pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
-pub use self::space::guard::free_bytes;
+pub use self::space::guard::{free_bytes, is_full};
 
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
@@ -282,9 +284,14 @@ impl Store {
     /// result for each entry, in their order. With `issued` 0, the oldest sibling of each record counts.
     ///
     /// A read-only store accepts entries that change nothing: reads must be able to confirm what is
-    /// stored on a full disk. It also accepts entries that add no value, such as tombstones.
-    pub async fn merge_each(
+    /// stored on a full disk. [`read_only`] says which others it accepts from a coordinator.
+    pub async fn merge_each(&self, entries: Vec<(Key, Record)>, issued: Hlc) -> Vec<MergeResult> {
+        self.merge_from(Origin::Coordinator, entries, issued).await
+    }
+
+    async fn merge_from(
         &self,
+        origin: Origin,
         mut entries: Vec<(Key, Record)>,
         issued: Hlc,
     ) -> Vec<MergeResult> {
@@ -299,7 +306,7 @@ impl Store {
             }
             let rest = entries.split_off(count);
             let part = std::mem::replace(&mut entries, rest);
-            match self.merge_part(part, bytes, issued).await {
+            match self.merge_part(origin, part, bytes, issued).await {
                 Ok(part) if results.is_empty() => results = part,
                 Ok(part) => results.extend(part),
                 Err(error) => results.resize(results.len() + count, Err(error)),
@@ -310,12 +317,14 @@ impl Store {
 
     async fn merge_part(
         &self,
+        origin: Origin,
         entries: Vec<(Key, Record)>,
         bytes: usize,
         issued: Hlc,
     ) -> Result<Vec<MergeResult>, StorageError> {
         let core = self.core()?;
         let request = |reply| Request::Merge {
+            origin,
             entries,
             issued,
             reply,
@@ -328,7 +337,7 @@ impl Store {
         Ok(results)
     }
 
-    /// [`Self::merge_each`] with one result for all: stale entries are counted, and any other refused
+    /// [`Self::merge_each`] for repair, with one result for all: stale entries are counted, and any other refused
     /// entry fails the call. After an error any part of the entries may have been stored.
     pub async fn merge_many_issued(
         &self,
@@ -338,7 +347,7 @@ impl Store {
         self.core()?;
         let mut all = Merged::default();
         let mut unreadable = None;
-        for result in self.merge_each(entries, issued).await {
+        for result in self.merge_from(Origin::Repair, entries, issued).await {
             match result {
                 Ok(changed) => all.changed += usize::from(changed),
                 Err(StorageError::Stale { watermark }) => {

@@ -27,7 +27,7 @@ const AT_ONCE_OVERLOADED: usize = 4;
 const OVERLOADED_FOR: Duration = Duration::from_secs(1);
 /// The second replica waits so long for the first, and the third twice as long.
 const TAKEOVER: Duration = Duration::from_secs(3);
-/// A read-only store takes no renewals, so its copies stay due. It asks about them again after so long.
+/// A read-only store misses most renewals and may refuse expiries, so its copies stay due. It tries again after so long.
 const READ_ONLY_PAUSE: Duration = Duration::from_secs(60);
 
 pub fn start(inner: &Arc<Inner>) {

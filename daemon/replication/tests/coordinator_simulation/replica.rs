@@ -2,6 +2,7 @@
 //! in place of a store. `conformance` shows that both give the same answers.
 
 use ringd_base::failpoints::broken;
+use ringd_storage::read_only::{self, Origin};
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
@@ -67,7 +68,7 @@ pub struct Replica {
     pub watermark: u64,
     /// Replicas that it has to copy the key from before it answers reads.
     pub recovers_from: Vec<usize>,
-    /// Its disk is nearly full: it takes only deletes.
+    /// Its disk is nearly full: it takes no new values.
     pub is_read_only: bool,
 }
 
@@ -96,10 +97,11 @@ impl Replica {
             ReplicaRequest::Version => ReplicaResponse::Version(version),
             ReplicaRequest::Record => ReplicaResponse::Record(record),
             ReplicaRequest::Store(record) => {
-                if is_stale && self.stored.merge(&record) != self.stored {
+                let merged = self.stored.merge(&record);
+                if is_stale && merged != self.stored {
                     return stale;
                 }
-                if self.is_read_only && self.gains_value(&record) {
+                if merged != self.stored && self.has_no_space_for(&merged) {
                     return read_only;
                 }
                 self.merge(&record);
@@ -122,7 +124,7 @@ impl Replica {
                 match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
                     Ok(()) if is_stale => return stale,
-                    Ok(()) if self.is_read_only && self.proposes_value(&proposal.record) => {
+                    Ok(()) if self.has_no_space_for(&proposal.record) => {
                         return read_only;
                     }
                     Ok(()) => {
@@ -143,14 +145,9 @@ impl Replica {
         })
     }
 
-    fn gains_value(&self, record: &Record) -> bool {
-        let merged = self.stored.merge(record);
-        let mut values = merged.siblings.iter().filter(|s| s.value.is_some());
-        values.any(|value| !self.stored.siblings.contains(value))
-    }
-
-    fn proposes_value(&self, record: &Record) -> bool {
-        !record.is_deleted() && (record.siblings.len() == 1 || self.gains_value(record))
+    fn has_no_space_for(&self, record: &Record) -> bool {
+        let stored = || Some(self.stored.clone());
+        self.is_read_only && !read_only::accepts(record, Origin::Coordinator, stored)
     }
 
     fn merge(&mut self, record: &Record) {

@@ -310,6 +310,7 @@ mod tests {
             let (reply, answer) = oneshot::channel();
             let entries = names.iter().map(|name| (key(name), record("a", 1, 1, len)));
             batch.stage(Request::Merge {
+                origin: crate::read_only::Origin::Coordinator,
                 entries: entries.collect(),
                 issued: Hlc(u64::MAX),
                 reply,
@@ -352,6 +353,7 @@ mod tests {
         let mut batch = Batch::new(Arc::clone(&core), None, None);
         let (reply, mut answer) = oneshot::channel();
         batch.stage(Request::Merge {
+            origin: crate::read_only::Origin::Coordinator,
             entries: vec![(key("large"), record("a", 1, 1, 1 << 20))],
             issued: Hlc(u64::MAX),
             reply,

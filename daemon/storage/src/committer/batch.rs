@@ -26,7 +26,12 @@ use super::{
     request::{Reply, Request},
 };
 use crate::{
-    MergeResult, StorageError, commit_log::LogOp, core::Core, record::Brief, table::TableError,
+    MergeResult, StorageError,
+    commit_log::LogOp,
+    core::Core,
+    read_only::{self, Origin},
+    record::Brief,
+    table::TableError,
 };
 
 /// What the batch does to a record so far.
@@ -74,7 +79,7 @@ fn unreadable(key: &Key, e: &TableError) -> StorageError {
 }
 
 impl Batch {
-    /// With `read_only`, only requests that delete, remove something or change nothing are accepted.
+    /// With `read_only`, only requests that add no value are accepted.
     pub fn new(core: Arc<Core>, before: Option<Arc<Sealed>>, read_only: Option<ReadOnly>) -> Self {
         Self {
             core,
@@ -117,10 +122,11 @@ impl Batch {
         self.touched = Touched::None;
         let answer = match request {
             Request::Merge {
+                origin,
                 entries,
                 issued,
                 reply,
-            } => self.merge_all(entries, issued, reply),
+            } => self.merge_all(origin, entries, issued, reply),
             Request::Propose {
                 key,
                 proposal,
@@ -224,39 +230,35 @@ impl Batch {
         }
     }
 
-    /// A read-only store refuses all but deletes, which are the operator's way to free its space.
-    fn may_store(&self, is_delete: impl FnOnce() -> bool) -> Result<(), StorageError> {
+    /// Fails if the store is read-only and refuses this record.
+    fn may_store(
+        &self,
+        key: &Key,
+        place: Option<Place>,
+        record: &Record,
+        origin: Origin,
+    ) -> Result<(), StorageError> {
+        let stored = || self.current(key, place).ok().flatten();
         match &self.read_only {
-            Some(full) if !(full.takes_deletes && is_delete()) => {
+            Some(full) if !(full.takes_deletes && read_only::accepts(record, origin, stored)) => {
                 Err(StorageError::ReadOnly(full.why.clone()))
             }
             _ => Ok(()),
         }
     }
 
-    /// Whether all values of `record` are stored already. An expiry, or a delete with a context, keeps other siblings.
-    fn adds_no_value(&self, key: &Key, place: Option<Place>, record: &Record) -> bool {
-        let has_all_values = |current: Record| {
-            let mut values = record.siblings.iter().filter(|s| s.value.is_some());
-            values.all(|value| current.siblings.contains(value))
-        };
-        // a single value is a plain write, which is refused without a read
-        let keeps_siblings = record.siblings.len() > 1;
-        let current = || self.current(key, place).ok().flatten();
-        record.is_deleted() || (keeps_siblings && current().is_some_and(has_all_values))
-    }
-
     /// A refused entry does not keep the others from being stored. If all are refused, so is the request,
     /// at once.
     fn merge_all(
         &mut self,
+        origin: Origin,
         entries: Vec<(Key, Record)>,
         issued: Hlc,
         reply: Reply<Vec<MergeResult>>,
     ) -> Option<Answer> {
         self.ops.reserve(entries.len());
         self.records.reserve(entries.len());
-        let merge = |(key, incoming)| self.merge(key, incoming, issued);
+        let merge = |(key, incoming)| self.merge(origin, key, incoming, issued);
         let results: Vec<MergeResult> = entries.into_iter().map(merge).collect();
         let waits =
             |result: &MergeResult| matches!(result, Ok(_) | Err(StorageError::Stale { .. }));
@@ -267,7 +269,7 @@ impl Batch {
         None
     }
 
-    fn merge(&mut self, key: Key, incoming: Record, issued: Hlc) -> MergeResult {
+    fn merge(&mut self, origin: Origin, key: Key, incoming: Record, issued: Hlc) -> MergeResult {
         let watermark = self
             .core
             .watermarks
@@ -289,7 +291,7 @@ impl Batch {
         if watermark > Hlc::default() && issued <= watermark {
             return Err(StorageError::Stale { watermark });
         }
-        self.may_store(|| self.adds_no_value(&key, place, &record))?;
+        self.may_store(&key, place, &record, origin)?;
         if let Some(Place::Put(at)) = place {
             // the entry still replaces what it replaced before
             if let LogOp::Replace { record: staged, .. } = &mut self.ops[at] {
@@ -310,7 +312,7 @@ impl Batch {
             return Err(StorageError::Stale { watermark });
         }
         let place = self.records.get(&key).copied();
-        self.may_store(|| self.adds_no_value(&key, place, &proposal.record))?;
+        self.may_store(&key, place, &proposal.record, Origin::Coordinator)?;
         self.ops.push(LogOp::Propose { key, proposal });
         Ok(())
     }

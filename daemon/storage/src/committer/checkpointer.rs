@@ -132,7 +132,8 @@ impl Checkpointer {
         if std::mem::take(&mut state.asleep) {
             self.wake.notify_all();
         }
-        let large = bytes >= self.segment_bytes * SEGMENTS
+        // a read-only store has no space for a long log of deletes and renewals
+        let large = (bytes >= self.segment_bytes * SEGMENTS || self.guard.is_read_only())
             && bytes.saturating_sub(state.left) >= self.segment_bytes;
         let many = self.applier.applied().saturating_sub(state.lsn) >= ENTRIES;
         if !large && !many {

@@ -13,13 +13,14 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 #[cfg(doc)]
 use crate::Store;
-use crate::{MergeResult, StorageError};
+use crate::{MergeResult, StorageError, read_only::Origin};
 
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, StorageError>>;
 
 pub(crate) enum Request {
     /// `issued` as in [`Store::merge_many_issued`].
     Merge {
+        origin: Origin,
         entries: Vec<(Key, Record)>,
         issued: Hlc,
         reply: Reply<Vec<MergeResult>>,

@@ -45,7 +45,7 @@ fn free_bytes_of_store(dir: &Path) -> io::Result<u64> {
 }
 
 /// Whether the disk, or this user's quota, is full.
-pub(crate) fn is_full(e: &io::Error) -> bool {
+pub fn is_full(e: &io::Error) -> bool {
     matches!(
         e.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

@@ -1,14 +1,20 @@
 //! A read-only store acknowledges what it has already, takes deletes, and refuses the rest without a write to the log.
 
-use ringmaster_shared::clock::Hlc;
+use ringmaster_shared::{
+    clock::Hlc,
+    proposal::{Proposal, WriteBallot},
+    version::Record,
+};
 
 use super::{
     commit_order::{Watched, open_watched},
-    config, open, reopen,
+    config,
+    disk_full::until,
+    open, reopen,
 };
 use crate::{
     Merged, StorageError, Store, StoreConfig,
-    testing::{key, node, record, tombstone},
+    testing::{expiring, key, node, record, tombstone},
 };
 
 /// Waits until this many requests are queued.
@@ -116,6 +122,57 @@ async fn a_read_only_store_takes_what_adds_no_value() {
     assert!(refused(&store.merge_many(mixed).await));
     let stats = store.stats();
     assert_eq!((stats.keys, stats.tombstones), (0, 4));
+}
+
+/// A read-only store with this record under the key `k`.
+async fn read_only_with(dir: &std::path::Path, stored: Record) -> Store {
+    let (store, _) = open(dir);
+    store.merge(key("k"), stored).await.expect("stored");
+    store.close().await.expect("closed");
+    drop(store);
+    let full = StoreConfig {
+        min_free_bytes: u64::MAX / 4,
+        ..config(dir)
+    };
+    Store::open(full).expect("opens").0
+}
+
+#[tokio::test]
+async fn a_read_only_store_takes_a_renewal_from_a_coordinator_but_not_from_repair() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let session = |counter, deadline| expiring(record("a", counter, counter, 10), deadline);
+    let store = read_only_with(dir.path(), session(1, 10)).await;
+    let propose = |name, record| {
+        let ballot = WriteBallot { round: 1, tie: 0 };
+        store.propose(key(name), Proposal { ballot, record }, Hlc(u64::MAX))
+    };
+    for (name, new_value) in [("k", session(2, 20)), ("missed", session(1, 20))] {
+        assert!(refused(&propose(name, new_value.clone()).await), "{name}");
+        assert!(refused(&store.merge(key(name), new_value).await), "{name}");
+    }
+    let repair = vec![(key("k"), session(1, 20))];
+    assert!(refused(&store.merge_many(repair).await));
+
+    assert_eq!(propose("k", session(1, 20)).await, Ok(()));
+    assert_eq!(store.merge(key("k"), session(1, 20)).await, Ok(true));
+    // its coordinator may have to propose it again
+    assert_eq!(propose("k", session(1, 20)).await, Ok(()));
+    let write_back = vec![(key("k"), session(1, 30))];
+    let written = store.merge_each(write_back, Hlc(u64::MAX)).await;
+    assert_eq!(written, [Ok(true)]);
+}
+
+#[tokio::test]
+async fn a_read_only_store_frees_its_log_after_each_segment() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let session = |deadline| expiring(record("a", 1, 1, 100_000), deadline);
+    let store = read_only_with(dir.path(), session(1)).await;
+    // three segments, which a writable store would keep
+    for deadline in 2..32 {
+        assert_eq!(store.merge(key("k"), session(deadline)).await, Ok(true));
+    }
+    let first = dir.path().join(format!("store/log/{:020}.log", 1));
+    until("a checkpoint", async || !first.exists()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -436,6 +436,10 @@ impl Turn<'_> {
                     self.client.is_expiring = false;
                     return self.begin_operation();
                 }
+                // apart from other errors, because some order of answers exhausts any number of ballots
+                Step::Failed(failure) if self.op() == Op::Read && self.has_timed_out(&failure) => {
+                    return self.end(Outcome::Unknown);
+                }
                 Step::Failed(_) if self.client.is_expiring => return self.end(Outcome::NoEffect),
                 Step::Failed(OperationFailure::MayBeDue { .. }) => return self.expire(),
                 Step::Done(written) => {
@@ -455,6 +459,10 @@ impl Turn<'_> {
             };
         }
         self.client.running = Some(Running::Write(operation));
+    }
+
+    fn has_timed_out(&self, failure: &OperationFailure) -> bool {
+        self.client.ballots > self.program.ballots || *failure == OperationFailure::Contended
     }
 
     /// A write that has used up its ballots times out.

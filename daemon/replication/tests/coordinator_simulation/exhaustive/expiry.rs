@@ -202,6 +202,21 @@ fn read_only_replicas_take_an_expiry_but_no_renewal() {
 }
 
 #[test]
+fn a_due_value_is_read_although_disks_fill_up_during_its_renewal() {
+    let scenario = expiring(Register)
+        .client(1, &[RENEW])
+        .client(4, &[Read])
+        .at(DUE)
+        .with(|faults| faults.full_disks = 2);
+    let broken = while_broken("read-only-renewal", || outcomes(&scenario, 2));
+    assert!(broken.contains(&Outcome::NoEffect), "{broken:?}");
+    let mut ended = outcomes(&scenario, 2);
+    // a timeout, which needs no full disk
+    ended.retain(|outcome| *outcome != Outcome::Unknown);
+    assert_eq!(ended, [None, Some(0)].map(Outcome::Found));
+}
+
+#[test]
 #[ignore = "takes minutes"]
 fn long_run_renewals() {
     holds(a_lock(2, 4));
