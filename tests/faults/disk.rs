@@ -2,10 +2,10 @@
 //! disk, and writes resume when space is free. Each node has its own small file system; skipped if
 //! mounting is not permitted.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs};
 
 use reqwest::Method;
-use ringmaster_shared::{error::ErrorCode, event::EventCode};
+use ringmaster_shared::{api::watch::WatchEvent, error::ErrorCode, event::EventCode};
 use serde_json::{Value, json};
 use test_support::{
     client::Api,
@@ -24,7 +24,10 @@ async fn all_read(api: &Api, written: &BTreeMap<String, Value>) {
 
 /// Three nodes, each on a disk of 32 MiB that is read-only below 6.
 async fn on_small_disks() -> (Cluster, Vec<SmallDisk>) {
-    let mut cluster = Cluster::empty();
+    start_on_small_disks(Cluster::empty()).await
+}
+
+fn set_small_limits(cluster: &mut Cluster) {
     for (name, bytes) in [
         ("RINGD_STORAGE_SEGMENT_BYTES", MIB / 4),
         ("RINGD_STORAGE_CACHE_BYTES", 2 * MIB),
@@ -33,6 +36,10 @@ async fn on_small_disks() -> (Cluster, Vec<SmallDisk>) {
     ] {
         cluster.set_env(name, &bytes.to_string());
     }
+}
+
+async fn start_on_small_disks(mut cluster: Cluster) -> (Cluster, Vec<SmallDisk>) {
+    set_small_limits(&mut cluster);
     cluster.set_env("RINGD_STORAGE_TOMBSTONE_GRACE", "1s");
     let mut disks = Vec::new();
     for i in 0..3 {
@@ -240,4 +247,74 @@ async fn full_disks_stop_only_writes() {
     for api in &apis {
         all_read(api, &written).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_due_value_that_full_disks_cannot_expire_fails_no_prefix() {
+    let (mut cluster, dir) = (Cluster::empty(), tempfile::tempdir().expect("temp dir"));
+    let clock = dir.path().join("clock");
+    cluster.set_env("RINGD_TEST_CLOCK_FILE", &clock.to_string_lossy());
+    let (cluster, disks) = start_on_small_disks(cluster).await;
+    let (apis, all) = (cluster.apis(), endpoints(&cluster));
+    cluster.write(0, "app-config", &json!(1), GENEROUS).await;
+    eventually("a ttl is accepted", GENEROUS, async || {
+        let reply = apis[0].put_expiring("app-session", 600).await?;
+        holds(reply.status == 200, reply.text())
+    })
+    .await;
+    let keys = ["app-config", "app-session"].map(str::to_owned);
+    cluster.replicas_converge(0, &keys).await;
+    // too little for deletes, and so for an expiry
+    for i in 0..2 {
+        disks[i].fill(MIB / 8);
+        apis[i].becomes_read_only(true).await;
+    }
+    fs::write(&clock, "1200000").expect("the deadline passes on all nodes");
+
+    let mut streams = Vec::new();
+    for api in &apis {
+        eventually("the expiry is refused", GENEROUS, async || {
+            let reply = api.read("app-session").await?;
+            let is_refused = reply.status == 503 && reply.error().code == ErrorCode::ReadOnly;
+            holds(is_refused, reply.text())
+        })
+        .await;
+        let listing: Value = api.get("/api/v1/data?prefix=app").await.expect("listed");
+        assert_eq!(listing["keys"], json!(["app-config"]));
+        let mut stream = api.stream("prefix=app", None).await.expect("a stream");
+        let events = stream.until_synced().await;
+        let is_put = |event: &&WatchEvent| matches!(event, WatchEvent::Put { .. });
+        assert_eq!(events.iter().filter(is_put).count(), 2, "{events:?}");
+        streams.push(stream);
+    }
+    let exported = succeeds(&all, &["export", "app"]).await.out;
+    assert!(exported.contains("app-config") && !exported.contains("app-session"));
+
+    disks[..2].iter().for_each(SmallDisk::clear);
+    for mut stream in streams {
+        let is_expiry =
+            |event: &_| matches!(event, WatchEvent::Delete { key } if key == "app-session");
+        stream.until(is_expiry).await;
+    }
+}
+
+/// The store has a disk of its own, so only `identity.json` lacks space.
+#[tokio::test]
+#[ignore = "needs root"]
+async fn promises_and_dots_need_no_free_space() {
+    let mut cluster = Cluster::empty();
+    set_small_limits(&mut cluster);
+    let disk = SmallDisk::mount(cluster.data_dir(0), 4);
+    let _store = SmallDisk::mount(cluster.data_dir(0).join("store"), 32);
+    cluster.form(1).await;
+    disk.fill(0);
+    let (api, create, body) = (
+        cluster.api(0),
+        [("if-none-match", "*")],
+        json!({"value": 1}),
+    );
+    let reply = api.send_with(Method::PUT, "/api/v1/data/k", &create, Some(&body));
+    let reply = reply.await.expect("response");
+    assert_eq!(reply.status, 200, "{}", reply.text());
 }

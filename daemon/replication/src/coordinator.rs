@@ -367,6 +367,16 @@ impl Coordinator {
         drive::read_batch(inner, keys, Consistency::Quorum, Some(replica), timeout).await
     }
 
+    /// As [`Self::read_including`], but the records keep their due values.
+    pub(crate) async fn read_without_expiry(
+        &self,
+        replica: NodeId,
+        keys: Vec<Key>,
+        timeout: Duration,
+    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+        drive::read_without_expiry(self.inner.clone(), keys, Some(replica), timeout).await
+    }
+
     pub(crate) fn context(&self) -> &ReplicationContext {
         &self.inner.ctx
     }

@@ -206,6 +206,9 @@ impl Cluster {
         while let Some(answers) = reads.try_next().await? {
             let mut page = Page::default();
             for (key, answer) in answers {
+                if self.is_due_on_full_disks(&key, &answer).await? {
+                    continue;
+                }
                 match self.found(&key, answer).await? {
                     Found::Values(values, _) => page.entries.push(Entry { key, values }),
                     // deleted since it was listed
@@ -221,6 +224,17 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Whether a value became due after it was listed, and full disks refuse its expiry. Then a read of the key fails,
+    /// but a listing omits it.
+    async fn is_due_on_full_disks(&self, key: &str, answer: &KeyAnswer) -> anyhow::Result<bool> {
+        if !matches!(answer, KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::ReadOnly)) {
+            return Ok(false);
+        }
+        // a key is the first of all that begin with it
+        let page = self.patient.read(|node| node.keys(key, 1, None)).await?;
+        Ok(page.keys.first().is_none_or(|first| first != key))
     }
 
     /// The keys with a prefix, page by page.
@@ -290,11 +304,46 @@ fn entry(record: RecordView) -> Entry {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use fake_node::{FakeNode, Reply, document, ok, refused};
+    use ringmaster_client::admin::Retry;
     use ringmaster_shared::api::feature::DOCUMENT_PATH;
     use serde_json::{Value, json};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_key_that_full_disks_make_unreadable_is_skipped_only_if_it_is_not_listed_any_more() {
+        let node = FakeNode::start(|request, body| {
+            let Some(keys) = body["keys"].as_array() else {
+                let keys = match request {
+                    _ if request.contains("prefix=app-due&") => json!([]),
+                    _ if request.contains("prefix=app-live&") => json!(["app-live"]),
+                    _ => json!(["app-due", "app-live"]),
+                };
+                return ok(&json!({"keys": keys}));
+            };
+            let error = json!({"code": "READ_ONLY", "error": "full", "request_id": "r"});
+            let result = |key| json!({"key": key, "status": 503, "answer": error});
+            let results: Vec<_> = keys.iter().map(result).collect();
+            ok(&json!({"succeeded": 0, "failed": results.len(), "results": results}))
+        })
+        .await;
+        let client = crate::fixture::client(std::slice::from_ref(&node.address));
+        let cluster = Cluster {
+            patient: client.with_retry(Retry::new(Duration::ZERO)),
+            ..Cluster::new(&client, |_| {})
+        };
+        let extent = Extent {
+            prefix: "app".to_owned(),
+            incomplete: true,
+        };
+        let (out, mut pages) = mpsc::channel(10);
+        cluster.read_all(extent, out).await.expect("read");
+        let missing = pages.recv().await.expect("a page").missing;
+        assert_eq!(missing, ["\"app-live\": full"]);
+    }
 
     /// The first node dies in the middle of a partition, and the second one lacks the route.
     #[tokio::test]

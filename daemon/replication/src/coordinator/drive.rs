@@ -39,7 +39,7 @@ use crate::{replica::weight, replica_client::AskError};
 
 pub use self::{
     locking::{WaitingWrites, change_in_place, finish_proposal, write, write_batch},
-    reading::{read, read_batch},
+    reading::{read, read_batch, read_without_expiry},
 };
 
 /// How long an operation still serves late replicas after the client has its answer.

@@ -3,6 +3,7 @@
 //! A listing asks all reachable replicas for their lowest keys and merges the answers, once each
 //! partition has a read quorum. Where replicas disagree about a key, or it may be due, it is read with a quorum.
 //! - A key written before the listing began is found; a key deleted before is not.
+//! - A due value is never listed. If full disks refuse its expiry, a renewal that is still open may bring it back.
 //! - Keys written or deleted during the listing may or may not appear. Pages are not one snapshot.
 //!
 //! `walk` groups the keys into folders. Replicas know nothing of folders, so those of every release take part.
@@ -29,7 +30,9 @@ use ringmaster_shared::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Inner, ReplicationError, drive, gather::WithoutQuorum::AwaitAll, round::Round};
+use super::{
+    Inner, ReplicationError, drive, gather::WithoutQuorum::AwaitAll, interrupted, round::Round,
+};
 use crate::reach;
 pub use walk::{ListRequest, Listing, end_of_folder};
 use walk::{Step, Walk};
@@ -178,8 +181,31 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Presence, ReplicationError> {
         let left = deadline.saturating_duration_since(Instant::now());
-        let outcome = drive::read(self.clone(), key, Consistency::Quorum, left).await?;
-        Ok(outcome.record.presence())
+        match drive::read(self.clone(), key.clone(), Consistency::Quorum, left).await {
+            Ok(outcome) => Ok(outcome.record.presence()),
+            Err(ReplicationError::ReadOnly { .. }) => {
+                // rare, so boxed: its state would enlarge the future of every check
+                Box::pin(self.presence_without_expiry(key, deadline)).await
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// For a key whose expiry full disks may have refused: a due value counts as absent.
+    async fn presence_without_expiry(
+        self: &Arc<Self>,
+        key: Key,
+        deadline: Instant,
+    ) -> Result<Presence, ReplicationError> {
+        // first, so that the read finds every renewal that was acknowledged by this time
+        let now = self.ask_time(deadline).await?.earlier;
+        let left = deadline.saturating_duration_since(Instant::now());
+        let mut results = drive::read_without_expiry(self.clone(), [key], None, left).await?;
+        let outcome = results.pop().flatten().ok_or_else(interrupted)??;
+        Ok(match outcome.record.presence() {
+            Presence::Until(at) if at <= now => Presence::Absent,
+            presence => presence,
+        })
     }
 
     /// The bytes of each key's newest value, in one round. A replica sends one page of records, so a size is unknown

@@ -19,7 +19,11 @@ fn outbid(promised: WriteBallot) -> ReplicaRefusal {
 
 #[allow(clippy::needless_pass_by_value)] // for `map_err`
 fn not_saved(error: IdentityError) -> ReplicaRefusal {
-    refusal(RefusalCode::Storage, error.to_string())
+    let code = match &error {
+        IdentityError::Write { why, .. } if ringd_storage::is_full(why) => RefusalCode::ReadOnly,
+        _ => RefusalCode::Storage,
+    };
+    refusal(code, error.to_string())
 }
 
 impl LocalReplica {

@@ -31,7 +31,7 @@ use super::{
     position::Position,
 };
 use crate::{
-    coordinator::{Coordinator, ReadResult, SINGLES_AT_ONCE, interrupted},
+    coordinator::{Coordinator, ReadResult, ReplicationError, SINGLES_AT_ONCE, interrupted},
     reach,
     replica_client::AskError,
 };
@@ -307,7 +307,30 @@ impl Shared {
             .coordinator
             .read_including(first.replica.clone(), keys, first.timeout);
         let all_failed = |error| vec![Some(Err(error)); tickets.len()];
-        reading.await.unwrap_or_else(all_failed)
+        let mut results = reading.await.unwrap_or_else(all_failed);
+        self.read_unexpired(tickets, &mut results).await;
+        results
+    }
+
+    /// Reads the keys again whose expiry full disks may have refused, so that they hold up no stream. A stream shows
+    /// a due value until its tombstone is stored: after an earlier `delete`, an open renewal could bring it back.
+    /// A blocking read fails as a plain read does.
+    async fn read_unexpired(&self, tickets: &[ReadTicket], results: &mut [Option<ReadResult>]) {
+        let refused = tickets.iter().zip(results).filter(|(ticket, result)| {
+            ticket.form != Form::Read
+                && matches!(result, Some(Err(ReplicationError::ReadOnly { .. })))
+        });
+        let (tickets, results): (Vec<_>, Vec<_>) = refused.unzip();
+        let Some(first) = tickets.first() else {
+            return;
+        };
+        let keys = tickets.iter().map(|ticket| ticket.key().clone()).collect();
+        let reading =
+            self.coordinator
+                .read_without_expiry(first.replica.clone(), keys, first.timeout);
+        for (result, again) in results.into_iter().zip(reading.await.unwrap_or_default()) {
+            *result = again;
+        }
     }
 
     async fn read_alone(&self, ticket: &ReadTicket) -> ReadResult {

@@ -49,12 +49,54 @@ pub async fn read(
 }
 
 /// As [`read`], for each key. `None` for a key that has to be read alone.
-pub async fn read_batch(
+pub fn read_batch(
     inner: Arc<Inner>,
     keys: impl IntoIterator<Item = Key>,
     consistency: Consistency,
     including: Option<NodeId>,
     timeout: Duration,
+) -> impl Future<Output = Result<Vec<Option<ReadResult>>, ReplicationError>> {
+    run(
+        inner,
+        keys,
+        consistency,
+        including,
+        timeout,
+        DueValues::Remove,
+    )
+}
+
+/// As [`read_batch`] with a quorum, but the records keep their due values, so no replica has to store an expiry.
+pub async fn read_without_expiry(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    including: Option<NodeId>,
+    timeout: Duration,
+) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+    run(
+        inner,
+        keys,
+        Consistency::Quorum,
+        including,
+        timeout,
+        DueValues::Keep,
+    )
+    .await
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DueValues {
+    Remove,
+    Keep,
+}
+
+async fn run(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    consistency: Consistency,
+    including: Option<NodeId>,
+    timeout: Duration,
+    due: DueValues,
 ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
     let mut drive = Drive::new(inner, keys, Instant::now() + timeout)?;
     if let Some(replica) = &including {
@@ -71,7 +113,8 @@ pub async fn read_batch(
     let mut results = std::mem::take(&mut reads.results);
     let drive = &mut reads.drive;
     drive.cancel_dropped();
-    let has_deadline = |done: &ReadOutcome| done.record.earliest_deadline().is_some();
+    let has_deadline =
+        |done: &ReadOutcome| done.record.earliest_deadline().is_some() && due == DueValues::Remove;
     let expiring = results
         .iter()
         .flatten()
