@@ -254,3 +254,56 @@ fn summand((_, key): &Place, entry: &Entry) -> Digest {
         0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{
+        testing::{key, number, record},
+        watch::{Form, Scope, WatchLimits},
+    };
+
+    /// A merge of clusters brings the value back with the same dot and version vector.
+    #[test]
+    fn a_value_that_returns_after_its_expiry_is_a_change() {
+        let until = |deadline| {
+            let mut record = record("a", 1, 1);
+            record.siblings[0].value = Some(number(1).until(deadline));
+            record
+        };
+        let expired = until(10).expired(10).expect("due");
+        let revived = Record {
+            clock: expired.clock.clone(),
+            ..until(20)
+        };
+        let limits = WatchLimits {
+            watchers: 1,
+            bytes: 1 << 20,
+            read_timeout: std::time::Duration::ZERO,
+        };
+        let place = (0, key("k"));
+        for scope in [Scope::Key(key("k")), Scope::Prefix(String::new())] {
+            for has_state in [false, true] {
+                let subject = Subject {
+                    scope: scope.clone(),
+                    form: Form::Event { has_values: true },
+                    has_state,
+                };
+                let mut contents = Contents::new(&subject, Sizes::within(limits), Arc::default());
+                for (record, has_value) in [(&until(10), true), (&expired, false), (&revived, true)]
+                {
+                    assert!(contents.differs(&place, Seen::Version(record.fingerprint())));
+                    let (number, digest) = (contents.last_number(), contents.digest());
+                    let found = Found::new(record, Content::Encoded(Bytes::new()));
+                    contents.replace(place.clone(), found);
+                    let changes = contents.changes_after(number);
+                    let events: Vec<_> = changes.map(|(_, change)| change.has_value).collect();
+                    assert_eq!(events, [has_value], "{subject:?}");
+                    assert_ne!(contents.digest(), digest);
+                }
+            }
+        }
+    }
+}
