@@ -37,16 +37,20 @@ enum Row {
     BatchGet,
     Put,
     PutNew,
+    Create,
+    Increment,
     BatchPut,
 }
 
 impl Row {
     /// The reads come first, so that they find their keys in the table, not among recent writes.
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 7] = [
         Self::Get,
         Self::BatchGet,
         Self::Put,
         Self::PutNew,
+        Self::Create,
+        Self::Increment,
         Self::BatchPut,
     ];
 
@@ -56,6 +60,8 @@ impl Row {
             Self::BatchGet => "key of batch/get",
             Self::Put => "PUT",
             Self::PutNew => "PUT of a new key",
+            Self::Create => "conditional create",
+            Self::Increment => "GET and If-Match PUT",
             Self::BatchPut => "new key of batch/put",
         }
     }
@@ -63,7 +69,9 @@ impl Row {
     /// The number of requests, and of keys in each.
     fn size(self) -> (u64, u64) {
         match self {
-            Self::Get | Self::Put | Self::PutNew => (SINGLE_REQUESTS, 1),
+            Self::Get | Self::Put | Self::PutNew | Self::Create | Self::Increment => {
+                (SINGLE_REQUESTS, 1)
+            }
             Self::BatchGet | Self::BatchPut => (BATCH_REQUESTS, BATCH),
         }
     }
@@ -79,6 +87,12 @@ impl Row {
             Self::BatchGet => Operation::GetAll(batch(0)),
             Self::Put => Operation::Put(keys::stored(n)),
             Self::PutNew => Operation::Put(keys::stored(STORED + n)),
+            Self::Create => Operation::Create(format!("created-{n}")),
+            // the warm-up creates all counters
+            Self::Increment => Operation::Increment(format!(
+                "counter-{}",
+                n % (SINGLE_REQUESTS / WARM_UP_DIVISOR)
+            )),
             Self::BatchPut => Operation::PutAll(batch(2 * STORED)),
         }
     }
