@@ -1,4 +1,6 @@
 //! The time by which a restore judges deadlines. One wrong clock, of a node or of this machine, does not change it.
+//!
+//! Only the clocks of members count. The console may run on the machine of one, so its clock confirms nothing.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +12,7 @@ use ringmaster_shared::api::{health::StatusResponse, ring::RingResponse};
 use super::Cluster;
 use crate::snapshot::clusters;
 
-/// A node whose clock is this close to the console's is believed without asking the others.
+/// Readings of correct clocks differ by no more.
 const AGREEMENT: Duration = Duration::from_secs(3);
 
 /// A reading of a clock, continued by the monotonic clock.
@@ -52,9 +54,6 @@ impl Cluster {
     pub async fn clock(&self, ring: &RingResponse) -> anyhow::Result<Clock> {
         let status = self.patient.read(Node::status).await?;
         let first = Clock::of(&status);
-        if first.own_error().is_none() {
-            return Ok(first);
-        }
         // the console may reach the nodes only at its endpoints, or have only one of them
         let members = ring.nodes.iter().map(|node| &node.address);
         let quick = &self.client.with_timeout(clusters::TIMEOUT);
@@ -72,32 +71,34 @@ impl Cluster {
             }
         }
         let nodes = nodes.into_iter().map(|(_, clock)| clock).collect();
-        Ok(median(nodes, Clock::at(Timestamp::now())))
+        Ok(median(nodes))
     }
 }
 
-/// The console's `own` clock only breaks a tie.
-fn median(mut nodes: Vec<Clock>, own: Clock) -> Clock {
-    nodes.extend(nodes.len().is_multiple_of(2).then_some(own));
+/// Of two, the earlier one: in the cluster too, a value is due only when two clocks have reached its deadline.
+fn median(mut nodes: Vec<Clock>) -> Clock {
     nodes.sort_by_cached_key(|clock| clock.now());
-    nodes[nodes.len() / 2]
+    nodes[(nodes.len() - 1) / 2]
 }
 
 #[cfg(test)]
 mod tests {
-    use fake_node::{FakeNode, ok};
+    use fake_node::{FakeNode, nobody, ok};
     use ringmaster_shared::{api::ring::ring_response, member::Lifecycle};
 
     use super::*;
     use crate::{fixture, procedure::fixture::status};
 
-    /// The clock of this machine is years ahead of the nodes', and that of its only endpoint is years behind.
-    #[tokio::test]
-    async fn the_other_members_are_asked_when_the_endpoint_disagrees() {
-        const RIGHT: i64 = 1_000_000_000;
+    const RIGHT: i64 = 1_000_000_000;
+
+    /// Of members with these clocks. The first one is the only endpoint, and those without a clock are down.
+    async fn clock_of(timestamps: &[i64]) -> Clock {
         let mut ring = ring_response(&fixture::topology(3));
         let mut nodes = Vec::new();
-        for (member, timestamp) in ring.nodes.iter_mut().zip([0, RIGHT, RIGHT]) {
+        for member in &mut ring.nodes {
+            member.address = nobody();
+        }
+        for (member, &timestamp) in ring.nodes.iter_mut().zip(timestamps) {
             let status = StatusResponse {
                 timestamp,
                 ..status(member.id.as_str(), Lifecycle::Serving, 5)
@@ -107,25 +108,30 @@ mod tests {
             nodes.push(node);
         }
         let cluster = Cluster::new(&fixture::client(&[nodes[0].address.clone()]), |_| {});
-        let clock = cluster.clock(&ring).await.expect("read");
-        assert_eq!(clock.time.as_second(), RIGHT + 1);
-        assert!(clock.own_error().is_some());
+        cluster.clock(&ring).await.expect("read")
     }
 
-    #[test]
-    fn one_wrong_clock_is_outvoted() {
-        const RIGHT: i64 = 1_000_000;
-        let clock = |second| Clock::at(Timestamp::from_second(second).expect("a time"));
-        for wrong in [0, 2 * RIGHT] {
-            for (nodes, own) in [
-                (&[RIGHT][..], wrong),
-                (&[RIGHT, RIGHT], wrong),
-                (&[wrong, RIGHT], RIGHT),
-                (&[wrong, RIGHT, RIGHT], wrong),
-            ] {
-                let chosen = median(nodes.iter().copied().map(clock).collect(), clock(own));
-                assert_eq!(chosen.time.as_second(), RIGHT, "{nodes:?} and {own}");
-            }
+    #[tokio::test]
+    async fn one_wrong_clock_is_outvoted() {
+        for timestamps in [[0, RIGHT, RIGHT], [RIGHT, 2 * RIGHT, RIGHT]] {
+            let clock = clock_of(&timestamps).await;
+            assert_eq!(clock.time.as_second(), RIGHT + 1, "{timestamps:?}");
+        }
+    }
+
+    /// The clock of this machine is years ahead.
+    #[tokio::test]
+    async fn the_console_does_not_confirm_the_clock_of_its_own_machine() {
+        let here = Timestamp::now().as_second();
+        for timestamps in [
+            &[here, RIGHT, RIGHT][..],
+            &[here, RIGHT],
+            &[RIGHT, here],
+            &[RIGHT],
+        ] {
+            let clock = clock_of(timestamps).await;
+            assert_eq!(clock.time.as_second(), RIGHT + 1, "{timestamps:?}");
+            assert!(clock.own_error().is_some());
         }
     }
 }
