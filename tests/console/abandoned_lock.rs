@@ -34,7 +34,7 @@ type Catch = Arc<Mutex<Option<oneshot::Sender<(Vec<u8>, TcpStream)>>>>;
 
 impl Attempt {
     /// On a key that was never written, through a relay to the first node.
-    async fn begin(cluster: &Cluster) -> Self {
+    async fn begin(cluster: &Cluster, options: &[&str]) -> Self {
         // on a busy machine the console may prefer another node
         for n in 0..20 {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -49,7 +49,8 @@ impl Attempt {
                 }
             });
             let key = format!("job-{n}");
-            let mut console = spawn(&[address], &["lock", &key, "--", "echo", "ran"]);
+            let args = [&["lock", &key], options, &["--", "echo", "ran"]].concat();
+            let mut console = spawn(&[address], &args);
             tokio::select! {
                 Ok((request, connection)) = caught => {
                     return Self { key, console, request, connection, _relay: relay };
@@ -74,8 +75,8 @@ async fn pass(mut console: TcpStream, port: u16, catch: Catch) -> Option<()> {
             .await
             .ok()?;
         if asked.starts_with(b"PUT ") {
-            // the body is an object in an object
-            if !asked.ends_with(b"}}") {
+            // the body is an object in an object, and may end with a TTL
+            if !asked.ends_with(b"}}") && !asked.ends_with(b".0}") {
                 continue;
             }
             let is_attempt = String::from_utf8_lossy(&asked).contains(r#""holder""#);
@@ -112,7 +113,7 @@ async fn is_refused(cluster: &Cluster, key: &str, socket: TcpStream) {
 #[tokio::test]
 async fn a_paused_node_does_not_take_the_lock_later() {
     let mut cluster = Cluster::start(3).await;
-    let attempt = Attempt::begin(&cluster).await;
+    let attempt = Attempt::begin(&cluster, &[]).await;
     cluster.nodes[0].pause();
     let socket = deliver(&cluster, &attempt.request).await;
     drop(attempt.connection);
@@ -126,7 +127,7 @@ async fn a_paused_node_does_not_take_the_lock_later() {
 #[tokio::test]
 async fn a_late_attempt_fails_after_the_tombstone_was_collected() {
     let cluster = Cluster::start_with(3, &[("RINGD_STORAGE_TOMBSTONE_GRACE", "1s")]).await;
-    let attempt = Attempt::begin(&cluster).await;
+    let attempt = Attempt::begin(&cluster, &[]).await;
     drop(attempt.connection);
     let ended = wait(attempt.console).await;
     assert_eq!((ended.code, &*ended.out), (Some(0), "ran\n"), "{ended:?}");
@@ -145,7 +146,7 @@ async fn a_late_attempt_fails_after_the_tombstone_was_collected() {
 #[tokio::test]
 async fn an_attempt_whose_answer_is_lost_holds_the_lock() {
     let cluster = Cluster::start(3).await;
-    let attempt = Attempt::begin(&cluster).await;
+    let attempt = Attempt::begin(&cluster, &[]).await;
     let reply = answer(deliver(&cluster, &attempt.request).await).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     drop(attempt.connection);
@@ -158,7 +159,7 @@ async fn an_attempt_whose_answer_is_lost_holds_the_lock() {
 #[tokio::test]
 async fn a_stopped_process_stays_until_its_attempt_is_cancelled() {
     let mut cluster = Cluster::start(3).await;
-    let mut attempt = Attempt::begin(&cluster).await;
+    let mut attempt = Attempt::begin(&cluster, &[]).await;
     cluster.nodes[1].kill9();
     cluster.nodes[2].kill9();
     let stderr = attempt.console.stderr.take().expect("piped");
@@ -174,6 +175,17 @@ async fn a_stopped_process_stays_until_its_attempt_is_cancelled() {
     let ended = wait(attempt.console).await;
     assert_eq!((ended.code, &*ended.out), (Some(143), ""), "{ended:?}");
     cluster.agree().await;
+    let socket = deliver(&cluster, &attempt.request).await;
+    is_refused(&cluster, &attempt.key, socket).await;
+}
+
+#[tokio::test]
+async fn a_stopped_process_cancels_an_attempt_with_a_ttl() {
+    let cluster = Cluster::start(3).await;
+    let attempt = Attempt::begin(&cluster, &["--ttl", "1h"]).await;
+    signal(&attempt.console, Signal::TERM);
+    let ended = wait(attempt.console).await;
+    assert_eq!((ended.code, &*ended.out), (Some(143), ""), "{ended:?}");
     let socket = deliver(&cluster, &attempt.request).await;
     is_refused(&cluster, &attempt.key, socket).await;
 }

@@ -19,7 +19,7 @@ use test_support::{
 const TTL: &str = "5s";
 /// Where only a kill may end the command.
 const LONG_TTL: &str = "1h";
-/// Prints its fencing number, the guard, itself, a child, and a daemon that has left its session. All outlive SIGTERM.
+/// Prints its fencing token, the guard, itself, a child, and a daemon that has left its session. All outlive SIGTERM.
 const STUBBORN: &str = "trap '' TERM HUP; echo $RINGMASTER_FENCE; echo $PPID; echo $$; sleep 1000 & echo $!; \
                         (setsid sh -c 'echo $$; exec sleep 1000' &); trap 'echo TERM' TERM; echo ready; \
                         until wait; do :; done";
@@ -35,7 +35,7 @@ struct Job {
 impl Job {
     async fn start(cluster: &Cluster, ttl: &str) -> Self {
         let mut holder = Holder::with_ttl(cluster, ttl, STUBBORN);
-        let fence = holder.line().await.parse().expect("a fencing number");
+        let fence = holder.line().await.parse().expect("a fencing token");
         let guard = pid(&holder.line().await);
         let mut processes = Vec::new();
         // the daemon prints at any time
@@ -57,7 +57,7 @@ impl Job {
         }
     }
 
-    /// The next holder finds none of these processes, and has a greater fencing number.
+    /// The next holder finds none of these processes, and has a greater fencing token.
     async fn is_succeeded(&self, cluster: &Cluster) {
         let files = self.processes.iter().map(|p| format!("/proc/{p}/cmdline"));
         let files = files.collect::<Vec<_>>().join(" ");

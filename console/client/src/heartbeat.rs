@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use crate::{
-    Client, Consistency, Context, Error, ErrorCode, Outcome, Renewed, Result,
+    Claim, Client, Consistency, Context, Error, ErrorCode, Outcome, Renewed, Result,
+    keys::found,
     retry::{Backoff, Retry},
 };
 
@@ -17,6 +18,8 @@ pub struct Heartbeat {
     pub client: Client,
     pub key: String,
     pub ttl: Duration,
+    /// Of a lock. A registration has no ID, and its successor may write an equal value.
+    claim_id: Option<String>,
 }
 
 /// Whether the key has lost the version that the request named.
@@ -30,7 +33,30 @@ impl Heartbeat {
             client: client.with_consistency(Consistency::Quorum),
             key: key.to_owned(),
             ttl,
+            claim_id: None,
         }
+    }
+
+    /// For the lock whose claim has this ID.
+    pub fn of_claim(self, id: &str) -> Self {
+        let claim_id = Some(id.to_owned());
+        Self { claim_id, ..self }
+    }
+
+    /// The key's current context, if `error` is a 412 and the key still has the claim.
+    ///
+    /// Otherwise it returns `error`, or the error of the read.
+    pub async fn find_claim_after(&self, error: Error) -> Result<Context> {
+        if self.claim_id.is_none() || !error.is(ErrorCode::PreconditionFailed) {
+            return Err(error);
+        }
+        let client = self.hasty_client();
+        let read = found(client.read(|node| node.get(&self.key)).await)?;
+        let own = read.filter(|read| {
+            let claim = serde_json::from_str::<Claim>(read.value.as_str());
+            claim.ok().map(|claim| claim.id) == self.claim_id
+        });
+        own.map(|read| read.context.into()).ok_or(error)
     }
 
     /// Asks each node at most once. A silent node must leave time for another attempt.
@@ -58,22 +84,27 @@ impl Heartbeat {
         renewed.await.map_err(Error::after_repetitions)
     }
 
-    /// Deletes one version. `false`: it was gone before. Its condition makes the delete safe to repeat.
+    /// Deletes one version, or a later one with the same claim. `false`: it was gone before.
+    ///
+    /// Its condition makes the delete safe to repeat.
     pub async fn delete(&self, context: &Context) -> Result<bool> {
         let mut backoff = self.client.retry.begin();
-        let client = self.hasty_client();
+        let (client, mut context) = (self.hasty_client(), context.clone());
         let mut may_be_deleted = false;
         loop {
-            let error = match client.delete(&self.key).if_match(context).await {
-                Ok(_) => return Ok(true),
-                Err(error) if is_gone(&error) => return Ok(may_be_deleted),
-                Err(error) => error,
+            let Err(error) = client.delete(&self.key).if_match(&context).await else {
+                return Ok(true);
             };
             may_be_deleted |= error.outcome() != Outcome::NotStored;
-            if !error.is_temporary() || backoff.is_exhausted() {
-                return Err(error.after_repetitions());
+            match self.find_claim_after(error.clone()).await {
+                Ok(current) if current != context => context = current,
+                Ok(_) if backoff.is_exhausted() => return Err(error),
+                Err(error) if is_gone(&error) => return Ok(may_be_deleted),
+                Err(error) if !error.is_temporary() || backoff.is_exhausted() => {
+                    return Err(error.after_repetitions());
+                }
+                _ => backoff.pause().await,
             }
-            backoff.pause().await;
         }
     }
 

@@ -51,9 +51,10 @@ pub mod admin {
         error::NO_ANSWER,
         expiry::time_left,
         http::{Access, Names},
+        lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
         node::{
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
-            PATIENT_TIMEOUT, Scope, Waited,
+            PATIENT_TIMEOUT, Scope,
         },
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},

@@ -1,33 +1,36 @@
-//! Acquires a lock: a key that expires, written only while it has no value.
+//! Acquires a lock: a key that is written only while it is free. `ringmaster lock` uses the same [`LockKey`].
 //!
-//! The value has a random ID. So after a write with an unknown outcome, a read shows whether this attempt has won.
 //! An attempt that takes effect after its caller has left blocks the lock for one time to live.
 
 mod held;
+mod key;
+mod state;
+mod waiter;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
-use tokio::time::{sleep, timeout};
 
-pub use self::held::{Lock, Lost};
+pub use self::{
+    held::{Lock, Lost},
+    key::{Attempt, LockKey},
+    state::{State, is_lock_value},
+};
 use crate::{
     Client, Outcome, Result,
-    expiry::time_left,
-    heartbeat::{Heartbeat, is_gone},
-    keys::found,
-    node::Waited,
-    value::Versions,
+    retry::{Backoff, Retry},
 };
 
-/// Of one blocking read. A frozen node delays a waiter by no more.
-const WAIT: Duration = Duration::from_secs(5);
-/// Between two reads where no node serves a blocking one.
-const POLL: Duration = Duration::from_secs(1);
-/// A value that is due may stay while the clocks of the nodes differ.
-const WAIT_MIN: Duration = Duration::from_millis(50);
+/// Between two attempts; doubles each time, and each pause is random.
+const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The pauses of a process that waits for a lock for this time.
+pub fn lock_backoff(patience: Duration) -> Backoff {
+    Retry::new(patience).pausing(PAUSE, PAUSE_MAX).begin()
+}
 
 /// The value of a lock's key. [`Client::get`] reads it, and so does `ringmaster list --locks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,11 +67,6 @@ impl Claim {
     }
 }
 
-enum Attempt {
-    Won(Lock),
-    Held(Versions),
-}
-
 impl Client {
     /// Waits until this program holds the lock `key`, under the name `holder`.
     ///
@@ -79,70 +77,49 @@ impl Client {
     /// It fails if no node has served it for [`retry_for`](crate::ClientBuilder::retry_for).
     /// After an error or a timeout, an attempt may block the lock for one `ttl`.
     pub async fn lock(&self, key: &str, holder: &str, ttl: Duration) -> Result<Lock> {
-        let (heartbeat, mut claim) = (Heartbeat::new(self, key, ttl), claim_of(holder));
+        let mut key = self.lock_key(key, holder, ttl);
+        let mut backoff = lock_backoff(Duration::MAX);
         loop {
-            match attempt(&heartbeat, &mut claim).await? {
-                Attempt::Won(lock) => return Ok(lock),
-                Attempt::Held(held) => self.wait_for_release(key, &held).await,
+            match self.lock_or_holder(&mut key).await? {
+                Ok(lock) => return Ok(lock),
+                Err(held) => key.wait_for_release(&held, &mut backoff).await,
             }
         }
     }
 
-    /// Like [`Self::lock`], but returns `None` at once if the key has a value.
+    /// Like [`Self::lock`], but returns `None` at once if the key has a holder or another value.
     pub async fn try_lock(&self, key: &str, holder: &str, ttl: Duration) -> Result<Option<Lock>> {
-        let heartbeat = Heartbeat::new(self, key, ttl);
-        Ok(match attempt(&heartbeat, &mut claim_of(holder)).await? {
-            Attempt::Won(lock) => Some(lock),
-            Attempt::Held(_) => None,
-        })
+        let mut key = self.lock_key(key, holder, ttl);
+        Ok(self.lock_or_holder(&mut key).await?.ok())
     }
 
-    /// Returns when the key may have changed. The sweep may be late, but a read expires a value that is due.
-    async fn wait_for_release(&self, key: &str, held: &Versions) {
-        let change = async {
-            let waited = self.wait_once(key, Some(&held.context), WAIT).await;
-            if !matches!(waited, Ok(Waited::Changed(_))) {
-                sleep(POLL).await;
-            }
-        };
-        let left = held.ttl.map_or(WAIT, time_left);
-        let _ = timeout(left.clamp(WAIT_MIN, WAIT), change).await;
+    fn lock_key(&self, key: &str, holder: &str, ttl: Duration) -> LockKey {
+        // the arguments of the program are left out, because they may be secret
+        let program = std::env::args_os().next().unwrap_or_default();
+        let claim = Claim::new(holder.to_owned(), program.to_string_lossy().into_owned());
+        LockKey::new(self, key, claim).expiring(ttl, held::monotonic, self.retry.clone())
     }
-}
 
-/// The arguments of the program are left out, because they may be secret.
-fn claim_of(holder: &str) -> Claim {
-    let program = std::env::args_os().next().unwrap_or_default();
-    Claim::new(holder.to_owned(), program.to_string_lossy().into_owned())
-}
-
-async fn attempt(heartbeat: &Heartbeat, claim: &mut Claim) -> Result<Attempt> {
-    let Heartbeat { client, key, .. } = heartbeat;
-    let mut backoff = client.retry.begin();
-    loop {
-        let is_own = |read: &Versions| {
-            serde_json::from_str(read.value.as_str()).is_ok_and(|found: Claim| found.id == claim.id)
-        };
-        let won = match found(client.read(|node| node.get(key)).await)? {
-            None => {
-                claim.since = Timestamp::now();
-                Lock::create(heartbeat.clone(), claim).await
+    async fn lock_or_holder(&self, key: &mut LockKey) -> Result<Result<Lock, State>> {
+        let (mut failures, mut races) = (self.retry.begin(), lock_backoff(Duration::MAX));
+        loop {
+            match key.attempt().await {
+                Ok(Attempt::Won(Some(lock))) => return Ok(Ok(lock)),
+                Ok(Attempt::Won(None)) => unreachable!("the lock has a TTL"),
+                Ok(Attempt::Held(held)) => return Ok(Err(held)),
+                // a lost race is no failure of the cluster
+                Ok(Attempt::Contended) => races.pause().await,
+                Err(error) => {
+                    let may_pass = error.is_temporary() || error.outcome() != Outcome::NotStored;
+                    if may_pass && !failures.is_exhausted() {
+                        failures.pause().await;
+                    } else if key.is_involved() {
+                        return Err(error.after_repetitions());
+                    } else {
+                        return Err(error.without_effect());
+                    }
+                }
             }
-            Some(read) if is_own(&read) => {
-                Lock::adopt(heartbeat.clone(), read.context.into(), held::monotonic).await
-            }
-            Some(read) => return Ok(Attempt::Held(read)),
-        };
-        let error = match won {
-            Ok(lock) => return Ok(Attempt::Won(lock)),
-            // a lost race is no failure of the cluster
-            Err(error) if is_gone(&error) => continue,
-            Err(error) => error,
-        };
-        let may_pass = error.is_temporary() || error.outcome() != Outcome::NotStored;
-        if !may_pass || backoff.is_exhausted() {
-            return Err(error);
         }
-        backoff.pause().await;
     }
 }

@@ -48,9 +48,8 @@ impl Client {
         }
     }
 
-    /// One blocking read of whole seconds, at the first node that serves it. See [`crate::admin`].
-    #[doc(hidden)]
-    pub async fn wait_once(
+    /// One blocking read of whole seconds, at the first node that serves it.
+    pub(crate) async fn wait_once(
         &self,
         key: &str,
         known: Option<&str>,

@@ -9,11 +9,11 @@ use anyhow::Context;
 use futures_util::TryStreamExt;
 use ringmaster_client::{
     Claim, Client, Error as ClientError, ErrorCode,
-    admin::{KeyAnswer, Retry},
+    admin::{KeyAnswer, LockState, Retry},
 };
 use ringmaster_shared::api::data::BatchDelete;
 
-use crate::{backup::Observer, lock::State};
+use crate::backup::Observer;
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
@@ -89,7 +89,7 @@ pub async fn by_prefix(
                 Some(lock) => tally.add_lock(key, lock),
                 None if applies => unlocked.push(BatchDelete {
                     key,
-                    context: Some(state.into_context()),
+                    context: Some(state.context),
                 }),
                 None => tally.add_key(key),
             }
@@ -101,11 +101,11 @@ pub async fn by_prefix(
 }
 
 /// `None`: a client has deleted the key since it was listed.
-fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<State>> {
+fn state_of(answer: KeyAnswer) -> anyhow::Result<Option<LockState>> {
     match answer {
-        KeyAnswer::Answered(Ok(read)) => {
-            Ok(Some(State::of_read(serde_json::from_str(read.as_str())?)))
-        }
+        KeyAnswer::Answered(Ok(read)) => Ok(Some(LockState::of_read(serde_json::from_str(
+            read.as_str(),
+        )?))),
         KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound) => Ok(None),
         KeyAnswer::Answered(Err(error))
         | KeyAnswer::RequestFailed(error)

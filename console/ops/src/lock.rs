@@ -3,29 +3,29 @@
 //! The key is written only while it is free, so one process holds the lock, through any nodes. Without a time to
 //! live, the lock of a process that died stays, names its holder, and is released by deleting the key.
 //! With one, it frees itself; see [`expiring`].
+//!
+//! The client's [`LockKey`] sends the requests. This file decides how long to try, and what the operator reads.
 
 pub mod expiring;
-mod key;
-mod state;
-mod waiter;
 
 use std::{pin::pin, time::Duration};
 
 use futures_util::TryStreamExt;
+use jiff::Timestamp;
 use ringmaster_client::{
     Claim, Client, Error as ClientError, Lock, Outcome,
-    admin::{KeyAnswer, PATIENT_TIMEOUT, Retry},
+    admin::{Attempt, KeyAnswer, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, lock_backoff},
 };
 use ringmaster_shared::error::ErrorCode;
 
-pub(crate) use self::state::{State, is_lock_value};
-pub use self::{key::LockKey, state::describe};
-use self::{key::is_conflict, waiter::Waiter};
-use crate::format::shell_word;
+use self::expiring::Expiring;
+use crate::{
+    format::{age, between, shell_word},
+    procedure::lease::operator,
+};
 
-/// Between two attempts; doubles each time, and each pause is random.
-const PAUSE: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Between two attempts to release the lock.
+const RELEASE_PAUSE: Duration = Duration::from_millis(100);
 /// So many failures in a row are reported; a single one may be a busy node.
 const FAILURES_BEFORE_NOTICE: u32 = 2;
 /// How long to try to release the lock.
@@ -38,14 +38,39 @@ pub enum Missed {
     Failed(ClientError),
 }
 
-/// The result of one attempt in which the key could be read.
-enum Attempt {
-    /// With its renewals, if it expires.
-    Won(Option<Lock>),
-    /// Another process holds the lock, or has competed for it.
-    Lost(State),
-    /// The key is free, but the write or the first renewal failed.
-    Failed(ClientError),
+/// `user@host for 5m 02s, process 7`.
+pub fn describe(claim: &Claim) -> String {
+    let held = age(between(claim.since, Timestamp::now()));
+    format!("{} for {held}, process {}", claim.holder, claim.pid)
+}
+
+/// The lock `name`, for the operator's `command`.
+pub async fn key(
+    client: &Client,
+    name: &str,
+    command: String,
+    expiring: Option<Expiring>,
+) -> LockKey {
+    let client = with_members(client).await.with_timeout(PATIENT_TIMEOUT);
+    let key = LockKey::new(&client, name, Claim::new(operator(), command));
+    match expiring {
+        Some(Expiring { ttl, clock }) => key.expiring(ttl, clock, Retry::new(RELEASE_TIMEOUT)),
+        None => key,
+    }
+}
+
+/// The endpoints, and the other members: the lock has to be released even if the named nodes are down by then.
+async fn with_members(client: &Client) -> Client {
+    let mut all = client.endpoints().to_vec();
+    if let Ok(members) = client.read(Node::members).await {
+        let addresses = members.cluster_members.into_values().map(|m| m.address);
+        for address in addresses {
+            if !all.contains(&address) {
+                all.push(address);
+            }
+        }
+    }
+    client.with_endpoints(&all)
 }
 
 /// Whether the same request can get another answer.
@@ -65,29 +90,25 @@ pub async fn acquire(
     wait: Option<Duration>,
     notice: fn(&str),
 ) -> Result<Option<Lock>, Missed> {
-    let retry = Retry::new(wait.unwrap_or(Duration::MAX));
-    let mut backoff = retry.pausing(PAUSE, PAUSE_MAX).begin();
-    let mut waiter = Waiter::default();
+    let mut backoff = lock_backoff(wait.unwrap_or(Duration::MAX));
     let mut reported = None;
     let mut failures = 0;
     loop {
         let mut held = None;
-        let failure = match attempt(key).await {
+        let failure = match key.attempt().await {
             Ok(Attempt::Won(lock)) => return Ok(lock),
-            Ok(Attempt::Lost(state)) => {
-                held = state
-                    .has_other_claim(key.ids())
-                    .then(|| state.context.clone());
-                if held.is_some() && reported.as_ref() != Some(&state) {
+            Ok(Attempt::Held(state)) => {
+                if reported.as_ref() != Some(&state) {
                     report_holder(key, &state, notice);
-                    reported = Some(state);
+                    reported = Some(state.clone());
                 }
+                held = Some(state);
                 None
             }
-            Ok(Attempt::Failed(error)) | Err(error) if is_retryable(&error) => Some(error),
-            // the cluster answered before
-            Err(error) if reported.is_some() => Some(error),
-            Ok(Attempt::Failed(error)) | Err(error) => return Err(Missed::Failed(error)),
+            Ok(Attempt::Contended) => None,
+            // after a report, the cluster has responded before
+            Err(error) if is_retryable(&error) || reported.is_some() => Some(error),
+            Err(error) => return Err(Missed::Failed(error)),
         };
         failures = if failure.is_some() { failures + 1 } else { 0 };
         if let Some(error) = &failure
@@ -101,43 +122,13 @@ pub async fn acquire(
             return Err(Missed::TimedOut(why));
         }
         match held {
-            Some(version) => waiter.wait(key, &version, &mut backoff).await,
+            Some(held) => key.wait_for_release(&held, &mut backoff).await,
             None => backoff.pause().await,
         }
     }
 }
 
-async fn attempt(key: &mut LockKey) -> Result<Attempt, ClientError> {
-    let mut state = key.read().await?;
-    while state.is_free() {
-        let Err(failure) = key.claim(&state).await else {
-            return Ok(won(key).await);
-        };
-        // after a lost answer, this process may hold the lock
-        let before = std::mem::replace(&mut state, key.read().await?);
-        if state.is_free() && (!is_conflict(&failure) || state == before) {
-            return Ok(Attempt::Failed(failure));
-        }
-    }
-    if key.holds(&state) {
-        return Ok(won(key).await);
-    }
-    // a sibling of this process would keep all others out
-    while state.has_claim_of(key.ids()) {
-        match key.leave(&state).await {
-            Err(error) if !is_conflict(&error) => return Err(error),
-            _ => state = key.read().await?,
-        }
-    }
-    Ok(Attempt::Lost(state))
-}
-
-async fn won(key: &LockKey) -> Attempt {
-    let started = key.start_renewals().await;
-    started.map_or_else(Attempt::Failed, Attempt::Won)
-}
-
-fn report_holder(key: &LockKey, state: &State, notice: fn(&str)) {
+fn report_holder(key: &LockKey, state: &LockState, notice: fn(&str)) {
     let (name, context) = (shell_word(key.name()), &state.context);
     match state.other(key.ids()) {
         Some(lock) => {
@@ -163,7 +154,7 @@ fn report_holder(key: &LockKey, state: &State, notice: fn(&str)) {
 /// Returns when no attempt of this process has won or can still win, however long the cluster is unavailable.
 /// `false`: the cluster refuses that for good, or is unavailable and the attempt expires anyway.
 pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
-    let mut backoff = Retry::new(Duration::MAX).pausing(PAUSE, PAUSE_MAX).begin();
+    let mut backoff = lock_backoff(Duration::MAX);
     let mut failures = 0;
     while key.is_involved() {
         let left = match key.read().await {
@@ -197,7 +188,9 @@ pub async fn withdraw(key: &mut LockKey, notice: fn(&str)) -> bool {
 
 /// `false`: the lock was lost before, or may remain.
 pub async fn release(key: &mut LockKey, notice: fn(&str)) -> bool {
-    let mut backoff = Retry::new(RELEASE_TIMEOUT).pausing(PAUSE, PAUSE).begin();
+    let mut backoff = Retry::new(RELEASE_TIMEOUT)
+        .pausing(RELEASE_PAUSE, RELEASE_PAUSE)
+        .begin();
     let name = shell_word(key.name());
     let mut has_tried = false;
     let mut failures = 0;
@@ -265,7 +258,7 @@ pub async fn list(
                 KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => return Err(error),
             };
             let read = read.and_then(|read| serde_json::from_str(read.as_str()).ok());
-            let lock = read.and_then(|read| State::of_read(read).other(&[]).cloned());
+            let lock = read.and_then(|read| LockState::of_read(read).other(&[]).cloned());
             found.extend(lock.map(|lock| (key, lock)));
         }
     }

@@ -3,6 +3,9 @@
 //! The cluster keeps the key for `ttl` after an acknowledged request was sent. All times count from that sending, on
 //! this process's own clock. The holder computes them itself, so a starved renewal task cannot hide a loss.
 //! A lock that was lost once stays lost.
+//!
+//! The ID in the key's claim identifies the holder. The context can change while the claim stays, for example when a
+//! collected tombstone returns as its sibling. So a 412 is a loss only if a read then finds another value, or none.
 
 use std::{fmt, sync::LazyLock, time::Duration};
 
@@ -12,14 +15,13 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::Claim;
 use crate::{
-    Client, Context, Error, Result,
+    Context, Error, Receipt, Result,
     heartbeat::{Heartbeat, is_gone},
 };
 
 /// The time since any fixed moment. It never goes back.
-type Clock = fn() -> Duration;
+pub type Clock = fn() -> Duration;
 
 pub(super) fn monotonic() -> Duration {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -29,14 +31,14 @@ pub(super) fn monotonic() -> Duration {
 /// A lock of this program; see [`Client::lock`]. A background task renews it every sixth of its time to live.
 ///
 /// Work under the lock must stop when it is [lost](Self::lost). A process that was paused may learn that too late, so
-/// pass the [fencing number](Self::fence) to whatever the lock protects.
+/// pass the [fencing token](Self::fence) to whatever the lock protects.
 ///
 /// Dropping it releases the lock in the background.
 #[derive(Debug)]
 #[must_use = "the lock is released when it is dropped"]
 pub struct Lock {
     heartbeat: Heartbeat,
-    /// `None` after the release.
+    /// Of the claim when the lock was acquired; `None` after the release.
     context: Option<Context>,
     fence: u64,
     state: watch::Sender<State>,
@@ -94,9 +96,9 @@ impl State {
 }
 
 impl Lock {
-    /// The fencing number: greater than that of each earlier holder of the key.
+    /// The fencing token: greater than that of each earlier holder of the key.
     ///
-    /// The protected resource remembers the greatest number that it has seen, and refuses requests with a smaller one.
+    /// The protected resource remembers the greatest token that it has seen, and refuses requests with a smaller one.
     pub fn fence(&self) -> u64 {
         self.fence
     }
@@ -140,25 +142,21 @@ impl Lock {
         }
     }
 
-    /// One attempt on a key without a value.
-    pub(super) async fn create(heartbeat: Heartbeat, claim: &Claim) -> Result<Self> {
-        let (client, sent) = (heartbeat.hasty_client(), monotonic());
-        let write = client.put(&heartbeat.key, claim).if_absent();
-        let receipt = write.ttl(heartbeat.ttl).send().await?;
-        let is_fresh = monotonic().saturating_sub(sent) < heartbeat.ttl / 3;
+    /// Of the claim that was written at `sent`. After a slow response, a renewal restores the time for the work.
+    pub(super) async fn of_write(
+        heartbeat: Heartbeat,
+        receipt: Receipt,
+        sent: Duration,
+        clock: Clock,
+    ) -> Result<Self> {
+        let is_fresh = clock().saturating_sub(sent) < heartbeat.ttl / 3;
         match receipt.fence.filter(|_| is_fresh) {
-            Some(fence) => Ok(Self::start(
-                heartbeat,
-                receipt.context,
-                fence,
-                sent,
-                monotonic,
-            )),
-            None => Self::adopt(heartbeat, receipt.context, monotonic).await,
+            Some(fence) => Ok(Self::start(heartbeat, receipt.context, fence, sent, clock)),
+            None => Self::adopt(heartbeat, receipt.context, clock).await,
         }
     }
 
-    /// Of a claim that is stored. A renewal yields its fencing number, and the moment from which its time counts.
+    /// Of a claim that is stored. A renewal yields its fencing token, and the moment from which its time counts.
     pub(super) async fn adopt(
         heartbeat: Heartbeat,
         context: Context,
@@ -195,17 +193,6 @@ impl Lock {
 /// See [`crate::admin`].
 #[doc(hidden)]
 impl Lock {
-    /// For a caller that has stored its claim itself, as the version `context`. It asks each node at most once.
-    pub async fn of_stored_claim(
-        client: &Client,
-        key: &str,
-        context: Context,
-        ttl: Duration,
-        clock: Clock,
-    ) -> Result<Self> {
-        Self::adopt(Heartbeat::new(client, key, ttl), context, clock).await
-    }
-
     /// The time without a renewal after which a lock is lost.
     pub fn lost_after(ttl: Duration) -> Duration {
         ttl * 2 / 3
@@ -233,8 +220,8 @@ impl Drop for Lock {
     }
 }
 
-/// Every error but a 404 or 412 may pass, even a refused token: the timer decides.
-async fn keep_renewing(heartbeat: Heartbeat, context: Context, state: watch::Sender<State>) {
+/// Every error but the loss of the claim may pass, even a refused token: the timer decides.
+async fn keep_renewing(heartbeat: Heartbeat, mut context: Context, state: watch::Sender<State>) {
     let clock = state.borrow().clock;
     let mut backoff = heartbeat.backoff();
     loop {
@@ -248,8 +235,18 @@ async fn keep_renewing(heartbeat: Heartbeat, context: Context, state: watch::Sen
         if state.borrow().lost().is_some() {
             return;
         }
-        let renewed = heartbeat.renew(&context, clock).await;
-        state.send_modify(|state| state.record(renewed.map(|(sent, _)| sent)));
+        let sent = match heartbeat.renew(&context, clock).await {
+            Ok((sent, _)) => Ok(sent),
+            Err(error) => match heartbeat.find_claim_after(error).await {
+                Ok(current) => {
+                    context = current;
+                    backoff.pause().await;
+                    continue;
+                }
+                Err(error) => Err(error),
+            },
+        };
+        state.send_modify(|state| state.record(sent));
     }
 }
 

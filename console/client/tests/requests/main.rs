@@ -6,6 +6,7 @@ mod expiry;
 mod failover;
 mod features;
 mod keys;
+mod locks;
 mod proxies;
 mod watch;
 

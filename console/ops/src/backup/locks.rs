@@ -3,9 +3,9 @@
 //! A restored lock would never be released, and a deleted one would let a second command run. Backups keep these keys
 //! all the same, so that a value that only looks like a lock is not lost.
 
-use ringmaster_client::admin::Content;
+use ringmaster_client::admin::{Content, is_lock_value};
 
-use crate::{archive::Value, lock::is_lock_value, procedure::runner::CANARY_KEY};
+use crate::{archive::Value, procedure::runner::CANARY_KEY};
 
 pub fn is_lock(key: &str, values: &[Value]) -> bool {
     let is_of_lock =

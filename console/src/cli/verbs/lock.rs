@@ -10,7 +10,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     format::shell_word,
     lock::{
-        self, LockKey, Missed,
+        self, Missed,
         expiring::{self, Expiring},
     },
 };
@@ -39,7 +39,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let mut catcher = Catcher::start()?;
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
-    let mut key = LockKey::new(client, &args.name, command.join(" "), expiring).await;
+    let mut key = lock::key(client, &args.name, command.join(" "), expiring).await;
     let wait = args.timeout.map(Duration::from_secs);
     let mut signalled = None;
     let acquired = tokio::select! {

@@ -5,11 +5,10 @@
 use std::time::Duration;
 
 use rand::Rng;
-use ringmaster_client::admin::{Backoff, Waited};
-use ringmaster_shared::error::ErrorCode;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{LockKey, PAUSE_MAX};
+use super::PAUSE_MAX;
+use crate::{Client, ErrorCode, node::Waited, retry::Backoff};
 
 /// Of one blocking read.
 const WAIT: Duration = Duration::from_secs(5);
@@ -17,29 +16,26 @@ const WAIT: Duration = Duration::from_secs(5);
 const SILENCE: Duration = Duration::from_secs(6);
 /// All waiters learn of a release together. Spread over this time, most find the next holder and write nothing.
 const JITTER_MAX: Duration = Duration::from_millis(50);
-/// A value that is due may stay while the clocks of the nodes differ.
-const WAIT_MIN: Duration = Duration::from_millis(50);
 /// So long a process polls after the nodes have refused a blocking read.
 const POLL_FOR: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Waiter {
     refused: Option<Instant>,
 }
 
 impl Waiter {
     /// Returns when the key may have left `version`, and at the latest when `backoff` is exhausted.
-    ///
-    /// It also returns at the deadline of the value: the sweep may be late, but the next read expires it.
-    pub(super) async fn wait(&mut self, key: &LockKey, version: &str, backoff: &mut Backoff) {
-        let left = key.time_left().unwrap_or(Duration::MAX).max(WAIT_MIN);
-        let _ = timeout(left, self.wait_for_change(key, version, backoff)).await;
-    }
-
-    async fn wait_for_change(&mut self, key: &LockKey, version: &str, backoff: &mut Backoff) {
+    pub(super) async fn wait(
+        &mut self,
+        client: &Client,
+        key: &str,
+        version: &str,
+        backoff: &mut Backoff,
+    ) {
         let began = Instant::now();
         if self.refused.is_none_or(|at| at.elapsed() >= POLL_FOR) {
-            let read = key.client().wait_once(key.name(), Some(version), WAIT);
+            let read = client.wait_once(key, Some(version), WAIT);
             match timeout(SILENCE.min(backoff.left()), read).await {
                 Ok(Ok(Waited::Changed(_))) => {
                     let jitter = JITTER_MAX.mul_f64(rand::rng().random());

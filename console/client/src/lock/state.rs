@@ -10,22 +10,11 @@
 //! - A write replaces only versions among which no other process has a claim.
 //! - A process never holds the lock under an ID that it has begun to release.
 
-use jiff::Timestamp;
-use ringmaster_client::Claim;
-use ringmaster_shared::{
-    api::data::{ReadResponse, SiblingInfo},
-    json_text::JsonText,
-};
+use ringmaster_shared::json_text::JsonText;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-use crate::format::{age, between};
-
-/// `user@host for 5m 02s, process 7`.
-pub fn describe(claim: &Claim) -> String {
-    let held = age(between(claim.since, Timestamp::now()));
-    format!("{} for {held}, process {}", claim.holder, claim.pid)
-}
+use super::Claim;
+use crate::value::{Version, Versions};
 
 /// A sibling that ends the claims of the locks with these IDs.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -35,7 +24,7 @@ pub(super) struct Release {
 }
 
 /// Whether `lock` has written this value. Stricter than [`State`]: a value with further fields belongs to a client.
-pub(crate) fn is_lock_value(value: &JsonText) -> bool {
+pub fn is_lock_value(value: &JsonText) -> bool {
     let text = value.as_str();
     let is_claim = |lock: Claim| {
         let is_id = lock.id.len() == 16 && lock.id.bytes().all(|b| b.is_ascii_hexdigit());
@@ -50,7 +39,7 @@ pub(crate) fn is_lock_value(value: &JsonText) -> bool {
 /// The key, as a quorum read has returned it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {
-    pub(super) context: String,
+    pub context: String,
     /// The locks that are not released, the newest first.
     pub(super) claims: Vec<Claim>,
     /// A value that `lock` has not written. It counts as the claim of another process.
@@ -71,17 +60,16 @@ pub(super) enum Leave {
 }
 
 impl State {
-    pub fn of_read(read: ReadResponse) -> Self {
-        let values = read.siblings.map_or_else(|| vec![read.value], values);
-        Self::of(read.context, &values)
+    pub fn of_read(read: Versions) -> Self {
+        let (versions, context) = read.into_parts();
+        Self::of(context, &values(versions))
     }
 
-    /// Of the `details` of a 404. A tombstone may be newer than the sibling of a holder.
-    pub(super) fn of_absent(context: String, details: &Value) -> Self {
-        let hidden = serde_json::from_str(&details["siblings"].to_string());
+    /// Of the siblings in a 404. A tombstone may be newer than the sibling of a holder.
+    pub(super) fn of_absent(context: String, hidden: Vec<Version>) -> Self {
         Self {
             is_foreign: false,
-            ..Self::of(context, &values(hidden.unwrap_or_default()))
+            ..Self::of(context, &values(hidden))
         }
     }
 
@@ -105,10 +93,6 @@ impl State {
         state
     }
 
-    pub fn into_context(self) -> String {
-        self.context
-    }
-
     pub(super) fn is_free(&self) -> bool {
         self.claims.is_empty() && !self.is_foreign
     }
@@ -124,7 +108,7 @@ impl State {
     }
 
     /// `own` are all IDs that a process has used.
-    pub(super) fn has_claim_of(&self, own: &[String]) -> bool {
+    pub fn has_claim_of(&self, own: &[String]) -> bool {
         self.claims.iter().any(|lock| own.contains(&lock.id))
     }
 
@@ -133,7 +117,7 @@ impl State {
         self.claims.iter().rfind(|lock| !own.contains(&lock.id))
     }
 
-    pub(super) fn has_other_claim(&self, own: &[String]) -> bool {
+    fn has_other_claim(&self, own: &[String]) -> bool {
         self.is_foreign || self.other(own).is_some()
     }
 
@@ -148,14 +132,14 @@ impl State {
     }
 }
 
-fn values(siblings: Vec<SiblingInfo>) -> Vec<JsonText> {
+fn values(siblings: Vec<Version>) -> Vec<JsonText> {
     let values = siblings.into_iter().filter_map(|sibling| sibling.value);
     values.collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -220,13 +204,11 @@ mod tests {
     #[test]
     fn a_tombstone_hides_other_values_but_no_lock() {
         let behind_tombstone = |value: Value| {
-            let tombstone = json!({"written_at": Timestamp::now(), "node_id": "a"});
-            let mut sibling = tombstone.clone();
-            sibling["value"] = value;
-            State::of_absent(String::new(), &json!({"siblings": [tombstone, sibling]}))
+            let hidden = serde_json::from_str(&json!([{}, { "value": value }]).to_string());
+            State::of_absent(String::new(), hidden.expect("siblings"))
         };
         assert!(behind_tombstone(lock("you")).is_held_by("you"));
         assert!(behind_tombstone(json!(7)).is_free());
-        assert!(State::of_absent(String::new(), &json!({})).is_free());
+        assert!(State::of_absent(String::new(), Vec::new()).is_free());
     }
 }
