@@ -14,6 +14,8 @@ use test_support::{
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Child,
+    runtime::Handle,
+    task::block_in_place,
     time::timeout,
 };
 
@@ -110,6 +112,28 @@ async fn deadlines_are_set_kept_and_renewed() {
     );
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_keeps_a_renewal_that_came_after_its_read() {
+    let cluster = Cluster::start(3).await;
+    let client = Client::new(endpoints(&cluster)).expect("a client");
+    client.put("k", &1).ttl(HOUR).await.expect("written");
+    let mut deadline = None;
+    let update = client.update("k", |old: Option<u64>| {
+        let renewal = client.renew("k", 2 * HOUR).into_future();
+        let renewed = block_in_place(|| Handle::current().block_on(renewal));
+        deadline = Some(renewed.expect("renewed").expires_at);
+        old.expect("a value") + 1
+    });
+    assert_eq!(update.await, Ok(2));
+    let read = entry(&client, "k").await.expect("a value");
+    assert_eq!(read.expires_at, deadline);
+
+    for (key, kept) in [("k", deadline), ("absent", None)] {
+        let written = client.put_bytes(key, [0]).keep_ttl().send().await;
+        assert_eq!(written.expect("written").expires_at, kept, "{key}");
+    }
+}
+
 #[tokio::test]
 async fn a_lock_renews_itself_and_passes_to_the_next_holder() {
     let mut cluster = Cluster::start(3).await;
@@ -199,7 +223,7 @@ async fn a_registration_wakes_no_watcher_and_heals_after_an_outage() {
     is_gone(&client, "k").await;
 }
 
-/// The fencing number that the example prints.
+/// The fencing token that the example prints.
 async fn leads(worker: &mut Child) -> u64 {
     let mut lines = BufReader::new(worker.stdout.as_mut().expect("piped")).lines();
     let line = timeout(GENEROUS, lines.next_line()).await.expect("in time");

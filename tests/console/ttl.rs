@@ -1,4 +1,4 @@
-//! `put --ttl`, `renew`, and the time left in `get`.
+//! `put --ttl`, `put --keep-ttl`, `renew`, and the time left in `get`.
 
 use std::fs;
 
@@ -67,4 +67,33 @@ async fn values_are_written_with_a_ttl_renewed_and_expire() {
         same("the exit code", &run("get brief").await.code, &Some(1))
     })
     .await;
+}
+
+#[tokio::test]
+async fn keep_ttl_keeps_the_deadline_that_the_key_has() {
+    let cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    let run = async |line: &str| succeeds(&all, &line.split(' ').collect::<Vec<_>>()).await;
+    let written = run("put k 1 --ttl 1h -o json").await.json();
+    let context = written["context"].as_str().expect("a context");
+    let renewed = run("renew k --ttl 2h -o json").await.json();
+    assert!(renewed["expires_at"].is_string(), "{renewed}");
+    for put in [&*format!("2 --if-match {context}"), "3", "4 --raw"] {
+        run(&format!("put k {put} --keep-ttl")).await;
+        let read = run("get k -o json").await.json();
+        assert_eq!(read["expires_at"], renewed["expires_at"], "{put}");
+    }
+    assert_eq!(run("get k --raw").await.out, "4");
+    run("put absent 1 --keep-ttl").await;
+    assert!(run("get absent -o json").await.json()["ttl"].is_null());
+
+    for other in [
+        ["--ttl", "1h"],
+        ["--expires-at", "2030-01-01T00:00:00Z"],
+        ["--consistency", "one"],
+    ] {
+        let args = [&["put", "k", "5", "--keep-ttl"][..], &other].concat();
+        let ended = ringmaster(&all, &args).await;
+        assert_eq!(ended.code, Some(2), "{ended:?}");
+    }
 }

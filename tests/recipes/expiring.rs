@@ -5,6 +5,7 @@ use std::{fs, path::Path};
 use anyhow::Context;
 use ringmaster_shared::api::data::ReadResponse;
 use rustix::process::{Signal, kill_process};
+use serde_json::json;
 use test_support::{
     cluster::Cluster,
     command::{bash, wait},
@@ -56,7 +57,13 @@ async fn a_session_lasts_while_it_is_used() {
         );
         assert_eq!(deadline().await > first, is_renewed);
     }
+    let (renewed, set_field) = (deadline().await, format!("set_field {id} theme dark"));
+    assert_eq!(run(&cluster, 1000, &set_field).await.0, 0);
+    let changed = api.value(&format!("session:{id}")).await.expect("read");
+    assert_eq!(changed, Some(json!({"user": "ann \"a\"", "theme": "dark"})));
+    assert_eq!(deadline().await, renewed);
     assert_eq!(run(&cluster, 1000, &format!("log_out {id}")).await.0, 0);
+    assert_eq!(run(&cluster, 1000, &set_field).await.0, 1);
     assert_eq!(run(&cluster, 1000, &user_of).await.0, 1);
     assert_eq!(run(&cluster, 1000, "user_of ../status").await.0, 1);
     assert_eq!(brief.len(), 32);

@@ -24,7 +24,7 @@ async fn main() -> Result<()> {
     }
 }
 
-/// Real work sends the fencing number with each request to what the lock protects.
+/// Real work sends the fencing token with each request to what the lock protects.
 async fn lead(fence: u64) {
     loop {
         println!("leading with {fence}");

@@ -120,7 +120,7 @@ pub struct Renewed {
     pub expires_at: SystemTime,
     /// The same as before the renewal.
     pub context: Context,
-    /// Greater than the fencing number of each earlier conditional write and renewal of the key.
+    /// Greater than the fencing token of each earlier conditional write and renewal of the key.
     pub fence: u64,
 }
 

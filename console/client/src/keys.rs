@@ -53,7 +53,7 @@ impl Client {
 
     /// Writes a value as JSON. It supersedes all versions of the key, unless the [`Write`] names some.
     ///
-    /// The value never expires, unless the [`Write`] has a [`ttl`](Write::ttl) or [keeps a deadline](Write::expires_at).
+    /// The value never expires, unless the [`Write`] has a [`ttl`](Write::ttl) or [keeps the deadline](Write::keep_ttl).
     pub fn put(&self, key: &str, value: &(impl Serialize + ?Sized)) -> Write<'_> {
         Write::new(self, key, to_json(key, value).map(Mutation::put))
     }
@@ -77,7 +77,8 @@ impl Client {
     /// The change is stored at most once. If the key has siblings, `change` gets the newest value, and its result
     /// supersedes them all.
     ///
-    /// The new value keeps the deadline of the old one. If the key has no value, the new one never expires.
+    /// The new value [keeps the deadline](Write::keep_ttl) of the old one. If the key has no value, the new one never
+    /// expires. Nodes before 0.4.0 get the deadline that was read, so there an update may undo a concurrent renewal.
     pub async fn update<T>(&self, key: &str, mut change: impl FnMut(Option<T>) -> T) -> Result<T>
     where
         T: Serialize + DeserializeOwned,
@@ -126,6 +127,7 @@ impl Client {
     {
         let (first, longest) = UPDATE_PAUSES;
         let mut backoff = self.retry.clone().pausing(first, longest).begin();
+        let mut can_keep_ttl = true;
         loop {
             let began = Instant::now();
             let (old, version) = self
@@ -135,7 +137,9 @@ impl Client {
                 .unzip();
             let new = change(old)?;
             let write = self.put(key, &new);
+            let keeps_ttl = can_keep_ttl && matches!(version, Some((_, Some(_))));
             let write = match version {
+                Some((context, _)) if keeps_ttl => write.if_match(&context).keep_ttl(),
                 Some((context, deadline)) => write.if_match(&context).expires_at(deadline),
                 None => write.if_absent().map(|write| write.with_expiry(if_created)),
             };
@@ -144,6 +148,11 @@ impl Client {
             };
             // a node that was slow is no sign of contention
             backoff.exclude(began.elapsed());
+            if keeps_ttl && error.is_unsupported() {
+                // reads again, so that the copied deadline is as recent as possible
+                can_keep_ttl = false;
+                continue;
+            }
             let has_lost =
                 error.is(ErrorCode::PreconditionFailed) && error.outcome() == Outcome::NotStored;
             if !has_lost || backoff.is_exhausted() {
@@ -212,14 +221,26 @@ impl<'a> Write<'a> {
         self.map(|write| write.with_expiry(ttl))
     }
 
-    /// Instead of [`Self::ttl`]: the value keeps the deadline that a read has returned. With `None` it never expires.
+    /// Instead of [`Self::ttl`]: the value keeps the deadline of the one that it replaces, with all its renewals.
     ///
-    /// A renewal since that read does not change the context, so this write may take that renewal back.
+    /// If the key has no value, or one without a deadline, the new value never expires. So add [`Self::if_match`] for
+    /// a key that may have expired.
+    ///
+    /// Nodes refuse it with [`Consistency::One`](crate::Consistency::One). Nodes before 0.4.0 fail it with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported).
+    pub fn keep_ttl(self) -> Self {
+        self.map(Mutation::keeping_ttl)
+    }
+
+    /// Instead of [`Self::ttl`]: the value expires at this deadline. With `None` it never expires.
+    ///
+    /// A deadline from a read of the same key undoes the renewals since that read, and no condition detects them.
+    /// Use [`Self::keep_ttl`] for that.
     pub fn expires_at(self, deadline: impl Into<Option<SystemTime>>) -> Self {
         self.map(|write| write.with_expiry(deadline.into()))
     }
 
-    /// Sends the write as awaiting it does, and also returns its deadline and its fencing number.
+    /// Sends the write as awaiting it does, and also returns its deadline and its fencing token.
     pub async fn send(self) -> Result<Receipt> {
         let (key, mutation) = (&self.key, &self.mutation?);
         let written = self.client.write(|node| node.write(key, mutation)).await;

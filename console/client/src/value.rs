@@ -30,7 +30,7 @@ pub struct Entry<T> {
     pub context: Context,
     /// The time that the newest value has left. `None` if it never expires, and always in the entries of a watch.
     pub ttl: Option<Duration>,
-    /// Its deadline, for a write that [keeps it](crate::Write::expires_at). `None` whenever `ttl` is.
+    /// Its deadline, by the clocks of the cluster. `None` whenever `ttl` is.
     pub expires_at: Option<SystemTime>,
 }
 
@@ -58,7 +58,7 @@ pub struct Receipt {
     pub ttl: Option<Duration>,
     /// Its deadline, by the clocks of the cluster.
     pub expires_at: Option<SystemTime>,
-    /// The fencing number of a conditional write: it grows from each winner of the key to the next.
+    /// The fencing token of a conditional write: it grows from each winner of the key to the next.
     ///
     /// Nodes before 0.3.0 return none.
     pub fence: Option<u64>,

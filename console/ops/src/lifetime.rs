@@ -1,7 +1,7 @@
 //! The deadline of a value that the operator writes again, and changes of its time to live.
 //!
-//! A renewal changes no context, so no condition notices one. Both functions therefore read the key just before
-//! they write.
+//! A renewal changes no context, so no condition notices one. The node therefore keeps the deadline. Where it
+//! cannot, the key is read just before the write.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,8 +24,23 @@ pub enum Lifetime {
 }
 
 impl Lifetime {
-    /// For a write that is conditional on the replaced version.
-    pub async fn expiry(self, node: Node<'_>, key: &str) -> Result<Expiry> {
+    /// Sends a `put` that is conditional on the replaced version.
+    pub async fn write(self, node: Node<'_>, key: &str, put: Mutation) -> Result<WriteResponse> {
+        // `keep_ttl` takes the deadline of the newest sibling, which is also the only one that renewals move
+        let replaces_newest = matches!(self, Self::Keep { sibling: 0, .. })
+            && matches!(put.condition, Some(Condition::Match(_)));
+        if replaces_newest {
+            match node.write(key, &put.clone().keeping_ttl()).await {
+                // 0.3.0
+                Err(error) if error.is_unsupported() => {}
+                written => return written,
+            }
+        }
+        let expiry = self.expiry(node, key).await?;
+        node.write(key, &put.with_expiry(expiry)).await
+    }
+
+    async fn expiry(self, node: Node<'_>, key: &str) -> Result<Expiry> {
         match self {
             Self::Unset => Ok(Expiry::Never),
             Self::Chosen(ttl) => Ok(ttl.into()),
@@ -74,4 +89,54 @@ pub async fn set_ttl(
         siblings: None,
         ..read
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use fake_node::{FakeNode, Reply, document, ok, refused};
+    use ringmaster_shared::json_text::JsonText;
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture;
+
+    const DEADLINE: &str = "2027-01-05T10:30:00Z";
+
+    /// The last request of an edit of this sibling. The node refuses that one.
+    async fn last_request(sibling: usize, mut replies: Vec<Reply>) -> String {
+        replies.push(refused(ErrorCode::PreconditionFailed, "changed"));
+        let fake = FakeNode::prepared(replies).await;
+        let client = fixture::client(std::slice::from_ref(&fake.address));
+        let condition = Condition::Match("c".to_owned());
+        let put = Mutation::put(JsonText::string("new")).with_condition(Some(condition));
+        let left = Duration::from_secs(9);
+        let edit = Lifetime::Keep { sibling, left }.write(client.node(&fake.address), "k", put);
+        let error = edit.await.expect_err("refused");
+        assert!(error.is(ErrorCode::PreconditionFailed), "{error}");
+        fake.asked().await.pop().expect("a request")
+    }
+
+    #[tokio::test]
+    async fn an_edit_copies_the_deadline_only_if_the_node_cannot_keep_it() {
+        let kept = last_request(0, Vec::new()).await;
+        assert!(
+            kept.ends_with(r#"{"value":"new","keep_ttl":true}"#),
+            "{kept}"
+        );
+
+        let read = ok(&json!({
+            "key": "k", "value": 1, "context": "c", "expires_at": DEADLINE, "timestamp": 0,
+            "responsible_node": "a", "replication_nodes": [],
+            "read_result": {"nodes_responded": [], "quorum_achieved": true, "repaired": []},
+        }));
+        let unknown = refused(ErrorCode::BadBody, "unknown field");
+        for (sibling, replies) in [
+            (0, vec![unknown, document(&[]), read.clone()]),
+            (1, vec![read]),
+        ] {
+            let copied = last_request(sibling, replies).await;
+            let body = format!(r#"{{"value":"new","expires_at":"{DEADLINE}"}}"#);
+            assert!(copied.ends_with(&body), "{copied}");
+        }
+    }
 }

@@ -223,20 +223,25 @@ impl DataOp {
     pub async fn send(&self, client: &Client, endpoint: &str) -> Result<DataOutcome, ClientError> {
         let client = client.with_timeout(PATIENT_TIMEOUT);
         let (node, key) = (client.node(endpoint), self.key());
-        let mutation = match self {
-            Self::Get { .. } => return node.get(key).await.map(DataOutcome::Read),
+        let expects = self.expects().cloned();
+        match self {
+            Self::Get { .. } => node.get(key).await.map(DataOutcome::Read),
             Self::SetTtl { ttl, context, .. } => {
-                return set_ttl(node, key, context, *ttl)
-                    .await
-                    .map(DataOutcome::Read);
+                let read = set_ttl(node, key, context, *ttl).await;
+                read.map(DataOutcome::Read)
             }
             Self::Put {
                 value, lifetime, ..
-            } => Mutation::put(value.clone()).with_expiry(lifetime.expiry(node, key).await?),
-            Self::Delete { .. } => Mutation::delete(),
-        };
-        let mutation = mutation.with_condition(self.expects().cloned());
-        node.write(key, &mutation).await.map(DataOutcome::Written)
+            } => {
+                let put = Mutation::put(value.clone()).with_condition(expects);
+                let written = lifetime.write(node, key, put).await;
+                written.map(DataOutcome::Written)
+            }
+            Self::Delete { .. } => {
+                let delete = Mutation::delete().with_condition(expects);
+                node.write(key, &delete).await.map(DataOutcome::Written)
+            }
+        }
     }
 
     pub fn key(&self) -> &str {

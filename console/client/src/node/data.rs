@@ -78,6 +78,8 @@ pub struct Mutation {
     pub context: Option<String>,
     pub condition: Option<Condition>,
     pub expiry: Expiry,
+    /// Instead of `expiry`: the deadline of the replaced value.
+    pub keep_ttl: bool,
 }
 
 impl Mutation {
@@ -105,8 +107,20 @@ impl Mutation {
     /// Takes a `Duration` as time to live or a `SystemTime` as deadline, also in an `Option`.
     #[must_use]
     pub fn with_expiry(self, expiry: impl Into<Expiry>) -> Self {
-        let expiry = expiry.into();
-        Self { expiry, ..self }
+        Self {
+            expiry: expiry.into(),
+            keep_ttl: false,
+            ..self
+        }
+    }
+
+    #[must_use]
+    pub fn keeping_ttl(self) -> Self {
+        Self {
+            expiry: Expiry::Never,
+            keep_ttl: true,
+            ..self
+        }
     }
 }
 
@@ -156,11 +170,14 @@ impl Node<'_> {
             context,
             condition,
             expiry,
+            keep_ttl,
         } = mutation.clone();
         let (ttl, expires_at) = expiry.fields()?;
         let feature = match (&value, expiry) {
-            (_, Expiry::Never) => None,
+            (_, Expiry::Never) if !keep_ttl => None,
             (None, _) => return Err(Error::invalid("a delete cannot expire")),
+            (Some(Content::Json(_)), Expiry::Never) => Some(Feature::KEEP_TTL),
+            (Some(Content::Raw(_)), Expiry::Never) => Some(Feature::KEEP_TTL_IN_QUERY),
             (Some(Content::Json(_)), Expiry::After(_)) => Some(Feature::TTL),
             (Some(Content::Json(_)), Expiry::At(_)) => Some(Feature::DEADLINE),
             (Some(Content::Raw(_)), Expiry::After(_)) => Some(Feature::TTL_IN_QUERY),
@@ -176,12 +193,14 @@ impl Node<'_> {
                     context,
                     ttl,
                     expires_at,
-                    keep_ttl: false,
+                    keep_ttl,
                 },
             )?,
             Some(Content::Raw(bytes)) => {
                 let deadline = expires_at.map(|at| format!("expires_at={at}"));
-                if let Some(parameter) = ttl.map(|ttl| format!("ttl={ttl}")).or(deadline) {
+                let kept = keep_ttl.then(|| "keep_ttl=true".to_owned());
+                let ttl = ttl.map(|ttl| format!("ttl={ttl}"));
+                if let Some(parameter) = ttl.or(deadline).or(kept) {
                     path.push(if self.query().is_empty() { '?' } else { '&' });
                     path += &parameter;
                 }

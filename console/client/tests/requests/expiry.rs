@@ -4,7 +4,7 @@ use fake_node::{FakeNode, Reply, document, nobody, ok, refused};
 use ringmaster_client::{Consistency, ErrorCode, ErrorKind, Expiry, Outcome};
 use serde_json::{Value, json};
 
-use crate::{client, patient, written};
+use crate::{client, patient, read, written};
 
 const TTL: Duration = Duration::from_millis(1500);
 const DEADLINE: &str = "1970-01-01T00:01:00.25Z";
@@ -19,7 +19,7 @@ fn renewed() -> Reply {
 
 #[tokio::test]
 async fn json_has_its_expiry_in_the_body_and_bytes_have_it_in_the_query() {
-    let node = FakeNode::prepared(vec![written(); 4]).await;
+    let node = FakeNode::prepared(vec![written(); 6]).await;
     let client = client(&[&node.address]);
     let all = client.with_consistency(Consistency::All);
     for write in [
@@ -27,6 +27,8 @@ async fn json_has_its_expiry_in_the_body_and_bytes_have_it_in_the_query() {
         client.put("k", &1).expires_at(deadline()),
         client.put_bytes("k", [1]).ttl(TTL),
         all.put_bytes("k", [1]).expires_at(deadline()),
+        client.put("k", &1).ttl(TTL).keep_ttl(),
+        client.put_bytes("k", [1]).keep_ttl(),
     ] {
         write.await.expect("written");
     }
@@ -38,6 +40,8 @@ async fn json_has_its_expiry_in_the_body_and_bytes_have_it_in_the_query() {
         format!(r#"{{"value":1,"expires_at":"{DEADLINE}"}}"#),
         "PUT /api/v1/data/k?ttl=1.5 ".to_owned(),
         format!("PUT /api/v1/data/k?consistency=all&expires_at={DEADLINE} "),
+        r#"{"value":1,"keep_ttl":true}"#.to_owned(),
+        "PUT /api/v1/data/k?keep_ttl=true ".to_owned(),
     ];
     for (request, part) in asked.iter().zip(parts) {
         assert!(request.contains(&part), "{part} is not in {request}");
@@ -92,20 +96,42 @@ async fn a_renewal_is_repeated_after_an_unknown_outcome() {
 async fn an_update_keeps_the_deadline_and_sets_one_only_for_a_new_value() {
     let expiring = ok(&json!({"value": 1, "context": "c", "ttl": 9, "expires_at": DEADLINE}));
     let absent = refused(ErrorCode::KeyNotFound, "key not found");
-    let reads = [expiring.clone(), expiring, absent];
+    let reads = [expiring.clone(), expiring, absent, read(&json!(1))];
     let replies = reads.into_iter().flat_map(|read| [read, written()]);
     let node = FakeNode::prepared(replies.collect()).await;
     let client = client(&[&node.address]);
     client.update("k", |_| 2).await.expect("updated");
-    for _ in 0..2 {
+    for _ in 0..3 {
         let update = client.update_expiring("k", TTL, |_| 2);
         update.await.expect("updated");
     }
     let asked = node.asked().await;
-    let kept = format!(r#"{{"value":2,"expires_at":"{DEADLINE}"}}"#);
-    assert!(asked[1].ends_with(&kept), "{asked:?}");
-    assert!(asked[3].ends_with(&kept), "{asked:?}");
+    let kept = r#"{"value":2,"keep_ttl":true}"#;
+    assert!(asked[1].ends_with(kept), "{asked:?}");
+    assert!(asked[3].ends_with(kept), "{asked:?}");
     assert!(asked[5].ends_with(r#"{"value":2,"ttl":1.5}"#), "{asked:?}");
+    assert!(asked[7].ends_with(r#"{"value":2}"#), "{asked:?}");
+}
+
+#[tokio::test]
+async fn an_update_copies_the_deadline_only_for_a_node_without_keep_ttl() {
+    let expiring = ok(&json!({"value": 1, "context": "c", "ttl": 9, "expires_at": DEADLINE}));
+    let lacks = [refused(ErrorCode::BadBody, "unknown"), document(&[])];
+    let replies = [
+        &[expiring.clone()][..],
+        &lacks,
+        &[expiring, written()],
+        &lacks,
+    ];
+    let node = FakeNode::prepared(replies.concat()).await;
+    let client = client(&[&node.address]);
+    client.update("k", |_| 2).await.expect("updated");
+    let put = client.put("k", &3).keep_ttl().await;
+    assert_eq!(put.expect_err("refused").kind(), ErrorKind::Unsupported);
+    let asked = node.asked().await;
+    let copied = format!(r#"{{"value":2,"expires_at":"{DEADLINE}"}}"#);
+    assert!(asked[4].ends_with(&copied), "{asked:?}");
+    assert!(asked[4].contains("if-match: \"c\"\r\n"), "{asked:?}");
 }
 
 #[tokio::test]

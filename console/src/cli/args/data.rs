@@ -11,7 +11,7 @@ use super::values::{OutputArgs, ttl};
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
-/// The command of `lock --ttl` finds its fencing number in this variable.
+/// The command of `lock --ttl` finds its fencing token in this variable.
 pub const FENCE_VARIABLE: &str = "RINGMASTER_FENCE";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -77,7 +77,10 @@ pub struct PutArgs {
     /// The value expires after this time, such as 90s, 30m or 7d; without it, the value never expires
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// Keep a deadline: the one that `get --output json` returned
+    /// Keep the deadline of the replaced value, including its renewals; if there is none, the value never expires
+    #[arg(long, conflicts_with_all = ["ttl", "expires_at", "batch"])]
+    pub keep_ttl: bool,
+    /// The value expires at this time, such as the `expires_at` that `get --output json` returned for another key
     #[arg(long, value_name = "DEADLINE", conflicts_with_all = ["ttl", "batch"])]
     pub expires_at: Option<Timestamp>,
     /// Store the value as raw bytes, not as JSON or text
@@ -180,8 +183,8 @@ pub struct WatchArgs {
 /// get SIGTERM at 2/3 of the time and SIGKILL at 9/10. If another client deletes or replaces the key, they get
 /// SIGTERM at once, and SIGKILL a tenth of the time later. The exit code is then 1.
 ///
-/// With `--ttl`, the command finds a fencing number in `RINGMASTER_FENCE`, which grows from each holder to the next.
-/// Only that number protects against a command whose whole machine was paused.
+/// With `--ttl`, the command finds a fencing token in `RINGMASTER_FENCE`, which grows from each holder to the next.
+/// Only that token protects against a command whose whole machine was paused.
 ///
 /// Without `--ttl`, the lock never expires, and an outage never ends the command. If this program is killed or
 /// loses its machine, the key stays, and a command that waits prints how to release it.

@@ -33,13 +33,16 @@ pub async fn run(client: &Client, args: &PutArgs) -> Result<Exit> {
     }
     let deadline = args.expires_at.map(SystemTime::from);
     let condition = args.if_match.clone().map(Condition::Match);
-    let put = Mutation::put(content(
+    let mut put = Mutation::put(content(
         args.value.as_deref().unwrap_or_default(),
         args.raw,
     )?)
     .with_expiry(args.ttl.map_or(deadline.into(), Expiry::After))
     .with_context(args.context.clone())
     .with_condition(condition.or(args.if_absent.then_some(Condition::Absent)));
+    if args.keep_ttl {
+        put = put.keeping_ttl();
+    }
     write(
         &client,
         args.key.as_deref().unwrap_or_default(),
