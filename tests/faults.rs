@@ -17,6 +17,7 @@ mod killed;
 mod linearizable;
 mod majority;
 mod merged_order;
+mod mixed_writes;
 mod next_start;
 mod no_request_lost;
 mod old_disk;

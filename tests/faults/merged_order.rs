@@ -1,12 +1,13 @@
 //! A merge of two clusters keeps the order of each key's writes: renewals, winners and fencing tokens.
 
+use jiff::Timestamp;
 use reqwest::Method;
-use ringmaster_shared::api::data::{ReadResponse, WriteResponse};
+use ringmaster_shared::api::data::{ReadResponse, ReplicasResponse, WriteResponse};
 use serde_json::{Value, json};
 use test_support::{
     client::{Api, Reply},
     cluster::Cluster,
-    wait::{GENEROUS, eventually, same},
+    wait::{GENEROUS, eventually, holds, same},
 };
 
 const CREATE: (&str, &str) = ("if-none-match", "*");
@@ -30,6 +31,18 @@ async fn put(api: &Api, key: &str, headers: &[(&str, &str)], value: &str) -> Wri
     let body = Some(json!({"value": value}));
     let reply = send(api, Method::PUT, key, headers, body).await;
     reply.json().expect("written")
+}
+
+/// A node that has just started issues timestamps that are some milliseconds ahead.
+async fn wait_past_timestamp(api: &Api, key: &str) {
+    let path = format!("/api/v1/data/{key}/replicas");
+    eventually("the clock passes the write", GENEROUS, async || {
+        let found: ReplicasResponse = api.get(&path).await?;
+        let written = found.replicas[0].written_at.expect("a record");
+        let is_past = Timestamp::now().as_millisecond() > written.as_millisecond();
+        holds(is_past, written.to_string())
+    })
+    .await;
 }
 
 /// Merges a node into the cluster of node 0.
@@ -95,10 +108,12 @@ async fn the_later_write_wins_whatever_its_kind_and_both_values_stay() {
         }
         put(earlier, &updated, &[], "earlier").await;
         send(earlier, Method::DELETE, &held, &[], None).await;
+        wait_past_timestamp(earlier, &held).await;
         for key in [&updated, &held] {
             put(later, key, &[REPLACE], "later").await;
         }
         put(earlier, &deleted, &[CREATE], "earlier").await;
+        wait_past_timestamp(earlier, &deleted).await;
         send(later, Method::DELETE, &deleted, &[], None).await;
     }
     adopt(&mut cluster, other).await;
