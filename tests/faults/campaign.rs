@@ -4,6 +4,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Debug,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,9 +12,14 @@ use std::{
 use rand::{SeedableRng, rngs::StdRng};
 use reqwest::Method;
 use test_support::{
-    checks::{Check, ended::FinalState, expiry, record::Seen},
+    checks::{Check, ended::FinalState, expiry, mixed, record::Seen},
     cluster::Cluster,
-    crowd::{Clients, expiring::Expiring, watchers::Watchers},
+    crowd::{
+        Clients,
+        expiring::Expiring,
+        mixed::{KINDS, Kind, Mixed},
+        watchers::Watchers,
+    },
     history::Recorder,
     nemesis::{ALL, Fault, KILLS, Nemesis},
     observer::wait_for_convergence,
@@ -54,25 +60,55 @@ const EXPIRY_CHECKS: [Check; 4] = [
     Check::WatchedExpiries,
 ];
 
+/// The same for keys with all kinds of requests.
+const MIXED_CHECKS: [Check; 3] = [
+    Check::MixedRequests,
+    Check::MixedFences,
+    Check::MixedWatches,
+];
+
+/// Faults that take long. Of the short runs, only the one with tombstone GC has them.
+const SLOW_FAULTS: [Fault; 3] = [Fault::FullDisk, Fault::Compaction, Fault::Merge];
+/// The other faults of that run.
+const QUICK_FAULTS: [Fault; 5] = [
+    Fault::Kill,
+    Fault::Pause,
+    Fault::Isolate,
+    Fault::Cut,
+    Fault::Jump,
+];
+/// The clock faults that it allows are still large enough for a deadline to need a third clock.
+const SHORT_GRACE: Duration = Duration::from_secs(3);
+
 fn setting(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
     let number = text.parse();
     Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// The faults in `RINGD_CAMPAIGN_FAULTS`, such as `Ring,Join,KillAll`. Default: all, but a full disk only in a
-/// long run, because it takes two starts.
-fn enabled_faults() -> Vec<Fault> {
-    let Ok(names) = std::env::var("RINGD_CAMPAIGN_FAULTS") else {
-        let is_long = setting("RINGD_CAMPAIGN_SECONDS").is_some();
-        let faults = ALL.into_iter().filter(|f| is_long || *f != Fault::FullDisk);
-        return faults.collect();
-    };
+/// The items that a variable names, such as `Ring,Join,KillAll`.
+fn named<T: Copy + Debug>(variable: &str, all: &[T]) -> Option<Vec<T>> {
+    let names = std::env::var(variable).ok()?;
     let of_name = |name: &str| {
-        let found = ALL.iter().find(|fault| format!("{fault:?}") == name);
-        *found.unwrap_or_else(|| panic!("unknown fault {name}; known faults: {ALL:?}"))
+        let found = all.iter().find(|item| format!("{item:?}") == name);
+        *found.unwrap_or_else(|| panic!("{variable}: unknown name {name}; use {all:?}"))
     };
-    names.split(',').map(of_name).collect()
+    Some(names.split(',').map(of_name).collect())
+}
+
+/// By default, a long run has all faults.
+fn enabled_faults(of_short_run: Vec<Fault>) -> Vec<Fault> {
+    let is_long = setting("RINGD_CAMPAIGN_SECONDS").is_some();
+    let default = if is_long { ALL.to_vec() } else { of_short_run };
+    named("RINGD_CAMPAIGN_FAULTS", &ALL).unwrap_or(default)
+}
+
+fn enabled_requests() -> Vec<Kind> {
+    let without = named("RINGD_CAMPAIGN_WITHOUT", &KINDS).unwrap_or_default();
+    KINDS
+        .into_iter()
+        .filter(|kind| !without.contains(kind))
+        .collect()
 }
 
 fn seed(name: &str) -> u64 {
@@ -110,21 +146,67 @@ impl Campaign {
         }
     }
 
-    /// Injects faults under load until `enough`, then waits for convergence and runs all checks.
-    async fn round(&mut self, mut enough: impl FnMut(&Nemesis) -> bool) {
-        let recorder = Arc::new(Recorder::new());
+    /// Runs rounds for the length of the campaign, and until each of `kinds` faults was drawn.
+    async fn run(
+        &mut self,
+        default_seconds: u64,
+        kinds: usize,
+        mut round: impl AsyncFnMut(&mut Self, &dyn Fn(&Nemesis) -> bool),
+    ) {
+        let length =
+            Duration::from_secs(setting("RINGD_CAMPAIGN_SECONDS").unwrap_or(default_seconds));
+        let over = Instant::now() + length;
+        while self.rounds == 0 || Instant::now() < over {
+            let round_over = Instant::now() + ROUND.min(length);
+            let begin = self.nemesis.done.faults.len();
+            let enough = |nemesis: &Nemesis| {
+                nemesis.drawn() >= kinds
+                    && Instant::now() >= round_over
+                    && nemesis.done.faults.len() > begin
+            };
+            round(self, &enough).await;
+        }
+    }
+
+    /// The prefix of the keys and the seed of the next round.
+    fn next_round(&self) -> (String, u64) {
         let prefix = format!("{}-{}", self.name, self.rounds);
-        let seed = self.seed.wrapping_add(self.rounds as u64);
-        let clients = Clients::start(&recorder, self.cluster.named_apis(), &prefix, seed);
-        let mut watchers = Watchers::start(&clients, seed);
-        let expiring = Expiring::start(&clients, seed);
+        (prefix, self.seed.wrapping_add(self.rounds as u64))
+    }
+
+    /// Like [`Self::round`], with mixed keys only: the checks of the others do not allow for tombstone GC.
+    async fn round_with_gc(&mut self, enough: impl Fn(&Nemesis) -> bool) {
+        let (recorder, (prefix, seed)) = (Arc::new(Recorder::new()), self.next_round());
+        let clients = Clients::empty(&recorder, self.cluster.named_apis(), &prefix);
+        let mut mixed = Mixed::start(&clients, &enabled_requests(), seed);
         while !enough(&self.nemesis) {
-            watchers.watch_some(&clients.keys());
             self.nemesis
-                .inject_next(&mut self.cluster, &clients, &recorder)
+                .inject_next(&mut self.cluster, &clients, &mixed, &recorder)
                 .await;
             clients.next_phase();
         }
+        mixed.wait_for_coverage(true).await;
+        clients.stop().await;
+        eprintln!("{} round {}: {}", self.name, self.rounds, self.nemesis.done);
+        check_mixed(mixed).await;
+        self.rounds += 1;
+    }
+
+    /// Injects faults under load until `enough`, then waits for convergence and runs all checks.
+    async fn round(&mut self, enough: impl Fn(&Nemesis) -> bool) {
+        let (recorder, (prefix, seed)) = (Arc::new(Recorder::new()), self.next_round());
+        let clients = Clients::start(&recorder, self.cluster.named_apis(), &prefix, seed);
+        let mut watchers = Watchers::start(&clients, seed);
+        let expiring = Expiring::start(&clients, seed);
+        let mut mixed = Mixed::start(&clients, &enabled_requests(), seed);
+        while !enough(&self.nemesis) {
+            watchers.watch_some(&clients.keys());
+            self.nemesis
+                .inject_next(&mut self.cluster, &clients, &mixed, &recorder)
+                .await;
+            clients.next_phase();
+        }
+        mixed.wait_for_coverage(false).await;
         let mix = clients.stop().await;
         self.cluster.all_agree().await;
         let nodes = self.cluster.named_apis();
@@ -153,6 +235,7 @@ impl Campaign {
         eprint!("{report}");
         report.must_hold(&EXPIRY_CHECKS);
         self.overdue += report.examined(Check::NeverLate);
+        check_mixed(mixed).await;
         self.check_earlier_rounds(&end).await;
         self.rounds += 1;
     }
@@ -176,35 +259,50 @@ impl Campaign {
     }
 }
 
+async fn check_mixed(clients: Mixed) {
+    let history = clients.stop().await;
+    let report = mixed::run_checks(&history);
+    eprint!("{report}");
+    report.must_hold(&MIXED_CHECKS);
+}
+
 #[tokio::test]
 #[ignore = "needs root"]
 async fn a_campaign_of_all_faults() {
-    let seconds = setting("RINGD_CAMPAIGN_SECONDS").unwrap_or(CAMPAIGN_SECONDS);
-    let length = Duration::from_secs(seconds);
-    let kinds = enabled_faults().len();
-    let mut campaign = Campaign::new(
-        "campaign",
-        Cluster::empty_in_namespaces(),
-        &enabled_faults(),
-    )
-    .await;
-    let over = Instant::now() + length;
-    while Instant::now() < over {
-        let round_over = Instant::now() + ROUND.min(length);
-        let begin = campaign.nemesis.done.faults.len();
-        campaign
-            .round(|nemesis| {
-                // each kind of fault is used at least once, also in a short run
-                let drawn = nemesis.drawn();
-                drawn >= kinds && Instant::now() >= round_over && nemesis.done.faults.len() > begin
-            })
-            .await;
-    }
-    assert!(campaign.rounds > 0, "the campaign had no round");
+    let faults = enabled_faults(
+        ALL.into_iter()
+            .filter(|f| !SLOW_FAULTS.contains(f))
+            .collect(),
+    );
+    let mut campaign = Campaign::new("campaign", Cluster::empty_in_namespaces(), &faults).await;
+    campaign
+        .run(CAMPAIGN_SECONDS, faults.len(), async |campaign, enough| {
+            campaign.round(enough).await
+        })
+        .await;
     assert!(
-        campaign.all_killed > 0 || !enabled_faults().contains(&Fault::KillAll),
+        campaign.all_killed > 0 || !faults.contains(&Fault::KillAll),
         "no write before a kill of all nodes was examined"
     );
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_campaign_of_mixed_writes_with_tombstone_gc() {
+    let faults = enabled_faults([&QUICK_FAULTS[..], &SLOW_FAULTS].concat());
+    let mut cluster = Cluster::empty_in_namespaces();
+    cluster.set_env(
+        "RINGD_STORAGE_TOMBSTONE_GRACE",
+        &format!("{}s", SHORT_GRACE.as_secs()),
+    );
+    let mut campaign = Campaign::new("gc", cluster, &faults).await;
+    campaign.nemesis.respect_grace(SHORT_GRACE);
+    // by default, it ends after one fault of each kind
+    campaign
+        .run(0, faults.len(), async |campaign, enough| {
+            campaign.round_with_gc(enough).await
+        })
+        .await;
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ pub mod durability;
 pub mod ended;
 pub mod expiry;
 pub mod loss;
+pub mod mixed;
 pub mod record;
 pub mod resurrection;
 pub mod sessions;

@@ -290,6 +290,26 @@ impl Cluster {
         copy
     }
 
+    /// Starts `count` nodes that form another cluster, and returns their indexes. They are not members.
+    pub async fn add_other_cluster(&mut self, count: usize) -> Vec<usize> {
+        let mut nodes = vec![self.add(&[]).await];
+        let seed = self.seed(nodes[0]);
+        for _ in 1..count {
+            nodes.push(self.add(&seed).await);
+        }
+        self.retired.extend(&nodes);
+        self.agree_among(&nodes).await;
+        nodes
+    }
+
+    /// Starts a stopped node of another cluster so that it merges into this one, and counts it as a member.
+    pub fn start_merge(&mut self, index: usize) {
+        let mut flags = self.seeds(&self.members());
+        flags.push("--adopt".to_owned());
+        self.nodes[index].start(&flags);
+        self.retired.remove(&index);
+    }
+
     /// Kills a node and removes it from [`Self::members`].
     pub fn retire(&mut self, index: usize) {
         self.nodes[index].kill9();

@@ -3,6 +3,7 @@
 //! uses new keys, which limits the size of their histories. Old keys are sometimes read again.
 
 pub mod expiring;
+pub mod mixed;
 pub mod watchers;
 
 use std::{
@@ -90,6 +91,21 @@ impl Clients {
         prefix: &str,
         seed: u64,
     ) -> Self {
+        let mut crowd = Self::empty(recorder, nodes, prefix);
+        for number in 0..CLIENTS {
+            let client = Client {
+                number,
+                shared: crowd.shared.clone(),
+                random: StdRng::seed_from_u64(seed.wrapping_mul(1000) + number as u64),
+                known: HashMap::new(),
+            };
+            crowd.clients.spawn(client.run());
+        }
+        crowd
+    }
+
+    /// A crowd without clients and keys of its own, for other clients to join.
+    pub fn empty(recorder: &Arc<Recorder>, nodes: Vec<(String, Api)>, prefix: &str) -> Self {
         let shared = Arc::new(Shared {
             recorder: recorder.clone(),
             prefix: prefix.to_owned(),
@@ -98,16 +114,7 @@ impl Clients {
             nodes: Mutex::new(nodes),
             mix: Mutex::default(),
         });
-        let mut clients = JoinSet::new();
-        for number in 0..CLIENTS {
-            let client = Client {
-                number,
-                shared: shared.clone(),
-                random: StdRng::seed_from_u64(seed.wrapping_mul(1000) + number as u64),
-                known: HashMap::new(),
-            };
-            clients.spawn(client.run());
-        }
+        let clients = JoinSet::new();
         Self { shared, clients }
     }
 
@@ -119,7 +126,8 @@ impl Clients {
     /// Keys of the current phase.
     pub fn keys(&self) -> Vec<String> {
         let phase = self.shared.phase.load(Ordering::Relaxed);
-        (0..KEYS).map(|k| self.shared.key(phase, k)).collect()
+        let count = if self.clients.is_empty() { 0 } else { KEYS };
+        (0..count).map(|k| self.shared.key(phase, k)).collect()
     }
 
     /// Changes the nodes that the clients use.
@@ -144,12 +152,16 @@ impl Shared {
     }
 
     fn mix(&self) -> MutexGuard<'_, Mix> {
-        self.mix.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.mix)
     }
 
     fn nodes(&self) -> MutexGuard<'_, Vec<(String, Api)>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.nodes)
     }
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 struct Client {

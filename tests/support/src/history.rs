@@ -65,6 +65,11 @@ impl Recorder {
         cluster.await.ok()
     }
 
+    /// The result of [`Self::cluster`] so far.
+    pub fn known_cluster(&self) -> Option<&ClusterId> {
+        self.cluster.get()
+    }
+
     /// The current time of the recording.
     pub fn now(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_nanos()).unwrap_or(u64::MAX)
@@ -185,8 +190,8 @@ impl Recorder {
     }
 }
 
-/// Checks the keys without deletes: a delete writes no unique value, which the check needs. Returns
-/// the number of operations on these keys.
+/// Checks the keys without deletes, and returns the number of their operations. With deletes, the search
+/// is exponential in the overlapping writes, which only the clients of mixed keys limit.
 fn linearizable(history: &History) -> Result<usize, Violation> {
     let mut by_key: BTreeMap<&str, Vec<Operation>> = BTreeMap::new();
     let mut deleted: HashSet<&str> = HashSet::new();

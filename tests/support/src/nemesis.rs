@@ -4,6 +4,8 @@
 //! that delete data wait until all replicas are complete.
 
 mod clocks;
+mod merge;
+mod storage;
 
 use std::{fmt, fs, time::Duration};
 
@@ -21,8 +23,7 @@ use tokio::time::sleep;
 use self::clocks::Clocks;
 use crate::{
     cluster::{Cluster, id},
-    crowd::Clients,
-    disk::SmallDisk,
+    crowd::{Clients, mixed::Mixed},
     history::Recorder,
     network::Traffic,
     observer::Observer,
@@ -37,8 +38,6 @@ const NODES_MIN: usize = 3;
 const CLIENT: usize = 1_000_000;
 /// Limited by the addresses of the test network. Nodes that left keep theirs.
 const HOSTS_MAX: usize = 200;
-/// Far above the default of `storage.min_free_bytes`. Only what is stored takes memory.
-const DISK_MIB: u64 = 2048;
 /// Long enough for several nodes that re-replicate one after the other.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -66,14 +65,18 @@ pub enum Fault {
     Skew,
     /// Its clock jumps forward and back while it runs, by seconds up to days. It may stay wrong.
     Jump,
-    /// Its disk is filled, and has space again later.
+    /// Its disk is filled, and then a second one. Both have space again later.
     FullDisk,
+    /// A mass delete makes all nodes compact their tables, and it is killed as it begins.
+    Compaction,
     Join,
     /// A ring change: leave, remove, replace or rebalance.
     Ring,
+    /// Another cluster merges into this one, while its clients renew keys.
+    Merge,
 }
 
-pub const ALL: [Fault; 15] = [
+pub const ALL: [Fault; 17] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
@@ -87,8 +90,10 @@ pub const ALL: [Fault; 15] = [
     Fault::Skew,
     Fault::Jump,
     Fault::FullDisk,
+    Fault::Compaction,
     Fault::Join,
     Fault::Ring,
+    Fault::Merge,
 ];
 
 /// Only kills, for `kill_cycles`.
@@ -156,6 +161,11 @@ impl Nemesis {
         }
     }
 
+    /// Keeps clock faults within what tombstone GC assumes with this grace period.
+    pub fn respect_grace(&mut self, grace: Duration) {
+        self.clocks.grace = Some(grace);
+    }
+
     /// Number of selected faults, including those that were not possible.
     pub fn drawn(&self) -> usize {
         self.drawn
@@ -166,11 +176,14 @@ impl Nemesis {
         &mut self,
         cluster: &mut Cluster,
         clients: &Clients,
+        mixed: &Mixed,
         recorder: &Recorder,
     ) {
         if self.remaining.is_empty() {
             self.remaining.clone_from(&self.faults);
             self.remaining.shuffle(&mut self.random);
+            // last, because each fault takes longer with more nodes
+            self.remaining.sort_by_key(|fault| *fault != Fault::Merge);
         }
         let Some(fault) = self.remaining.pop() else {
             return;
@@ -225,6 +238,8 @@ impl Nemesis {
             Fault::Skew => self.skew(cluster, victim, recorder).await,
             Fault::Jump => self.jump(cluster, victim, recorder).await,
             Fault::FullDisk => self.full_disk(cluster, victim).await,
+            Fault::Compaction => self.compaction(cluster, victim).await,
+            Fault::Merge => self.merge(cluster, clients, mixed).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
         };
@@ -299,30 +314,6 @@ impl Nemesis {
         true
     }
 
-    /// The node moves to a disk of its own for this time, because other faults rename and delete data directories.
-    async fn full_disk(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
-        cluster.all_agree().await;
-        let dir = cluster.nodes[victim].data_dir();
-        let disk = SmallDisk::mount(dir.with_extension("disk"), DISK_MIB);
-        self.kill(cluster, victim);
-        disk.take_over(&dir);
-        start(cluster, victim);
-        cluster.all_agree().await;
-
-        let api = cluster.api(victim);
-        disk.exhaust();
-        api.becomes_read_only(true).await;
-        self.wait(1000..5000).await;
-        disk.resize(DISK_MIB);
-        api.becomes_read_only(false).await;
-        self.wait(0..2000).await;
-
-        self.kill(cluster, victim);
-        disk.hand_back(&dir);
-        start(cluster, victim);
-        serves_or_exits(cluster, victim).await
-    }
-
     async fn copy(&mut self, cluster: &mut Cluster, victim: usize) -> bool {
         cluster.all_agree().await;
         let before = generation(cluster, victim).await;
@@ -345,8 +336,8 @@ impl Nemesis {
         recorder: &Recorder,
     ) -> bool {
         eventually("a write is acknowledged", GENEROUS, async || {
-            let written = recorder.is_written(&clients.keys());
-            holds(written, "none")
+            let keys = clients.keys();
+            holds(keys.is_empty() || recorder.is_written(&keys), "none")
         })
         .await;
         let members = cluster.members();

@@ -225,9 +225,17 @@ fn new_write(change: Change, context: Option<&CausalContext>) -> Write {
 pub(crate) fn outcome(result: Result<&Reply, &reqwest::Error>, at: u64) -> Outcome {
     match result {
         Ok(reply) if reply.status == 200 => Outcome::Done(at),
+        Ok(reply)
+            if reply
+                .json::<ErrorBody>()
+                .is_ok_and(|error| error.details.get("outcome").is_some_and(|o| o == "none")) =>
+        {
+            Outcome::Refused
+        }
         Ok(reply) => match reply.json::<ErrorBody>().map(|error| error.code) {
             Ok(
                 ErrorCode::QuorumNotMet
+                | ErrorCode::ReadOnly
                 | ErrorCode::NotServing
                 | ErrorCode::TooBusy
                 | ErrorCode::PreconditionFailed,

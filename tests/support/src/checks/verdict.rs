@@ -47,6 +47,12 @@ pub enum Check {
     Fences,
     /// K20: a watcher gets a delete for each expiry, and nothing for a renewal.
     WatchedExpiries,
+    /// K21: all kinds of requests on one key are linearizable as one register with expiry.
+    MixedRequests,
+    /// K22: the fencing tokens of its writes grow in that order.
+    MixedFences,
+    /// K23: the events of each watcher are reads in that order, and `synced` misses no write.
+    MixedWatches,
 }
 
 impl fmt::Display for Check {
@@ -72,6 +78,9 @@ impl fmt::Display for Check {
             Self::GoneForGood => "K18 nothing returns",
             Self::Fences => "K19 fencing numbers grow",
             Self::WatchedExpiries => "K20 watchers see expiries",
+            Self::MixedRequests => "K21 mixed keys linearizable",
+            Self::MixedFences => "K22 fencing tokens in order",
+            Self::MixedWatches => "K23 watchers in order",
         })
     }
 }
@@ -99,7 +108,12 @@ impl Verdict {
 
     /// Counts an examined fact. `violation` describes what is wrong with it, if anything.
     pub fn examine(&mut self, violation: Option<String>) {
-        self.examined += 1;
+        self.examine_together(1, violation);
+    }
+
+    /// The same for facts that are right or wrong as a whole.
+    pub fn examine_together(&mut self, facts: usize, violation: Option<String>) {
+        self.examined += facts;
         if let Some(example) = violation {
             self.violations += 1;
             if self.examples.len() < EXAMPLES_MAX {

@@ -9,7 +9,7 @@ mod watcher;
 use std::{
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,7 +23,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::{Clients, Shared};
+use super::{Clients, Shared, locked};
 use crate::{
     checks::{
         expiry::{Action, History, Op, Saw},
@@ -93,10 +93,6 @@ impl Expiring {
         history.two_clocks = self.store.crowd.recorder.times_of_two_clocks();
         history
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Store {

@@ -39,9 +39,16 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 pub struct Watchers {
     crowd: Arc<Shared>,
-    end: Arc<OnceLock<(FinalState, Instant)>>,
+    end: Arc<OnceLock<End>>,
     random: StdRng,
-    tasks: JoinSet<Moves>,
+    tasks: JoinSet<(Watch, Moves)>,
+}
+
+/// When the watchers stop.
+enum End {
+    Now,
+    /// When they have the final state, which is known since this time.
+    At(FinalState, Instant),
 }
 
 /// What the connections of watchers came to.
@@ -63,15 +70,24 @@ impl fmt::Display for Moves {
 impl Watchers {
     /// Starts the watchers of all keys of the clients.
     pub fn start(clients: &Clients, seed: u64) -> Self {
+        let prefix = format!("{}-", clients.shared.prefix);
+        Self::of_prefix(clients, &prefix, &PREFIX_STAYS_MS, seed)
+    }
+
+    /// Starts the watchers of a prefix that stay longest at a node.
+    pub(super) fn steady(clients: &Clients, prefix: &str, seed: u64) -> Self {
+        Self::of_prefix(clients, prefix, &PREFIX_STAYS_MS[1..], seed)
+    }
+
+    fn of_prefix(clients: &Clients, prefix: &str, stays_ms: &[Range<u64>], seed: u64) -> Self {
         let mut watchers = Self {
             crowd: clients.shared.clone(),
             end: Arc::default(),
             random: StdRng::seed_from_u64(seed),
             tasks: JoinSet::new(),
         };
-        for stay_ms in PREFIX_STAYS_MS {
-            let prefix = format!("{}-", watchers.crowd.prefix);
-            watchers.add(Scope::Prefix(prefix), stay_ms);
+        for stay_ms in stays_ms {
+            watchers.add(Scope::Prefix(prefix.to_owned()), stay_ms.clone());
         }
         watchers
     }
@@ -104,20 +120,28 @@ impl Watchers {
 
     /// Gives the watchers time to reach the final state, and adds their events to the history.
     pub async fn stop(self, end: &FinalState) -> Moves {
-        self.end.get_or_init(|| (end.clone(), Instant::now()));
+        self.end
+            .get_or_init(|| End::At(end.clone(), Instant::now()));
         let mut all = Moves::default();
-        for moves in self.tasks.join_all().await {
+        for (watch, moves) in self.tasks.join_all().await {
+            self.crowd.recorder.add_watch(watch);
             all.moved += moves.moved;
             all.resumed += moves.resumed;
         }
         all
     }
+
+    /// For keys that have no final state, because they expire. Returns the events.
+    pub(super) async fn stop_now(self) -> Vec<Watch> {
+        self.end.get_or_init(|| End::Now);
+        let ended = self.tasks.join_all().await;
+        ended.into_iter().map(|(watch, _)| watch).collect()
+    }
 }
 
 struct Watcher {
     crowd: Arc<Shared>,
-    /// The final state, and since when it is known.
-    end: Arc<OnceLock<(FinalState, Instant)>>,
+    end: Arc<OnceLock<End>>,
     random: StdRng,
     stay_ms: Range<u64>,
     began: Instant,
@@ -130,7 +154,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    async fn run(mut self) -> Moves {
+    async fn run(mut self) -> (Watch, Moves) {
         while !self.is_done() {
             self.follow_one_stream().await;
         }
@@ -141,8 +165,7 @@ impl Watcher {
             let scope = &self.watch.scope;
             assert!(self.moves.resumed > resumed, "{scope} was not resumed");
         }
-        self.crowd.recorder.add_watch(self.watch);
-        self.moves
+        (self.watch, self.moves)
     }
 
     fn has_final_state(&self) -> bool {
@@ -151,12 +174,14 @@ impl Watcher {
                 .differences(&self.watch.scope, end)
                 .all(|d| d.is_none())
         };
-        self.last_id.is_some() && self.end.get().is_some_and(|(end, _)| is_equal(end))
+        self.last_id.is_some() && matches!(self.end.get(), Some(End::At(end, _)) if is_equal(end))
     }
 
     fn is_late(&self) -> bool {
-        let end = self.end.get();
-        end.is_some_and(|(_, since)| since.elapsed() > GENEROUS)
+        self.end.get().is_some_and(|end| match end {
+            End::Now => true,
+            End::At(_, since) => since.elapsed() > GENEROUS,
+        })
     }
 
     fn is_done(&self) -> bool {

@@ -21,6 +21,8 @@ pub(super) struct Clocks {
     wrong: Option<usize>,
     /// When the last wrong clock was corrected, or its node was retired.
     corrected: Option<Instant>,
+    /// The grace period of tombstones, if it is so short that they are collected during the run.
+    pub grace: Option<Duration>,
 }
 
 impl Clocks {
@@ -91,9 +93,17 @@ impl Nemesis {
         true
     }
 
-    /// One of these, ahead or behind.
+    /// One of these, or what the grace period allows, ahead or behind.
     fn offset_ms(&mut self, seconds: &[i64]) -> i64 {
-        let seconds = *seconds.choose(&mut self.random).expect("an offset");
-        seconds * if self.random.random() { 1000 } else { -1000 }
+        let millis = match self.clocks.grace {
+            // tombstone GC assumes jumps of at most a quarter, also from behind to ahead
+            Some(grace) => i64::try_from(grace.as_millis() / 9).expect("a short time"),
+            None => 1000 * seconds.choose(&mut self.random).expect("an offset"),
+        };
+        if self.random.random() {
+            millis
+        } else {
+            -millis
+        }
     }
 }

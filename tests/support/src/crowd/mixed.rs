@@ -1,0 +1,172 @@
+//! Clients that send all kinds of requests for the same keys, and watchers of these keys.
+//!
+//! They have keys and a history of their own, which `checks::mixed` examines.
+
+mod merged;
+mod pool;
+mod request;
+
+use std::{
+    collections::BTreeMap,
+    ops::Range,
+    panic::resume_unwind,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use tokio::{task::JoinSet, time::sleep};
+
+pub use self::request::{KINDS, Kind};
+use self::{pool::Pool, request::Request};
+use super::{Clients, Shared, locked, watchers::Watchers};
+use crate::{
+    checks::mixed::History,
+    client::Api,
+    wait::{GENEROUS, eventually, holds},
+};
+
+/// Each has one request at a time, which limits the overlapping operations of a key.
+const CLIENTS: usize = 6;
+/// Pause between two requests of a client, milliseconds.
+const PACE_MS: Range<u64> = 0..20;
+/// The same after a request that failed.
+const BACKOFF_MS: Range<u64> = 20..80;
+/// Counted like a kind of request: a read found that tombstone GC had removed its key.
+const COLLECTED: &str = "reads after tombstone GC";
+
+/// A node's ID and client.
+type Target = (String, Api);
+
+pub struct Mixed {
+    store: Arc<Store>,
+    clients: JoinSet<()>,
+    watchers: Watchers,
+}
+
+/// What these clients share.
+struct Store {
+    crowd: Arc<Shared>,
+    kinds: Vec<Kind>,
+    /// Source of values and seeds.
+    counter: AtomicU64,
+    pool: Mutex<Pool>,
+    history: Mutex<History>,
+    /// Successful requests by kind, and other cases that the run should contain.
+    counts: Mutex<BTreeMap<String, usize>>,
+}
+
+impl Mixed {
+    pub fn start(crowd: &Clients, kinds: &[Kind], seed: u64) -> Self {
+        let prefix = format!("mixed.{}.", crowd.shared.prefix);
+        let store = Arc::new(Store {
+            crowd: crowd.shared.clone(),
+            kinds: kinds.to_vec(),
+            counter: AtomicU64::new(1),
+            pool: Mutex::new(Pool::new(&prefix)),
+            history: Mutex::default(),
+            counts: Mutex::default(),
+        });
+        let mut seeds = StdRng::seed_from_u64(seed);
+        let mut clients = JoinSet::new();
+        for number in 0..CLIENTS {
+            clients.spawn(run(
+                store.clone(),
+                number,
+                StdRng::seed_from_u64(seeds.random()),
+            ));
+        }
+        Self {
+            store,
+            clients,
+            watchers: Watchers::steady(crowd, &prefix, seeds.random()),
+        }
+    }
+
+    /// Waits until each kind of request has succeeded. With `expects_gc`, also until a key was used after its
+    /// tombstone had been collected.
+    pub async fn wait_for_coverage(&mut self, expects_gc: bool) {
+        let mut needed: Vec<String> = self
+            .store
+            .kinds
+            .iter()
+            .map(|kind| format!("{kind:?}"))
+            .collect();
+        needed.extend(expects_gc.then(|| COLLECTED.to_owned()));
+        eventually("the mixed load is complete", GENEROUS, async || {
+            if let Some(Err(error)) = self.clients.try_join_next() {
+                resume_unwind(error.into_panic());
+            }
+            needed.retain(|name| !locked(&self.store.counts).contains_key(name));
+            holds(needed.is_empty(), format!("it lacks {needed:?}"))
+        })
+        .await;
+    }
+
+    /// Call it after the crowd has stopped. Reads each key once more, and prints what the load contained.
+    pub async fn stop(self) -> History {
+        self.clients.join_all().await;
+        let keys: Vec<String> = locked(&self.store.history).keys.keys().cloned().collect();
+        self.store.read_all(&keys).await;
+        let mut history = std::mem::take(&mut *locked(&self.store.history));
+        history.watches = self.watchers.stop_now().await;
+        eprintln!("{} mixed keys", keys.len());
+        for (name, count) in locked(&self.store.counts).iter() {
+            eprintln!("{name:28} {count:8} examined");
+        }
+        history
+    }
+}
+
+impl Store {
+    fn next_number(&self) -> u64 {
+        self.counter.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn count(&self, name: &str) {
+        *locked(&self.counts).entry(name.to_owned()).or_default() += 1;
+    }
+
+    fn any_kind(&self, random: &mut StdRng) -> Kind {
+        *self
+            .kinds
+            .choose_weighted(random, |kind| kind.weight())
+            .expect("a kind of request")
+    }
+
+    fn node(&self, number: usize) -> Target {
+        let nodes = self.crowd.nodes();
+        nodes[number % nodes.len()].clone()
+    }
+
+    /// Reads each key, with retries.
+    async fn read_all(&self, keys: &[String]) {
+        let read_part = async |client: usize| {
+            for key in keys.iter().skip(client).step_by(CLIENTS) {
+                eventually(&format!("a read of {key}"), GENEROUS, async || {
+                    let request = Request::read(key);
+                    holds(self.send(&self.node(client), &request).await, "it failed")
+                })
+                .await;
+            }
+        };
+        join_all((0..CLIENTS).map(read_part)).await;
+    }
+}
+
+/// A client stays at one node during a fault. Otherwise all would soon wait for a paused node.
+async fn run(store: Arc<Store>, number: usize, mut random: StdRng) {
+    while !store.crowd.is_over() {
+        let node = store.node(number + store.crowd.phase.load(Ordering::Relaxed));
+        let kind = store.any_kind(&mut random);
+        let keys = locked(&store.pool).pick(kind.is_batch(), &mut random);
+        let request = Request::draw(&store, kind, &keys, &mut random);
+        let is_decided = store.send(&node, &request).await;
+        let pause_ms = random.random_range(if is_decided { PACE_MS } else { BACKOFF_MS });
+        sleep(Duration::from_millis(pause_ms)).await;
+    }
+}
