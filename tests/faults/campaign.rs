@@ -277,7 +277,7 @@ async fn a_campaign_of_all_faults() {
     let mut campaign = Campaign::new("campaign", Cluster::empty_in_namespaces(), &faults).await;
     campaign
         .run(CAMPAIGN_SECONDS, faults.len(), async |campaign, enough| {
-            campaign.round(enough).await
+            campaign.round(enough).await;
         })
         .await;
     assert!(
@@ -300,7 +300,7 @@ async fn a_campaign_of_mixed_writes_with_tombstone_gc() {
     // by default, it ends after one fault of each kind
     campaign
         .run(0, faults.len(), async |campaign, enough| {
-            campaign.round_with_gc(enough).await
+            campaign.round_with_gc(enough).await;
         })
         .await;
 }

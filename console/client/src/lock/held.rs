@@ -28,7 +28,8 @@ pub(super) fn monotonic() -> Duration {
     ORIGIN.elapsed()
 }
 
-/// A lock of this program; see [`Client::lock`]. A background task renews it every sixth of its time to live.
+/// A lock of this program; see [`Client::lock`](crate::Client::lock).
+/// A background task renews it every sixth of its time to live.
 ///
 /// Work under the lock must stop when it is [lost](Self::lost). A process that was paused may learn that too late, so
 /// pass the [fencing token](Self::fence) to whatever the lock protects.

@@ -60,14 +60,14 @@ pub fn run_checks(history: &History) -> Report {
     let mut requests = Verdict::new(Check::MixedRequests);
     let mut fences = Verdict::new(Check::MixedFences);
     let mut watches = Verdict::new(Check::MixedWatches);
-    let mut watched = watched_reads(history);
+    let mut reads = watched_reads(history);
     for (key, ops) in &history.keys {
         let violation = |operations: &[Operation]| {
             check(operations)
                 .err()
                 .map(|violation| format!("key {key}: {}", violation.explanation))
         };
-        let events = watched.remove(key.as_str()).unwrap_or_default();
+        let events = reads.remove(key.as_str()).unwrap_or_default();
         let mut operations: Vec<_> = ops.iter().map(|op| op.operation(None)).collect();
         let wrong = violation(&operations);
         let is_linearizable = wrong.is_none();
@@ -76,15 +76,15 @@ pub fn run_checks(history: &History) -> Report {
             continue;
         }
 
-        let fenced: Vec<_> = ops.iter().map(Op::fenced).collect();
-        let wrong = missing_or_repeated_fence(key, ops).or_else(|| violation(&fenced));
+        let with_tokens: Vec<_> = ops.iter().map(Op::fenced).collect();
+        let wrong = missing_or_repeated_fence(key, ops).or_else(|| violation(&with_tokens));
         fences.examine_together(ops.iter().filter(|op| op.fence.is_some()).count(), wrong);
 
         let count = events.len();
         operations.extend(events);
         watches.examine_together(count, violation(&operations));
     }
-    for key in watched.keys() {
+    for key in reads.keys() {
         watches.examine(Some(format!("a watcher got {key}, which no client wrote")));
     }
     Report(vec![requests, fences, watches])
