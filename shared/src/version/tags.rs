@@ -4,7 +4,7 @@ use super::{Record, VersionVector, deadlines::expiries};
 
 impl Record {
     /// Whether a client that holds `tag` has seen the winner and every value. Tombstones that have lost make
-    /// no difference, such as a collected one that a replica brings back.
+    /// no difference, such as a collected one that returns from a replica.
     pub fn matches(&self, tag: &VersionVector) -> bool {
         let mut values = self
             .siblings
