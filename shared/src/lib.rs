@@ -20,6 +20,7 @@ pub mod proposal;
 pub mod quorum;
 pub mod signals;
 pub mod text;
+pub mod time;
 pub mod topology;
 pub mod variables;
 pub mod version;

@@ -59,7 +59,7 @@ async fn keys() {
     let mut cluster = Cluster::start(1).await;
     let long = format!("/api/v1/data/{}", "k".repeat(1025));
     let encoded = format!("/api/v1/data/{}", "%C3%A4".repeat(513));
-    let cases: [Case; 13] = [
+    let cases: [Case; 16] = [
         ("PUT", "/api/v1/data/", JSON, PUT_OK, BadKey),
         ("GET", "/api/v1/data/", "", b"", BadKey),
         ("PUT", "/api/v1/data/%", JSON, PUT_OK, BadKey),
@@ -73,6 +73,9 @@ async fn keys() {
         ("PUT", "/api/v1/data/a/b", JSON, PUT_OK, NotFound),
         ("GET", "/api/v1/data/nobody", "", b"", KeyNotFound),
         ("GET", "/api/v1/ring/locate?key=", "", b"", BadKey),
+        ("GET", "/api/v1/ring/locate?key=Z%FCrich", "", b"", BadKey),
+        ("GET", "/api/v1/data?prefix=Z%FC", "", b"", BadRequest),
+        ("GET", "/api/v1/data?delimiter=%FC", "", b"", BadRequest),
     ];
     assert_rejected(&mut cluster, &cases).await;
 }

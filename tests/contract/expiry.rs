@@ -258,14 +258,14 @@ async fn a_bad_time_to_live_is_refused_and_stores_nothing() {
         ("", json!({"ttl": 0.5})),
         ("", json!({"ttl": -1})),
         ("", json!({"ttl": 4e8})),
-        ("", json!({"ttl": "60"})),
+        ("", json!({"ttl": "1M"})),
         ("", json!({"expires_at": "tomorrow"})),
         ("", json!({"expires_at": "2999-01-01T00:00:00Z"})),
         ("", json!({"ttl": 60, "expires_at": PAST})),
         ("?ttl=60", json!({"ttl": 60})),
         ("?ttl=NaN", json!({})),
         ("?ttl=", json!({})),
-        ("?ttl=1m", json!({})),
+        ("?ttl=1,500s", json!({})),
     ] {
         let mut body = fields.clone();
         body["value"] = json!(1);

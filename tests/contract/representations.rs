@@ -236,3 +236,51 @@ async fn changing_resources_are_not_cached() {
         assert_eq!(header(&reply, "cache-control"), "no-store", "{path}");
     }
 }
+
+#[tokio::test]
+async fn raw_bytes_are_written_in_the_form_that_reads_return() {
+    let (_cluster, port, _) = start_with_raw_value().await;
+    let largest = vec![0xfb; 1024 * 1024];
+    raw::request(port, "PUT", PATH, RAW, &largest).await;
+    let read: ReadResponse = raw::request(port, "GET", PATH, "", b"")
+        .await
+        .json()
+        .expect("a read");
+    let put = json!({"value": read.value, "raw": read.raw});
+    let batch = json!({"entries": [{"key": "b", "value": read.value, "raw": read.raw}]});
+    for (method, path, body) in [
+        ("PUT", "/api/v1/data/a", put),
+        ("POST", "/api/v1/batch/put", batch),
+    ] {
+        let reply = raw::request(port, method, path, JSON, body.to_string().as_bytes()).await;
+        assert_eq!(reply.status, 200);
+    }
+    for path in ["/api/v1/data/a", "/api/v1/data/b"] {
+        let copy = raw::request(port, "GET", path, WANTS_RAW, b"").await;
+        assert!(copy.body == largest, "{path}");
+    }
+    for (value, is_raw, expected) in [
+        (json!({"base64": "AP8="}), false, (200, "application/json")),
+        (json!({"base64": "AP8"}), true, (400, "application/json")),
+        (
+            json!({"base64": "AP8=", "more": 1}),
+            true,
+            (400, "application/json"),
+        ),
+        (json!("AP8="), true, (400, "application/json")),
+        (
+            json!({"base64": ""}),
+            true,
+            (200, "application/octet-stream"),
+        ),
+    ] {
+        let body = json!({"value": value, "raw": is_raw}).to_string();
+        let put = raw::request(port, "PUT", PATH, JSON, body.as_bytes()).await;
+        let read = raw::request(port, "GET", PATH, WANTS_RAW, b"").await;
+        assert_eq!(
+            (put.status, header(&read, "content-type")),
+            expected,
+            "{body}"
+        );
+    }
+}

@@ -169,6 +169,14 @@ async fn connections_over_the_limit_are_rejected() {
         rejected >= 40,
         "the limit is 20, but only {rejected} of 60 were rejected"
     );
+    let browser = "accept: text/event-stream\r\n";
+    let watch = raw::request(port, "GET", "/api/v1/watch?key=k&once=true", browser, b"").await;
+    let event = watch.text();
+    assert_eq!(watch.status, 200, "`EventSource` would never reconnect");
+    assert!(
+        event.starts_with("retry: ") && event.contains("TOO_BUSY"),
+        "{event}"
+    );
     for order in ["drain", "resume"] {
         let path = format!("/api/v1/admin/{order}");
         let reply = raw::request(port, "POST", &path, "", b"").await;

@@ -153,6 +153,7 @@ async fn values_keep_their_text_in_both_formats_and_bad_requests_are_refused() {
         "",
         "key=a&prefix=a",
         "prefix=&once=1",
+        "prefix=Z%C3",
         "prefix=&consistency=one",
         &long,
     ] {
@@ -162,7 +163,9 @@ async fn values_keep_their_text_in_both_formats_and_bad_requests_are_refused() {
             "{query}"
         );
     }
-    assert_eq!(api.refused_stream("key=").await.code, ErrorCode::BadKey);
+    for query in ["key=", "key=Z%FCrich"] {
+        assert_eq!(api.refused_stream(query).await.code, ErrorCode::BadKey);
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! The live page of the recipes, in a real browser behind a real nginx, while nodes restart.
 
-mod browser;
-
 use std::fs;
 
 use reqwest::Method;
@@ -15,7 +13,7 @@ use test_support::{
     wait::{GENEROUS, eventually, holds},
 };
 
-use browser::Browser;
+use super::browser::Browser;
 
 const PAGE: &str = include_str!("../../docs/using/recipes.md");
 const HEADING: &str = "A live page in a browser";

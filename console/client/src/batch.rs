@@ -101,6 +101,7 @@ impl Client {
                 puts.push(BatchPut {
                     key,
                     value,
+                    raw: false,
                     context: None,
                     ttl,
                     expires_at,

@@ -37,7 +37,7 @@ pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
-pub use values::{OutputArgs, ttl};
+pub use values::{OutputArgs, Timeout, ttl};
 
 /// Operator's console of a ringd cluster.
 ///
@@ -314,9 +314,9 @@ pub struct WaitArgs {
     /// Wait until every partition has a quorum, even if members are down
     #[arg(long)]
     pub quorum: bool,
-    /// How long to wait, seconds; then exit 1, or 3 if no endpoint answered
-    #[arg(long, value_name = "SECONDS", default_value_t = READY_SECONDS)]
-    pub timeout: u64,
+    /// How long to wait; then exit 1, or 3 if no endpoint answered
+    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(READY_SECONDS))]
+    pub timeout: Timeout,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -59,8 +59,24 @@ pub async fn get(client: &Client, keys: &[String], output: Output) -> Result<Exi
 /// Writes all entries; shows the replicas or the error of each, in order.
 pub async fn put(client: &Client, entries: &[BatchPut], output: Output) -> Result<Exit> {
     let keys = entries.iter().map(|entry| &entry.key);
-    let answers = keys.zip(client.write_batch(entries).await);
-    show(&Gathered::of(answers, may_be_stored)?, output, synced)
+    let answers = client.write_batch(entries).await;
+    for (entry, answer) in entries.iter().zip(&answers) {
+        if let (Some(_), KeyAnswer::Answered(Ok(answer))) = (entry.expires_at, answer) {
+            report_if_expired(&entry.key, answer.to_value()["ttl"].as_f64());
+        }
+    }
+    show(
+        &Gathered::of(keys.zip(answers), may_be_stored)?,
+        output,
+        synced,
+    )
+}
+
+/// `ttl` is that of the response to a write.
+pub fn report_if_expired(key: &str, ttl: Option<f64>) {
+    if ttl.is_some_and(|seconds| seconds <= 0.0) {
+        report!("the deadline of {key:?} has passed, so the key has no value");
+    }
 }
 
 /// Deletes all keys; shows the replicas or the error of each, in order.
@@ -218,6 +234,7 @@ mod tests {
         let entry = |n| BatchPut {
             key: format!("k{n}"),
             value: json!(n).into(),
+            raw: false,
             context: None,
             ttl: None,
             expires_at: None,

@@ -37,7 +37,11 @@ pub struct RestartOrder {
 #[serde(deny_unknown_fields)]
 pub struct StandbyOrder {
     /// Seconds after which the node starts by itself with the members it remembers; 120 by default.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "crate::time::optional_whole_seconds_field",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub hold_seconds: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,

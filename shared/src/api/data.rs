@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 use crate::{
     id::{NodeId, PartitionId},
     json_text::{JsonText, present},
+    time,
 };
 
 /// Largest accepted value, bytes, unless configured otherwise.
@@ -29,14 +30,25 @@ pub enum Consistency {
 pub struct PutRequest {
     #[schema(value_type = Value)]
     pub value: JsonText,
+    /// Whether `value` is `{"base64": ...}` and stands for raw bytes, as in a read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raw: bool,
     /// Token from a read of this key. Without it, the write supersedes all current versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
-    /// Seconds after which the value expires. Without it and `expires_at`, it never does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Seconds after which the value expires, or a string such as "30m". Without it and `expires_at`, it never does.
+    #[serde(
+        default,
+        deserialize_with = "time::optional_seconds_field",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub ttl: Option<f64>,
     /// Instead of `ttl`: the deadline that a read returned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "time::optional_timestamp_field",
+        skip_serializing_if = "Option::is_none"
+    )]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub expires_at: Option<Timestamp>,
     /// Instead of both: the new value keeps the deadline of the value that it replaces, if that has one.
@@ -186,13 +198,24 @@ pub struct BatchPut {
     pub key: String,
     #[schema(value_type = Value)]
     pub value: JsonText,
+    /// Whether `value` is `{"base64": ...}` and stands for raw bytes, as in a read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raw: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
-    /// Seconds after which the value expires. Without it and `expires_at`, it never does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Seconds after which the value expires, or a string such as "30m". Without it and `expires_at`, it never does.
+    #[serde(
+        default,
+        deserialize_with = "time::optional_seconds_field",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub ttl: Option<f64>,
     /// Instead of `ttl`: the deadline that a read returned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        deserialize_with = "time::optional_timestamp_field",
+        skip_serializing_if = "Option::is_none"
+    )]
     #[schema(value_type = Option<String>, format = DateTime)]
     pub expires_at: Option<Timestamp>,
 }

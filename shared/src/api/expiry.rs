@@ -6,13 +6,15 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::time;
+
 pub const TTL_MIN: Duration = Duration::from_secs(1);
 /// Ten years.
 pub const TTL_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
 
-/// Response header of raw and 304 answers: the seconds that the value has left.
+/// The seconds that the value has left: in raw and 304 responses, and in a write that repeats their headers.
 pub const HEADER_TTL: &str = "x-ring-ttl";
-/// Response header of raw and 304 answers: the deadline of the value.
+/// The deadline of the value, in the same places.
 pub const HEADER_EXPIRES_AT: &str = "x-ring-expires-at";
 
 /// `details.reason` of a 409: a member may still run a version without deadlines.
@@ -30,7 +32,8 @@ pub fn ttl_of(seconds: f64) -> Option<Duration> {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RenewRequest {
-    /// Seconds that the value lives at least from now on.
+    /// Seconds that the value lives at least from now on, or a string such as "30m".
+    #[serde(deserialize_with = "time::seconds_field")]
     pub ttl: f64,
 }
 
@@ -59,6 +62,7 @@ pub struct BatchRenewRequest {
 #[serde(deny_unknown_fields)]
 pub struct BatchRenew {
     pub key: String,
+    #[serde(deserialize_with = "time::seconds_field")]
     pub ttl: f64,
 }
 

@@ -51,6 +51,8 @@ features! {
     DEADLINE_IN_QUERY: "put /api/v1/data/{key} ?expires_at", "store values that expire";
     KEEP_TTL: "put /api/v1/data/{key} .keep_ttl", "keep the deadline of a value";
     KEEP_TTL_IN_QUERY: "put /api/v1/data/{key} ?keep_ttl", "keep the deadline of a value";
+    RAW_IN_JSON: "put /api/v1/data/{key} .raw", "take raw bytes as base64";
+    BATCH_RAW: "post /api/v1/batch/put .entries .raw", "take raw bytes in a batch";
     BATCH_TTL: "post /api/v1/batch/put .entries .ttl", "store values that expire";
     BATCH_DEADLINE: "post /api/v1/batch/put .entries .expires_at", "store values that expire";
     RENEW: "post /api/v1/data/{key}/renew", "renew values that expire";

@@ -84,6 +84,7 @@ pub struct LeaseOrder {
     pub action: LeaseAction,
     pub procedure: Procedure,
     /// Seconds until the lease expires unless renewed, at most 60.
+    #[serde(deserialize_with = "crate::time::whole_seconds_field")]
     pub lease_seconds: u64,
     /// ID of the procedure that this one replaces.
     #[serde(default, skip_serializing_if = "Option::is_none")]

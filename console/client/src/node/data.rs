@@ -190,6 +190,7 @@ impl Node<'_> {
                 &path,
                 &PutRequest {
                     value,
+                    raw: false,
                     context,
                     ttl,
                     expires_at,
@@ -243,7 +244,7 @@ impl Node<'_> {
     pub async fn put_batch(self, request: &BatchPutRequest) -> Result<Vec<Result<JsonText>>> {
         let path = format!("/api/v1/batch/put{}", self.query());
         let response = self.post(&path, request).await;
-        let response = self.using_any(expiry_in(request), response).await?;
+        let response = self.using_any(feature_of(request), response).await?;
         self.results(response, request.entries.len())
     }
 
@@ -254,7 +255,7 @@ impl Node<'_> {
     ) -> Result<Vec<Result<JsonText>>> {
         let response = self.post("/api/v1/batch/put?if_absent=true", request).await;
         let response = self.using(Feature::BATCH_IF_ABSENT, response).await;
-        let response = self.using_any(expiry_in(request), response).await?;
+        let response = self.using_any(feature_of(request), response).await?;
         self.results(response, request.entries.len())
     }
 
@@ -381,11 +382,17 @@ fn records_path(partition: u16, after: Option<&str>) -> String {
     format!("/api/v1/records?partition={partition}{after}")
 }
 
-/// The feature that a batch needs for its values that expire.
-fn expiry_in(request: &BatchPutRequest) -> Option<Feature> {
-    request.entries.iter().find_map(|entry| {
-        let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
-        entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)
+/// The latest feature that the entries of a batch need.
+fn feature_of(request: &BatchPutRequest) -> Option<Feature> {
+    let entries = || request.entries.iter();
+    let raw = entries()
+        .any(|entry| entry.raw)
+        .then_some(Feature::BATCH_RAW);
+    raw.or_else(|| {
+        entries().find_map(|entry| {
+            let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
+            entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)
+        })
     })
 }
 

@@ -13,7 +13,10 @@ use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use ringmaster_client::admin::Content;
-use ringmaster_shared::json_text::{JsonText, present};
+use ringmaster_shared::{
+    json_text::{JsonText, present},
+    time,
+};
 use serde::{Deserialize, Serialize};
 
 /// One sibling.
@@ -132,9 +135,7 @@ impl Sibling {
 
 /// In whole milliseconds, as nodes store it.
 fn deadline(text: &str) -> anyhow::Result<Timestamp> {
-    let Ok(time) = text.parse::<Timestamp>() else {
-        bail!("its expires_at, {text:?}, is no time with an offset, such as 2027-01-05T10:30:00Z");
-    };
+    let time = time::timestamp(text).context("its expires_at is invalid")?;
     Ok(Timestamp::from_millisecond(time.as_millisecond())?)
 }
 

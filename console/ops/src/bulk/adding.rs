@@ -56,6 +56,7 @@ impl Cluster {
                     },
                 ] if fits => request.entries.push(BatchPut {
                     value: value.clone(),
+                    raw: false,
                     key: entry.key,
                     context: None,
                     ttl: None,

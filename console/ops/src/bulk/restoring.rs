@@ -292,6 +292,7 @@ impl Cluster {
         let entries = vec![BatchPut {
             key: key.to_owned(),
             value: JsonText::string(""),
+            raw: false,
             context: Some("invalid".to_owned()),
             ttl: None,
             expires_at: None,
@@ -407,6 +408,7 @@ fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
         Content::Json(json) => Some(BatchPut {
             key: write.entry.key.clone(),
             value: json.clone(),
+            raw: false,
             context: Some(write.context.clone()),
             ttl: None,
             expires_at: value.expires_at,

@@ -1,12 +1,11 @@
 //! `backup`, `verify`, `restore`, `export` and `import`.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
-use jiff::SignedDuration;
 
-use super::values::{OutputArgs, duration};
+use super::values::{OutputArgs, age};
 
 /// Save all keys and values in a new directory below DIR, while the cluster serves.
 ///
@@ -38,8 +37,8 @@ pub struct VerifyArgs {
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
     /// Exit 1 if it is older than this or dated in the future, such as 26h
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub max_age: Option<SignedDuration>,
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    pub max_age: Option<Duration>,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -5,11 +5,11 @@ use std::{
     path::PathBuf,
 };
 
-use clap::{Args, Subcommand, value_parser};
+use clap::{Args, Subcommand};
 use ringmaster_ops::certificate::{DAYS_DEFAULT, Host, NodeHosts};
 use tokio_rustls::rustls::pki_types::DnsName;
 
-use super::values::{OutputArgs, node_id};
+use super::values::{OutputArgs, days, node_id};
 
 /// Files beside the directories of the nodes.
 const RESERVED: [&str; 4] = [".", "..", "ca.crt", "ca.key"];
@@ -27,7 +27,7 @@ pub struct CertArgs {
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// Lifetime of the certificates, days; none is valid longer than the CA
-    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = days)]
     pub days: u32,
     /// A node, and the DNS names and IP addresses at which clients reach it, separated by commas.
     /// A name may be a wildcard, as for the pods of a stateful set. Without =HOST the name is also the host

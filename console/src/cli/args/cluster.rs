@@ -5,7 +5,7 @@ use ringmaster_client::admin::Access;
 use ringmaster_ops::progress::WAIT_SECONDS;
 use ringmaster_shared::id::NodeId;
 
-use super::values::{OutputArgs, node_id};
+use super::values::{OutputArgs, Timeout, node_id};
 use crate::config::endpoint::endpoint_or_name;
 
 /// Keys are named by their fingerprints; key material is read from a file or standard input.
@@ -89,9 +89,9 @@ pub struct AdoptArgs {
     /// Do it, one node after the other; without this only the plan is shown
     #[arg(long)]
     pub yes: bool,
-    /// How long one node may take, seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECONDS)]
-    pub timeout: u64,
+    /// How long one node may take
+    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
+    pub timeout: Timeout,
     /// Reason for the log
     #[arg(long)]
     pub reason: Option<String>,

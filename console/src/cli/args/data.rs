@@ -6,8 +6,9 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use ringmaster_client::{Client, Consistency, admin::PATIENT_TIMEOUT};
 use ringmaster_ops::delete::Prefix;
+use ringmaster_shared::time;
 
-use super::values::{OutputArgs, ttl};
+use super::values::{OutputArgs, Timeout, ttl};
 
 /// The command of `lock` finds the name of its lock in this variable.
 pub const LOCK_VARIABLE: &str = "RINGMASTER_LOCK";
@@ -81,7 +82,7 @@ pub struct PutArgs {
     #[arg(long, conflicts_with_all = ["ttl", "expires_at", "batch"])]
     pub keep_ttl: bool,
     /// The value expires at this time, such as the `expires_at` that `get --output json` returned for another key
-    #[arg(long, value_name = "DEADLINE", conflicts_with_all = ["ttl", "batch"])]
+    #[arg(long, value_name = "DEADLINE", value_parser = time::timestamp, conflicts_with_all = ["ttl", "batch"])]
     pub expires_at: Option<Timestamp>,
     /// Store the value as raw bytes, not as JSON or text
     #[arg(long, conflicts_with = "batch")]
@@ -211,9 +212,9 @@ pub struct LockArgs {
     /// The lock frees itself this long after its last renewal, such as 30s; exit 4 if the cluster accepts no deadlines
     #[arg(long, value_name = "TIME", value_parser = ttl)]
     pub ttl: Option<Duration>,
-    /// How long to wait for the lock, seconds; then exit 4 without running the command [default: for ever]
-    #[arg(long, value_name = "SECONDS")]
-    pub timeout: Option<u64>,
+    /// How long to wait for the lock; then exit 4 without running the command [default: for ever]
+    #[arg(long, value_name = "TIME")]
+    pub timeout: Option<Timeout>,
     /// What to run
     #[arg(last = true, required = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,

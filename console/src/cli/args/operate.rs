@@ -1,11 +1,12 @@
 //! Verbs that list keys and events, and that operate single nodes.
 
-use clap::Args;
-use jiff::SignedDuration;
-use ringmaster_ops::order::HOLD_SECONDS;
-use ringmaster_shared::id::NodeId;
+use std::time::Duration;
 
-use super::values::{OutputArgs, duration, node_id};
+use clap::Args;
+use ringmaster_ops::order::HOLD_SECONDS;
+use ringmaster_shared::{id::NodeId, time};
+
+use super::values::{OutputArgs, age, node_id};
 
 #[derive(Debug, Clone, Args)]
 pub struct ListArgs {
@@ -40,8 +41,8 @@ pub struct EventsArgs {
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<usize>,
     /// Only events of this last stretch of time, such as 2h or "1d 6h"
-    #[arg(long, value_name = "TIME", value_parser = duration)]
-    pub since: Option<SignedDuration>,
+    #[arg(long, value_name = "TIME", value_parser = age)]
+    pub since: Option<Duration>,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -61,8 +62,8 @@ pub struct DrainArgs {
 pub struct StandbyArgs {
     #[arg(required = true, value_name = "NODE", value_parser = node_id)]
     pub nodes: Vec<NodeId>,
-    /// Start again after this time, seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = HOLD_SECONDS)]
+    /// Start again after this time, such as 90 (seconds) or 10m
+    #[arg(long, value_name = "TIME", value_parser = time::whole_seconds, default_value_t = HOLD_SECONDS)]
     pub hold: u64,
     /// Do it; without this only the effect is shown
     #[arg(long)]

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use ringmaster_ops::progress::WAIT_SECONDS;
 use ringmaster_shared::{api::ring::Change, id::NodeId};
 
-use super::values::{OutputArgs, node_id};
+use super::values::{OutputArgs, Timeout, node_id};
 
 /// Ring changes. As verbs they show the plan, and with --yes apply it and wait; `ring plan` only shows
 /// it.
@@ -74,9 +74,9 @@ pub struct ApplyFlags {
     /// Apply the plan and wait until it is done; without this it is only shown
     #[arg(long)]
     pub yes: bool,
-    /// How long to wait, seconds; the change continues after that
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECONDS)]
-    pub timeout: u64,
+    /// How long to wait; the change continues after that
+    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
+    pub timeout: Timeout,
     #[command(flatten)]
     pub output: OutputArgs,
 }
@@ -133,9 +133,9 @@ pub struct ApplyArgs {
     /// Wait until the change is done; exit 1 if it is aborted
     #[arg(long)]
     pub wait: bool,
-    /// How long to wait, seconds; the change continues after that
-    #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECONDS)]
-    pub timeout: u64,
+    /// How long to wait; the change continues after that
+    #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(WAIT_SECONDS))]
+    pub timeout: Timeout,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -8,7 +8,7 @@ use ringmaster_shared::id::NodeId;
 
 use super::{
     cert::node_hosts,
-    values::{OutputArgs, node_id},
+    values::{OutputArgs, days, node_id},
 };
 
 /// Write the files of a cluster with TLS and login: a finished directory for each node
@@ -36,7 +36,7 @@ pub struct InitArgs {
     #[arg(long)]
     pub renew: bool,
     /// Lifetime of the certificates that this run issues, days; none is valid longer than the CA
-    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = days)]
     pub days: u32,
     /// Replicas of each key in a new cluster; without it, 3
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u8).range(1..=9))]

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use jiff::civil::Date;
+use ringmaster_shared::time;
 
 const NAME_MAX: usize = 64;
 
@@ -31,7 +32,7 @@ pub struct TokenArgs {
     #[arg(long, value_name = "PREFIX")]
     pub write: Vec<String>,
     /// The last day on which the token is valid, in UTC: YYYY-MM-DD
-    #[arg(long, value_name = "DATE", value_parser = date)]
+    #[arg(long, value_name = "DATE", value_parser = time::date)]
     pub expires: Option<Date>,
     /// The tokens file; created if it does not exist
     #[arg(long, value_name = "FILE")]
@@ -47,10 +48,4 @@ fn name(text: &str) -> Result<String, String> {
             "a name has 1 to {NAME_MAX} letters, digits, '-', '_' or '.'"
         ))
     }
-}
-
-/// Other forms of dates would be read, too, with a time that has no effect.
-fn date(text: &str) -> Result<Date, String> {
-    let date = Date::strptime("%Y-%m-%d", text);
-    date.map_err(|_| "a date is YYYY-MM-DD, for example 2027-06-30".to_owned())
 }

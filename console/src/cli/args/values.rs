@@ -1,10 +1,13 @@
 //! Arguments and parsers that several verbs share.
 
-use std::time::Duration;
+use std::{fmt, str::FromStr, time::Duration};
 
 use clap::Args;
-use jiff::{SignedDuration, Span, SpanRelativeTo};
-use ringmaster_shared::{api::expiry::ttl_of, id::NodeId};
+use ringmaster_shared::{
+    api::expiry::ttl_of,
+    id::NodeId,
+    time::{self, TimeError},
+};
 
 use crate::output::Output;
 
@@ -21,18 +24,51 @@ pub fn node_id(text: &str) -> Result<NodeId, String> {
 
 /// A time to live. A number without a unit is seconds, as in the REST API.
 pub fn ttl(text: &str) -> Result<Duration, String> {
-    let with_unit = |_| duration(text).map(|time| time.as_secs_f64());
-    let seconds = text.parse().or_else(with_unit)?;
-    ttl_of(seconds).ok_or_else(|| "a time to live is between 1s and 3653d (ten years)".to_owned())
+    let ttl = time::seconds(text).map_err(|why| why.to_string())?;
+    ttl_of(ttl.as_secs_f64())
+        .ok_or_else(|| "a time to live is between 1s and 3653d (ten years)".to_owned())
 }
 
-pub fn duration(text: &str) -> Result<SignedDuration, String> {
-    let parsed = text.parse::<Span>().and_then(|span| {
-        let days = SpanRelativeTo::days_are_24_hours();
-        span.to_duration(days)
-    });
-    match parsed {
-        Ok(time) if time.is_positive() => Ok(time),
-        _ => Err("expected a number with a unit, such as 90s, 15m, 2h or 3d".to_owned()),
+/// How far to look back. It needs a unit, because 26 may mean seconds or hours.
+pub fn age(text: &str) -> Result<Duration, TimeError> {
+    let age = time::duration(text)?;
+    (!age.is_zero()).then_some(age).ok_or(TimeError::Duration)
+}
+
+/// A number of days, or a duration of whole days.
+pub fn days(text: &str) -> Result<u32, &'static str> {
+    const DAY: u128 = Duration::from_secs(24 * 3600).as_nanos();
+    let with_unit = || {
+        let nanos = time::duration(text).ok()?.as_nanos();
+        u32::try_from(nanos / DAY)
+            .ok()
+            .filter(|_| nanos.is_multiple_of(DAY))
+    };
+    let days = text.parse().ok().or_else(with_unit);
+    days.filter(|days| *days > 0)
+        .ok_or("expected one or more whole days, such as 365, 90d or 4w")
+}
+
+/// How long to wait. A number without a unit is seconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Timeout(pub Duration);
+
+impl Timeout {
+    pub const fn from_secs(seconds: u64) -> Self {
+        Self(Duration::from_secs(seconds))
+    }
+}
+
+impl FromStr for Timeout {
+    type Err = TimeError;
+
+    fn from_str(text: &str) -> Result<Self, TimeError> {
+        time::seconds(text).map(Self)
+    }
+}
+
+impl fmt::Display for Timeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}s", self.0.as_secs_f64())
     }
 }

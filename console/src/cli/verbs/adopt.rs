@@ -72,7 +72,7 @@ async fn carry_out(clients: &Clients, args: &AdoptArgs, plan: &mut Plan) -> Exit
     let order = MergeOrder {
         into: args.into.clone(),
         reason: args.reason.clone(),
-        timeout: Duration::from_secs(args.timeout),
+        timeout: args.timeout.0,
     };
     let output = args.output.output;
     let mut printed = Instant::now();

@@ -86,7 +86,7 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
         output.json(&applied)?;
         return Ok(exit::OK);
     }
-    let timeout = Duration::from_secs(args.timeout);
+    let timeout = args.timeout.0;
     let watch = Watch::new(applied.change.clone(), applied.epoch);
     let outcome = follow(client, watch, timeout, output).await;
     output.json(&serde_json::json!({"applied": applied, "outcome": outcome}))?;
@@ -97,7 +97,7 @@ pub async fn apply(client: &Client, args: &ApplyArgs, output: Output) -> Result<
 pub async fn run(client: &Client, args: &args::ChangeVerb<ApplyFlags>) -> Result<Exit> {
     let (change, flags) = args.clone().into_parts();
     let output = flags.output.output;
-    let timeout = Duration::from_secs(flags.timeout);
+    let timeout = flags.timeout.0;
     let mut attempt = 1;
     let (plan, applied) = loop {
         let (plan, planner) = change::plan(client, &change).await?;

@@ -4,7 +4,7 @@ mod command;
 mod guard;
 pub mod supervisor;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ringmaster_client::Client;
 use ringmaster_ops::{
@@ -40,7 +40,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
     let mut key = lock::key(client, &args.name, command.join(" "), expiring).await;
-    let wait = args.timeout.map(Duration::from_secs);
+    let wait = args.timeout.map(|timeout| timeout.0);
     let mut signalled = None;
     let acquired = tokio::select! {
         biased;

@@ -64,6 +64,7 @@ pub(super) async fn write(
     let names: Vec<&str> = synced.map(NodeId::as_str).collect();
     let line = format!("{}: synced on {}", answer.key, names.join(", "));
     output.print(&answer, [line])?;
+    many::report_if_expired(key, answer.ttl);
     Ok(exit::OK)
 }
 

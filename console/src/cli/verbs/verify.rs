@@ -1,6 +1,6 @@
 //! `ringmaster verify`: fails if a backup is damaged, incomplete or too old, or if the latest ones are suspect.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use ringmaster_ops::{
     archive::Choice,
     backup::{age_fault, verify},
@@ -22,7 +22,7 @@ pub async fn run(args: &VerifyArgs) -> Result<Exit> {
     for warning in &choice.warnings {
         report!("{warning}");
     }
-    let max_age = args.max_age.map(SignedDuration::unsigned_abs);
+    let max_age = args.max_age;
     let (suspects, gaps) = (choice.suspects.as_ref(), backup.manifest.gaps());
     let faults = [
         suspects.map(|why| {

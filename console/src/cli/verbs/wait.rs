@@ -1,7 +1,5 @@
 //! `ringmaster wait`: returns when the cluster is ready, for scripts.
 
-use std::time::Duration;
-
 use ringmaster_client::Client;
 use ringmaster_ops::{
     format::plural,
@@ -35,9 +33,8 @@ pub async fn run(client: &Client, args: &WaitArgs) -> Result<Exit> {
         (None, true) => Goal::Quorum,
         (None, false) => Goal::AllMembers,
     };
-    let (seconds, awaited) = (args.timeout, goal.describe());
+    let (timeout, awaited) = (args.timeout.0, goal.describe());
     let progress = |found: &Readiness| report!("waiting for {awaited}: {}", found.why());
-    let timeout = Duration::from_secs(seconds);
     let (state, found) = wait(client, goal, timeout, signals::ctrl_c(), progress).await;
     let output = args.output.output;
     output.json(&Report {
@@ -53,7 +50,7 @@ pub async fn run(client: &Client, args: &WaitArgs) -> Result<Exit> {
             found.epoch
         )]),
         State::TimedOut | State::Unreachable => {
-            let why = found.why();
+            let (seconds, why) = (timeout.as_secs_f64(), found.why());
             report!("timed out after {seconds} s waiting for {awaited}: {why}");
         }
         State::Interrupted => report!("interrupted while waiting for {awaited}"),

@@ -1,5 +1,7 @@
 //! Request bodies: limits on size, time and total memory, then strict parsing.
 
+pub mod outline;
+
 use std::{sync::Arc, time::Duration};
 
 use axum::{
@@ -14,7 +16,7 @@ use ringmaster_shared::{error::ErrorCode, json_text::rejection_reason, text};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::error::{ApiError, ApiResult};
+use super::error::{ApiError, ApiResult, abridged};
 
 /// Largest body of an operator's command, bytes.
 pub const ORDER_BYTES_MAX: usize = 64 * 1024;
@@ -219,10 +221,21 @@ pub fn parse<'a, T: Deserialize<'a>>(headers: &HeaderMap, bytes: &'a [u8]) -> Ap
 pub fn object<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> ApiResult<T> {
     let text = decoded(bytes)?;
     if !text.trim_ascii_start().starts_with('{') {
-        let why = "the body is not valid here: it must be a JSON object, {...}";
-        return Err(ApiError::new(ErrorCode::BadBody, why));
+        return Err(invalid("it must be a JSON object, {...}"));
     }
-    serde_json::from_str(text).map_err(|e| bad_json(&e))
+    if text.len() > ORDER_BYTES_MAX {
+        outline::check(text)?;
+    }
+    serde_json::from_str(text).map_err(|error| with_field::<T>(text, &error))
+}
+
+/// Parses again to name the field, because tracking it would slow every request.
+fn with_field<'a, T: Deserialize<'a>>(text: &'a str, error: &serde_json::Error) -> ApiError {
+    let mut from = serde_json::Deserializer::from_str(text);
+    match serde_path_to_error::deserialize::<_, T>(&mut from) {
+        Err(in_field) if error.is_data() => invalid(&in_field.to_string()),
+        _ => bad_json(error),
+    }
 }
 
 fn decoded(bytes: &[u8]) -> ApiResult<&str> {
@@ -241,10 +254,12 @@ fn decoded(bytes: &[u8]) -> ApiResult<&str> {
 
 pub fn bad_json(error: &serde_json::Error) -> ApiError {
     let why = rejection_reason(error).map_or_else(|| error.to_string(), str::to_owned);
-    ApiError::new(
-        ErrorCode::BadBody,
-        format!("the body is not valid here: {why}"),
-    )
+    invalid(&why)
+}
+
+pub fn invalid(why: &str) -> ApiError {
+    let why = format!("the body is not valid here: {}", abridged(why));
+    ApiError::new(ErrorCode::BadBody, why)
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

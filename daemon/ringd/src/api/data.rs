@@ -28,6 +28,7 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     key::Key,
+    time,
     version::Value,
 };
 use serde::{Deserialize, Serialize};
@@ -50,6 +51,11 @@ use crate::api::state::SharedApi;
 /// Bytes allowed for the context and the white space around a value.
 const ENVELOPE_BYTES: usize = 64 * 1024;
 
+/// The largest JSON body with one value. Raw bytes are a third longer in base64.
+fn put_body_max(value_bytes: usize) -> usize {
+    value_bytes.div_ceil(3) * 4 + ENVELOPE_BYTES
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Level {
@@ -62,7 +68,8 @@ pub struct Level {
 pub struct ReadOptions {
     #[serde(default)]
     consistency: Consistency,
-    wait: Option<u64>,
+    #[serde(default, deserialize_with = "time::optional_seconds_field")]
+    wait: Option<f64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -70,7 +77,9 @@ pub struct ReadOptions {
 pub struct WriteOptions {
     #[serde(default)]
     consistency: Consistency,
+    #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
+    #[serde(default, deserialize_with = "time::optional_timestamp_field")]
     expires_at: Option<Timestamp>,
     #[serde(default)]
     keep_ttl: bool,
@@ -80,7 +89,7 @@ pub struct WriteOptions {
 #[utoipa::path(get, path = "/api/v1/data/{key}", tag = "data", security(("token" = ["read"])),
     params(("key" = String, Path, description = "Percent-encoded; a '/' is %2F"),
            ("consistency" = Option<Consistency>, Query, description = "quorum by default"),
-           ("wait" = Option<u64>, Query, description = "Seconds, 1 to 300: answer only when the key does not match If-None-Match; without that header, when it has a value"),
+           ("wait" = Option<f64>, Query, description = "Seconds, 1 to 300, or a duration such as 2m: answer only when the key does not match If-None-Match; without that header, when it has a value"),
            ("If-Match" = Option<String>, Header, description = "ETags of earlier answers: 412 unless one of them is current"),
            ("If-None-Match" = Option<String>, Header, description = "ETags of earlier answers: 304 if one of them is current")),
     responses(
@@ -193,7 +202,9 @@ fn absent(service: &DataService, key: &Key, outcome: &ReadOutcome) -> ApiError {
            ("keep_ttl" = Option<bool>, Query, description = "Instead of both: keep the deadline of the value that this one replaces"),
            ("If-Match" = Option<String>, Header, description = "An ETag: writes only if the key still has exactly this version; *: only if it has a value"),
            ("If-None-Match" = Option<String>, Header, description = "*: writes only if the key is absent"),
-           ("X-Ring-Context" = Option<String>, Header, description = "The context of raw bytes")),
+           ("X-Ring-Context" = Option<String>, Header, description = "The context of raw bytes"),
+           ("X-Ring-TTL" = Option<String>, Header, description = "As ttl, unless the request has a deadline elsewhere"),
+           ("X-Ring-Expires-At" = Option<String>, Header, description = "As expires_at, unless the body or the query has a deadline")),
     responses(
         (status = 200, description = "Stored by a quorum", body = WriteResponse,
             headers(("etag" = String, description = "The context of the answer, as a tag"))),
@@ -209,14 +220,13 @@ pub async fn write(
     let key = key::from_path(uri.path())?;
     let media = body::media_type(&headers)?;
     let max_bytes = node.config.limits.value_bytes;
-    let envelope = if media == Media::Json {
-        ENVELOPE_BYTES
-    } else {
-        0
+    let body_max = match media {
+        Media::Json => put_body_max(max_bytes),
+        Media::Raw => max_bytes,
     };
     let bodies = &api.bodies;
     let body = bodies.if_room(&node.admission, &headers, body).await?;
-    let held = bodies.read(&headers, body, max_bytes + envelope).await?;
+    let held = bodies.read(&headers, body, body_max).await?;
     // after the body was read, because the connection could not be reused otherwise
     let service = DataService::open(&node)?;
     let put = match media {
@@ -231,10 +241,12 @@ pub async fn write(
     let in_body = put.context.as_deref();
     let mut order = order(&service, key, &headers, in_body, options.consistency)?;
     let in_query = Lifetime::parse(options.ttl, options.expires_at)?;
-    let lifetime = given_once(put.lifetime, in_query)?;
+    let mut lifetime = given_once(put.lifetime, in_query)?;
     order.keeps_deadline = put.keep_ttl || options.keep_ttl;
     if order.keeps_deadline {
         check_keep_ttl(lifetime, order.consistency)?;
+    } else if lifetime.is_none() {
+        lifetime = Lifetime::in_headers(&headers)?;
     }
     order.value = Some(match lifetime {
         // boxed: its state would enlarge the future of every write

@@ -181,6 +181,16 @@ impl ApiError {
     }
 }
 
+/// The start and the end of a parser's message, which may repeat long input.
+pub fn abridged(message: &str) -> String {
+    const KEPT_CHARS: usize = 200;
+    let starts = || message.char_indices().map(|(at, _)| at);
+    match (starts().nth(KEPT_CHARS), starts().nth_back(KEPT_CHARS)) {
+        (Some(from), Some(to)) if from < to => format!("{}…{}", &message[..from], &message[to..]),
+        _ => message.to_owned(),
+    }
+}
+
 /// The parts of the node, or the error of one that does not run yet.
 pub fn running(node: &Node) -> ApiResult<Arc<Running>> {
     node.running().ok_or_else(|| not_serving(node))

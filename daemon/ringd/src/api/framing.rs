@@ -26,6 +26,7 @@ use ringmaster_shared::{
 
 use super::{
     browser_guard::BrowserGuard,
+    data::wait,
     error::ApiError,
     forwarding::{Forwarded, Forwarder},
     login::Login,
@@ -95,6 +96,7 @@ pub async fn around<F: Future<Output = Response>>(
     let started = Instant::now();
     let in_flight = frame.metrics.request_guard();
     let method = method_name(request.method());
+    let is_blocking_read = wait::is_requested(request.uri());
     let id = request_id(&request);
     let request_id = id.to_str().unwrap_or_default();
     // errors of inner layers name the same request
@@ -127,6 +129,10 @@ pub async fn around<F: Future<Output = Response>>(
     }
     let mut response = in_one_format(response, request_id);
     let headers = response.headers_mut();
+    if is_blocking_read {
+        // a cache would add `If-None-Match` to the next one, which then waits for a change
+        headers.remove(header::CACHE_CONTROL);
+    }
     // without it, caches may keep some responses for any time
     headers
         .entry(header::CACHE_CONTROL)

@@ -4,9 +4,11 @@ use axum::{
     extract::{FromRequestParts, Query as AxumQuery},
     http::request::Parts,
 };
+use percent_encoding::percent_decode_str;
+use ringmaster_shared::error::ErrorCode;
 use serde::{Deserialize, de::DeserializeOwned};
 
-use super::error::ApiError;
+use super::error::{ApiError, abridged};
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1000;
@@ -58,14 +60,31 @@ pub fn with_repeated<T: DeserializeOwned>(
 }
 
 pub fn parse<T: DeserializeOwned>(uri: &axum::http::Uri) -> Result<Query<T>, ApiError> {
+    check_utf8(uri.query().unwrap_or_default())?;
     match AxumQuery::<T>::try_from_uri(uri) {
         Ok(AxumQuery(query)) => Ok(Query(query)),
         Err(rejection) => {
             let text = std::error::Error::source(&rejection)
                 .map_or_else(|| rejection.to_string(), ToString::to_string);
+            let text = abridged(&text);
             Err(ApiError::bad_request(format!("query string: {text}")))
         }
     }
+}
+
+/// The parser would replace invalid bytes, and so name another key.
+fn check_utf8(query: &str) -> Result<(), ApiError> {
+    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
+    let invalid = pairs.find(|(_, value)| percent_decode_str(value).decode_utf8().is_err());
+    let Some((name, _)) = invalid else {
+        return Ok(());
+    };
+    let code = match name {
+        "key" => ErrorCode::BadKey,
+        _ => ErrorCode::BadRequest,
+    };
+    let why = format!("query string: {name} is not UTF-8 once it is decoded");
+    Err(ApiError::new(code, abridged(&why)))
 }
 
 #[cfg(test)]

@@ -43,7 +43,10 @@ use tokio::{
 use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
 use tower::{Service, util::BoxCloneSyncService};
 
-use super::error::ApiError;
+use super::{
+    data::{wait, watch},
+    error::ApiError,
+};
 use connection_slots::{ConnectionSlot, ConnectionSlots};
 use entrance::Entrance;
 use next_head::HeadTimer;
@@ -322,7 +325,7 @@ async fn answer(
     if request.uri().path() != PEER_PATH {
         is_over_limit = !place.admit_client();
         if is_over_limit && !is_for_operators(request.uri().path()) {
-            return Ok(too_many_connections());
+            return Ok(too_many_connections(&request));
         }
         // a live feed keeps both after the upgrade
         if request.headers().contains_key(header::UPGRADE) {
@@ -346,8 +349,7 @@ async fn answer(
 
 /// A stream or a blocking read, which ends when its client closes the connection.
 fn is_watch(uri: &Uri) -> bool {
-    let query = uri.query();
-    query.is_some_and(|query| uri.path() == WATCH_PATH || query.contains("wait="))
+    uri.path() == WATCH_PATH || wait::is_requested(uri)
 }
 
 /// These are answered in the slot of a newcomer, so that an operator can see, drain and restart a node whose clients
@@ -368,9 +370,17 @@ fn host_refusal<B>(request: &hyper::Request<B>) -> Option<ApiError> {
     (!is_valid).then(|| ApiError::bad_request(why))
 }
 
-fn too_many_connections() -> Response {
+fn too_many_connections<B>(request: &hyper::Request<B>) -> Response {
     let why = "all client connections of this node are in use; try again shortly";
     let refusal = ApiError::new(ErrorCode::TooBusy, why).retry_after(1);
+    if request.uri().path() == WATCH_PATH
+        && let Some(mut event) = watch::refusal_as_event(request.headers(), &refusal)
+    {
+        let headers = event.headers_mut();
+        headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        return event;
+    }
     let mut response = refused(refusal);
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     response

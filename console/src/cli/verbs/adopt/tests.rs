@@ -2,7 +2,10 @@ use ringmaster_ops::merge::fixture::states;
 use ringmaster_shared::{api::admin::OrderResponse, member::Lifecycle};
 
 use super::*;
-use crate::cli::{args::OutputArgs, error::exit_of};
+use crate::cli::{
+    args::{OutputArgs, Timeout},
+    error::exit_of,
+};
 use ringmaster_ops::fixture::{self, id};
 
 /// What a node of the losing cluster does with the order.
@@ -69,7 +72,7 @@ fn adoption(losing: Vec<String>, into: &str, timeout: Duration) -> AdoptArgs {
         losing_access: None,
         into_access: None,
         yes: true,
-        timeout: timeout.as_secs(),
+        timeout: Timeout(timeout),
         reason: None,
         output: OutputArgs::default(),
     }

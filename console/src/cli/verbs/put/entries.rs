@@ -104,6 +104,7 @@ impl<'de> Visitor<'de> for Forms {
             entries.push(BatchPut {
                 key,
                 value,
+                raw: false,
                 context: None,
                 ttl: None,
                 expires_at: None,

@@ -26,6 +26,7 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     key::Key,
+    time,
     version::Value,
 };
 use serde::{Deserialize, Serialize};
@@ -35,14 +36,15 @@ use serde_json::{
 };
 
 use super::{
-    ENVELOPE_BYTES, Level, absent, conditions, key,
-    lifetime::{Deadlines, Lifetime, TimeLeft, parse_ttl},
+    Level, absent, conditions, key,
+    lifetime::{self, Deadlines, Lifetime, TimeLeft, parse_ttl},
+    put_body_max,
     renew::renewed,
     service::DataService,
     value,
 };
 use crate::api::{
-    body::BufferedBody,
+    body::{BufferedBody, outline},
     error::{ApiError, ApiResult},
     login::{self, Permit},
     query::{NoParameters, Query},
@@ -84,9 +86,12 @@ struct Entry<'a> {
     key: String,
     #[serde(borrow)]
     value: &'a RawValue,
+    raw: Option<bool>,
     #[serde(default)]
     context: Option<String>,
+    #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
+    #[serde(default, deserialize_with = "time::optional_timestamp_field")]
     expires_at: Option<Timestamp>,
 }
 
@@ -120,6 +125,7 @@ type Read = (Key, Option<ReadOutcome>);
 struct Change<'a> {
     key: String,
     value: Option<&'a RawValue>,
+    is_raw: bool,
     context: Option<String>,
     lifetime: ApiResult<Option<Lifetime>>,
 }
@@ -181,11 +187,13 @@ pub async fn put(
     let held = body_of((&node, &api), &headers, body).await?;
     let batch = Batch::open(&node, parameters.consistency, &headers, permit.as_deref())?;
     conditions::refuse_in_batch(&headers)?;
+    lifetime::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
     let entries = wanted.entries.into_iter();
     let changes = entries.map(|e| Change {
         key: e.key,
         value: Some(e.value),
+        is_raw: e.raw == Some(true),
         context: e.context,
         lifetime: Lifetime::parse(e.ttl, e.expires_at),
     });
@@ -214,6 +222,7 @@ pub async fn delete(
     let changes = wanted.entries.into_iter().map(|e| Change {
         key: e.key,
         value: None,
+        is_raw: false,
         context: e.context,
         lifetime: Ok(None),
     });
@@ -261,7 +270,7 @@ async fn body_of(
 
 /// Largest body of any data request.
 pub fn body_max(node: &Node) -> usize {
-    BATCH_BYTES_MAX.max(node.config.limits.value_bytes + ENVELOPE_BYTES)
+    BATCH_BYTES_MAX.max(put_body_max(node.config.limits.value_bytes))
 }
 
 fn parsed<'a, T: Deserialize<'a>>(headers: &HeaderMap, held: &'a BufferedBody) -> ApiResult<T> {
@@ -272,9 +281,7 @@ fn bounded(keys: usize) -> ApiResult<()> {
     if keys <= BATCH_MAX {
         return Ok(());
     }
-    let why = format!("a batch may have {BATCH_MAX} keys, this one has {keys}; send several");
-    let error = ApiError::new(ErrorCode::TooLarge, why);
-    Err(error.details(json!({"limit_keys": BATCH_MAX})))
+    Err(outline::too_many_keys())
 }
 
 fn answer_full() -> ApiError {
@@ -407,7 +414,7 @@ impl<'a> Batch<'a> {
         let max_bytes = self.node.config.limits.value_bytes;
         let mut value = change
             .value
-            .map(|value| value::kept(value, max_bytes))
+            .map(|value| value::kept(value, change.is_raw, max_bytes))
             .transpose()?;
         let context = change
             .context

@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
-use axum::{http::HeaderValue, response::Response};
+use axum::{
+    http::{HeaderMap, HeaderName, HeaderValue},
+    response::Response,
+};
 use jiff::Timestamp;
 use ringd_base::time::timestamp_of_ms;
 use ringd_replication::coordinator::Coordinator;
-use ringmaster_shared::api::{
-    data::Consistency,
-    expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of},
+use ringmaster_shared::{
+    api::{
+        data::Consistency,
+        expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of},
+    },
+    time::{self, TimeError},
 };
 use serde::{Serialize, Serializer};
 
@@ -17,6 +23,13 @@ use crate::api::error::{ApiError, ApiResult};
 
 /// The deadline of the longest `ttl` may seem so much later on another node.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
+
+/// 2020-01-01, in Unix milliseconds. An earlier deadline is the unset time of some language, such as year 1 or 1970,
+/// unless the cluster's clocks are there too.
+const EARLIEST_DEADLINE: u64 = 1_577_836_800_000;
+
+const TTL: HeaderName = HeaderName::from_static(HEADER_TTL);
+const EXPIRES_AT: HeaderName = HeaderName::from_static(HEADER_EXPIRES_AT);
 
 /// How long a written value lives, if not for ever.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +53,35 @@ impl Lifetime {
             )),
         }
     }
+
+    /// Of a write that repeats the headers of a read. That has both, and the deadline is the exact one.
+    pub fn in_headers(headers: &HeaderMap) -> ApiResult<Option<Self>> {
+        if let Some(at) = header(headers, &EXPIRES_AT, time::timestamp)? {
+            return Self::parse(None, Some(at));
+        }
+        let ttl = header(headers, &TTL, time::seconds)?;
+        Self::parse(ttl.map(|ttl| ttl.as_secs_f64()), None)
+    }
+}
+
+fn header<T>(
+    headers: &HeaderMap,
+    name: &HeaderName,
+    parse: fn(&str) -> Result<T, TimeError>,
+) -> ApiResult<Option<T>> {
+    let text = headers.get(name).map(|text| text.to_str().unwrap_or("?"));
+    let parsed = text.map(parse).transpose();
+    parsed.map_err(|why| ApiError::bad_request(format!("{name}: {why}")))
+}
+
+/// A batch that ignored these headers would store its values for ever.
+pub fn refuse_in_batch(headers: &HeaderMap) -> ApiResult<()> {
+    if headers.contains_key(TTL) || headers.contains_key(EXPIRES_AT) {
+        return Err(ApiError::bad_request(
+            "a batch takes neither X-Ring-TTL nor X-Ring-Expires-At; give each entry its \"ttl\" or \"expires_at\"",
+        ));
+    }
+    Ok(())
 }
 
 pub fn parse_ttl(seconds: f64) -> ApiResult<Duration> {
@@ -109,6 +151,13 @@ impl<'a> Deadlines<'a> {
                     "expires_at may be at most ten years ahead",
                 ))
             }
+            Lifetime::Until(deadline)
+                if deadline < EARLIEST_DEADLINE && coordinator.time_left(deadline).is_zero() =>
+            {
+                Err(ApiError::bad_request(
+                    "expires_at is before 2020, like a time that was never set; leave it out for a value that never expires",
+                ))
+            }
             Lifetime::Until(deadline) => {
                 coordinator.check_deadlines_accepted()?;
                 Ok(deadline)
@@ -141,7 +190,7 @@ impl TimeLeft {
     /// For answers without a JSON body.
     pub fn in_headers(left: Option<Self>, mut answer: Response) -> Response {
         let texts = left.map(|left| [left.ttl.to_string(), format!("{:.3}", left.expires_at)]);
-        for (name, text) in [HEADER_TTL, HEADER_EXPIRES_AT]
+        for (name, text) in [TTL, EXPIRES_AT]
             .into_iter()
             .zip(texts.into_iter().flatten())
         {

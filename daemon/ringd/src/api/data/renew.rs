@@ -13,6 +13,7 @@ use ringmaster_shared::{
     api::expiry::{RenewRequest, RenewResponse},
     error::ErrorCode,
     key::Key,
+    time,
 };
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,7 @@ use crate::api::{
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RenewOptions {
+    #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
 }
 

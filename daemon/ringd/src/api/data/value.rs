@@ -24,6 +24,7 @@ use ringmaster_shared::{
     json_text::compact,
     key::Key,
     text::strip_bom,
+    time,
     version::{Record, Value},
 };
 use serde::{Deserialize, Serialize};
@@ -32,7 +33,7 @@ use serde_json::value::RawValue;
 use self::parsable::Parsable;
 use super::lifetime::{Lifetime, TimeLeft};
 use crate::api::{
-    body::{bad_json, object},
+    body::{bad_json, invalid, object},
     error::{ApiError, ApiResult},
 };
 
@@ -54,9 +55,12 @@ pub struct Put {
 struct PutBody<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
+    raw: Option<bool>,
     #[serde(default)]
     context: Option<String>,
+    #[serde(default, deserialize_with = "time::optional_seconds_field")]
     ttl: Option<f64>,
+    #[serde(default, deserialize_with = "time::optional_timestamp_field")]
     expires_at: Option<Timestamp>,
     #[serde(default)]
     keep_ttl: bool,
@@ -70,29 +74,38 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
     }
     let put: PutBody = object(body)?;
     Ok(Put {
-        value: kept(put.value, max_bytes)?,
+        value: kept(put.value, put.raw == Some(true), max_bytes)?,
         context: put.context,
         lifetime: Lifetime::parse(put.ttl, put.expires_at)?,
         keep_ttl: put.keep_ttl,
     })
 }
 
-/// A JSON value as it is stored.
-pub fn kept(value: &RawValue, max_bytes: usize) -> ApiResult<Value> {
-    // refuses what no client could parse again (nesting, lone surrogates, overflow)
-    serde_json::from_str::<Parsable>(value.get()).map_err(|e| bad_json(&e))?;
-    let text = compact(value.get());
-    if text.len() > max_bytes {
-        return Err(ApiError::new(
-            ErrorCode::TooLarge,
-            format!(
-                "the value has {} bytes, {max_bytes} are allowed",
-                text.len()
-            ),
-        )
-        .details(serde_json::json!({"limit_bytes": max_bytes})));
+/// The value of a JSON body as it is stored; the inverse of [`shown`].
+pub fn kept(value: &RawValue, is_raw: bool, max_bytes: usize) -> ApiResult<Value> {
+    let value = if is_raw {
+        let why =
+            r#"with "raw": true, the value is {"base64": "…"}, in standard base64 with padding"#;
+        Value::Raw(decoded(value).ok_or_else(|| invalid(why))?.into())
+    } else {
+        // refuses what no client could parse again (nesting, lone surrogates, overflow)
+        serde_json::from_str::<Parsable>(value.get()).map_err(|e| bad_json(&e))?;
+        Value::Json(Bytes::from(compact(value.get())))
+    };
+    let bytes = value.bytes().len();
+    if bytes > max_bytes {
+        let why = format!("the value has {bytes} bytes, {max_bytes} are allowed");
+        let error = ApiError::new(ErrorCode::TooLarge, why);
+        return Err(error.details(serde_json::json!({"limit_bytes": max_bytes})));
     }
-    Ok(Value::Json(Bytes::from(text)))
+    Ok(value)
+}
+
+fn decoded(value: &RawValue) -> Option<Vec<u8>> {
+    let text = compact(value.get());
+    let string = text.strip_prefix(r#"{"base64":"#)?.strip_suffix('}')?;
+    let encoded: String = serde_json::from_str(string).ok()?;
+    STANDARD.decode(encoded).ok()
 }
 
 /// The JSON form of a stored value.

@@ -35,10 +35,10 @@ pub async fn read(
     api: &Api,
     key: &Key,
     request: &Parts,
-    seconds: u64,
+    seconds: f64,
     consistency: Consistency,
 ) -> ApiResult<Response> {
-    check(seconds, consistency)?;
+    let time = checked(seconds, consistency)?;
     let subject = Subject {
         scope: Scope::Key(key.clone()),
         form: Form::Read,
@@ -53,7 +53,7 @@ pub async fn read(
     let interruptions = Interruptions::new(&request.extensions);
     let began = Instant::now();
     let answer = tokio::select! {
-        answer = read.answer(Duration::from_secs(seconds), &interruptions) => answer,
+        answer = read.answer(time, &interruptions) => answer,
         error = interruptions.error(service.node()) => Err(error),
     };
     drop(read);
@@ -65,15 +65,20 @@ pub async fn read(
     Ok(response)
 }
 
-fn check(seconds: u64, consistency: Consistency) -> ApiResult<()> {
-    let why = if !(1..=WAIT_MAX_SECONDS).contains(&seconds) {
+fn checked(seconds: f64, consistency: Consistency) -> ApiResult<Duration> {
+    let why = if !(1.0..=WAIT_MAX_SECONDS as f64).contains(&seconds) {
         format!("wait must be 1 to {WAIT_MAX_SECONDS} seconds")
     } else if consistency != Consistency::Quorum {
         "wait needs consistency=quorum".to_owned()
     } else {
-        return Ok(());
+        return Ok(Duration::from_secs_f64(seconds));
     };
     Err(ApiError::bad_request(format!("query string: {why}")))
+}
+
+/// Whether the query may be that of a blocking read.
+pub fn is_requested(uri: &Uri) -> bool {
+    uri.query().is_some_and(|query| query.contains("wait="))
 }
 
 /// The URI without `wait`, if the request is a valid blocking read.
@@ -81,7 +86,7 @@ pub fn as_plain_read(request: &Request) -> Option<Uri> {
     let uri = request.uri();
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let Query(options) = query::parse::<ReadOptions>(uri).ok()?;
-    check(options.wait?, options.consistency).ok()?;
+    checked(options.wait?, options.consistency).ok()?;
     (is_read && key::matches_route(uri.path())).then(|| uri.path().parse().ok())?
 }
 

@@ -28,7 +28,6 @@ use xxhash_rust::xxh3::xxh3_128;
 use self::{events::Format, watching::Interruptions};
 use super::{key, service::DataService};
 use crate::api::{
-    accept,
     error::{ApiError, ApiResult},
     framing::Waited,
     login,
@@ -96,32 +95,29 @@ pub async fn watch(
         Scope::Prefix(prefix) => Need::List(prefix),
     };
     login::check(request.extensions.get(), need)?;
-    let is_browser = accept::prefers(
-        &request.headers,
-        Format::SERVER_SENT_EVENTS,
-        Format::JSON_LINES,
-    );
-    let format = if is_browser {
-        Format::ServerSentEvents
-    } else {
-        Format::JsonLines
-    };
+    let format = Format::accepted(&request.headers);
     let began = Instant::now();
     let mut response = match open(node, &api, subject, options.once, format, &request).await {
         Ok(body) => streamed(format, body),
-        // after any other status than 200, `EventSource` never connects again
-        Err(error) if is_browser && matches!(error.code().http_status(), 429 | 503) => {
-            streamed(format, format.event(&error_event(&error)).into())
+        Err(error) => {
+            refusal_as_event(&request.headers, &error).unwrap_or_else(|| error.into_response())
         }
-        Err(error) => error.into_response(),
     };
     response.extensions_mut().insert(Waited(began.elapsed()));
     Ok(response)
 }
 
+/// A temporary refusal for `EventSource`, which never connects again after any other status than 200.
+pub fn refusal_as_event(headers: &HeaderMap, error: &ApiError) -> Option<Response> {
+    let format = Format::accepted(headers);
+    let is_temporary = matches!(error.code().http_status(), 429 | 503);
+    (is_temporary && format == Format::ServerSentEvents)
+        .then(|| streamed(format, format.event(&error_event(error)).into()))
+}
+
 fn streamed(format: Format, body: Body) -> Response {
     let headers = [
-        (header::CONTENT_TYPE.as_str(), format.media_type()),
+        (header::CONTENT_TYPE.as_str(), format.content_type()),
         // nginx would hold events back
         ("x-accel-buffering", "no"),
     ];

@@ -4,6 +4,7 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use ringd_replication::watch::{Content, KeyState};
 use ringmaster_shared::{
@@ -12,14 +13,23 @@ use ringmaster_shared::{
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::api::data::{
-    service::token,
-    value::{self, SiblingAnswer},
+use crate::api::{
+    accept,
+    data::{
+        service::token,
+        value::{self, SiblingAnswer},
+    },
 };
 
 /// Makes a browser forget its ID.
 const WITHOUT_ID: &str = "id:\n";
 const DATA: &str = "data: ";
+/// JSON allows these in strings, but some clients, such as Python's, end a line at them.
+const LINE_BREAKS: [(char, &str); 3] = [
+    ('\u{85}', r"\u0085"),
+    ('\u{2028}', r"\u2028"),
+    ('\u{2029}', r"\u2029"),
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
@@ -28,13 +38,21 @@ pub enum Format {
 }
 
 impl Format {
-    pub const JSON_LINES: &str = "application/x-ndjson";
-    pub const SERVER_SENT_EVENTS: &str = "text/event-stream";
+    const JSON_LINES: &str = "application/x-ndjson";
 
-    pub fn media_type(self) -> &'static str {
+    pub fn accepted(headers: &HeaderMap) -> Self {
+        if accept::prefers(headers, "text/event-stream", Self::JSON_LINES) {
+            Self::ServerSentEvents
+        } else {
+            Self::JsonLines
+        }
+    }
+
+    pub fn content_type(self) -> &'static str {
         match self {
             Self::JsonLines => Self::JSON_LINES,
-            Self::ServerSentEvents => Self::SERVER_SENT_EVENTS,
+            // Python's `requests` reads `text/*` as Latin-1 by default
+            Self::ServerSentEvents => "text/event-stream; charset=utf-8",
         }
     }
 
@@ -80,7 +98,12 @@ impl AsRef<[u8]> for Encoded {
 
 fn server_sent(fields: &str, event: &impl Serialize) -> Bytes {
     // these types have no map with other keys than strings, so they always serialize
-    let json = serde_json::to_string(event).unwrap_or_default();
+    let mut json = serde_json::to_string(event).unwrap_or_default();
+    if !json.is_ascii() {
+        for (line_break, escaped) in LINE_BREAKS {
+            json = json.replace(line_break, escaped);
+        }
+    }
     Bytes::from([fields, DATA, &json, "\n\n"].concat())
 }
 
