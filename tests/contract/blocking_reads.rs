@@ -86,7 +86,7 @@ async fn a_read_waits_for_a_value_a_new_version_or_a_delete() {
     let answer = raw::exchange(cluster.nodes[0].port, request.as_bytes(), true).await;
     assert_eq!(raw::parse(&answer).expect("an answer").status, 404);
 
-    for query in ["wait=0", "wait=301", "wait=1s", "wait=1&consistency=one"] {
+    for query in ["wait=0", "wait=301", "wait=6m", "wait=1&consistency=one"] {
         let reply = api
             .send(Method::GET, &format!("{PATH}?{query}"), None)
             .await;

@@ -77,7 +77,7 @@ async fn a_refusal_names_the_field_and_the_forms_and_keeps_the_value() {
     let in_batch = |field: &str, text: Value| {
         json!({"entries": [{"key": "k", "value": 1, field: text}]}).to_string()
     };
-    let (units, rfc, unset) = ("30s, 15m", "RFC 3339", "before 2020");
+    let (units, rfc, unset) = ("15m", "RFC 3339", "before 2020");
     for (request, headers, body, words) in [
         ("PUT data/k", "", with("ttl", json!("1M")), ["ttl", units]),
         ("PUT data/k", "", with("ttl", json!(true)), ["ttl", units]),
