@@ -11,6 +11,7 @@
 mod ask;
 pub mod driver;
 mod endpoints;
+mod identity;
 mod isolated_feed;
 mod seen;
 mod view;
@@ -23,6 +24,7 @@ use ringmaster_shared::feed::HEARTBEAT_MS;
 
 use endpoints::Endpoints;
 pub use endpoints::same_address;
+pub use identity::ClusterIds;
 use isolated_feed::IsolatedFeed;
 pub use view::{EndpointView, IS_FILE, LinkState, LinkView, Way};
 

@@ -8,6 +8,7 @@ mod input;
 mod merging;
 mod mouse;
 mod orders;
+mod other_cluster;
 mod update;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ pub struct App {
     history: VecDeque<String>,
     /// Operations, orders and ring changes without an answer yet.
     unanswered: usize,
+    switching: other_cluster::Switching,
 }
 
 impl App {
@@ -45,6 +47,7 @@ impl App {
             click: None,
             history: VecDeque::new(),
             unanswered: 0,
+            switching: other_cluster::Switching::default(),
         }
     }
 }

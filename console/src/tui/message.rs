@@ -71,6 +71,8 @@ pub enum Effect {
     RetryNow,
     /// Show the named cluster instead.
     Switch(String),
+    /// Move to the cluster with this ID, which answers at the same endpoints.
+    AcceptCluster(String),
     Data {
         endpoint: String,
         request: DataRequest,

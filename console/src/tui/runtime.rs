@@ -291,6 +291,7 @@ impl Loop {
             Effect::Quit => return Ok(Some(exit::OK)),
             Effect::Suspend => screen.suspend()?,
             Effect::RetryNow => self.link.retry_now(),
+            Effect::AcceptCluster(id) => self.link.accept_cluster(id),
             Effect::Switch(name) => {
                 if let Some(mut settings) = self.settings.of(&name) {
                     settings.warnings.clear();
@@ -302,13 +303,9 @@ impl Loop {
                 }
             }
             Effect::Data { endpoint, request } => {
-                self.tasks.spawn(data::operate(
-                    client,
-                    endpoint,
-                    request,
-                    sender,
-                    Msg::Answer,
-                ));
+                let ids = self.app.ctx.link.cluster_ids.clone();
+                self.tasks
+                    .spawn(data::run(client, endpoint, ids, request, sender));
             }
             Effect::Follow { endpoint, request } => {
                 let read = data::follow(client, endpoint, request, sender);

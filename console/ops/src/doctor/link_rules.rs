@@ -105,6 +105,11 @@ fn disconnected(case: &Case) -> Finding {
         fix = vec![Fix::advice(ADD_THE_TOKEN)];
         let known = "A node that refuses the token runs: do not start it again.";
         ("No node accepts the token of this console", known)
+    } else if !case.link.cluster_ids.others.is_empty() {
+        fix.push(Fix::advice("Start the nodes of this cluster:"));
+        fix.extend(case.members().map(|m| case.start_command(&m.node_id)));
+        let known = "Nodes of another cluster answer, and r offers to switch to it.";
+        ("No node of this cluster answers", known)
     } else if case.link.last_data_ms.is_none() {
         fix.push(Fix::advice(
             "Check the address, or connect to another node:",

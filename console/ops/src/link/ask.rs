@@ -9,11 +9,16 @@ use ringmaster_client::{
 use ringmaster_shared::id::Generation;
 use tokio::sync::mpsc;
 
-use super::seen::{NewEvents, TaskReport};
+use super::{
+    ClusterIds,
+    seen::{NewEvents, TaskReport},
+};
 use crate::cluster::{NodeReport, Report};
 
 /// What to request with the status of a node.
 pub(super) struct Wanted {
+    /// A node of another cluster is asked only for its status, which shows a split brain.
+    pub cluster_ids: ClusterIds,
     /// Events after this one.
     pub mark: EventMark,
     /// The membership views.
@@ -37,7 +42,9 @@ pub(super) async fn ask(
     let result = result.map_err(|e| e.why().to_owned());
     let rtt_ms = asked.elapsed().as_millis() as u64;
     let mut events = None;
-    if let Ok(status) = &result {
+    let own = result.as_ref().ok();
+    let own = own.filter(|status| wanted.cluster_ids.includes(&status.cluster.cluster_id));
+    if let Some(status) = own {
         let new = client
             .node(&address)
             .events(status.node.generation, wanted.mark)
@@ -53,7 +60,7 @@ pub(super) async fn ask(
             let _ = seen.send(TaskReport::Observed(report)).await;
         }
     }
-    let generation = result.as_ref().ok().map(|status| status.node.generation);
+    let generation = own.map(|status| status.node.generation);
     let report = Box::new(NodeReport {
         address: address.clone(),
         result,

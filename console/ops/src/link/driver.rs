@@ -1,5 +1,7 @@
 //! Runs the [`Link`] state machine: opens feeds, polls, requests the status of every node, and passes
 //! the data to the console. It owns all network tasks of the link, which end with it.
+//!
+//! A node of another cluster counts as unreachable. Only its status is passed on.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -28,7 +30,8 @@ use tokio::{
 };
 
 use super::{
-    FrameKind, Input, LARGE_FROM, Link, LinkView, Output, POLL_INTERVAL_MS, POLL_TIMEOUT_MS, TryId,
+    ClusterIds, FrameKind, Input, LARGE_FROM, Link, LinkView, Output, POLL_INTERVAL_MS,
+    POLL_TIMEOUT_MS, TryId,
     ask::{Wanted, ask},
     same_address,
     seen::{NewEvents, TaskReport},
@@ -54,9 +57,10 @@ pub enum Update {
     Report(Report),
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LinkCommand {
     RetryNow,
+    AcceptCluster(String),
 }
 
 /// The console's handle of the link. Dropping it ends the link.
@@ -69,6 +73,11 @@ impl LinkHandle {
     /// Reconnects if needed, and requests the status of every node. Never blocks; if the queue is full, a retry is already pending.
     pub fn retry_now(&self) {
         let _ = self.commands.try_send(LinkCommand::RetryNow);
+    }
+
+    /// Moves to the cluster with this ID. The view names it before any of its data arrives.
+    pub fn accept_cluster(&self, id: String) {
+        let _ = self.commands.try_send(LinkCommand::AcceptCluster(id));
     }
 }
 
@@ -87,6 +96,7 @@ pub fn spawn<M: From<Update> + Send + 'static>(
 
 struct Driver<M> {
     link: Link,
+    cluster_ids: ClusterIds,
     client: Client,
     epoch: Instant,
     out: mpsc::Sender<M>,
@@ -124,6 +134,7 @@ impl<M: From<Update>> Driver<M> {
     ) -> Self {
         Self {
             link: Link::new(client.endpoints(), epoch.elapsed().as_millis() as u64),
+            cluster_ids: ClusterIds::default(),
             client: client.with_timeout(Duration::from_millis(POLL_TIMEOUT_MS)),
             epoch,
             out,
@@ -153,11 +164,8 @@ impl<M: From<Update>> Driver<M> {
             let wait = self.link.deadline_ms().saturating_sub(self.now_ms());
             let step = tokio::select! {
                 order = orders.recv() => match order {
-                    Some(LinkCommand::RetryNow) => {
-                        self.asked_ms.clear();
-                        self.ask_nodes();
-                        self.input(Input::RetryNow).await
-                    }
+                    Some(LinkCommand::RetryNow) => self.retry_now().await,
+                    Some(LinkCommand::AcceptCluster(id)) => self.accept_cluster(id).await,
                     None => return,
                 },
                 Some(report) = seen.recv() => self.take(report).await,
@@ -176,6 +184,42 @@ impl<M: From<Update>> Driver<M> {
 
     fn now_ms(&self) -> u64 {
         self.epoch.elapsed().as_millis() as u64
+    }
+
+    async fn retry_now(&mut self) -> Result<(), Gone> {
+        self.asked_ms.clear();
+        self.ask_nodes();
+        self.input(Input::RetryNow).await
+    }
+
+    async fn accept_cluster(&mut self, id: String) -> Result<(), Gone> {
+        self.cluster_ids.accept(id);
+        self.event_marks.clear();
+        self.without_gap.clear();
+        self.table_of = None;
+        for id in self.feeds.keys().copied().collect::<Vec<_>>() {
+            self.end_feed(id, "the console has switched clusters".to_owned())
+                .await?;
+        }
+        self.retry_now().await
+    }
+
+    /// Checks the cluster of a feed or a poll. The first one becomes the console's own.
+    fn check_cluster(&mut self, status: &StatusResponse) -> Result<(), String> {
+        let id = &status.cluster.cluster_id;
+        if self.cluster_ids.own.is_none() && !id.is_empty() {
+            self.cluster_ids.accept(id.clone());
+            // the requests so far were only for the status
+            self.asked_ms.clear();
+        }
+        self.cluster_ids.check(id)
+    }
+
+    async fn end_feed(&mut self, id: TryId, reason: String) -> Result<(), Gone> {
+        if let Some(feed) = self.feeds.remove(&id) {
+            feed.abort();
+        }
+        self.input(Input::FeedEnded { id, reason }).await
     }
 
     /// Passes an input to the state machine, runs its outputs, and reports a changed view.
@@ -198,6 +242,7 @@ impl<M: From<Update>> Driver<M> {
         }
         let view = LinkView {
             access: self.client.access().clone(),
+            cluster_ids: self.cluster_ids.clone(),
             ..self.link.view()
         };
         if self.shown.as_ref() != Some(&view) {
@@ -215,10 +260,7 @@ impl<M: From<Update>> Driver<M> {
         match seen {
             TaskReport::Frame { id, frame } => self.frame(id, frame).await,
             TaskReport::Pong { id, rtt_ms } => self.input(Input::Pong { id, rtt_ms }).await,
-            TaskReport::FeedEnded { id, reason } => {
-                self.feeds.remove(&id);
-                self.input(Input::FeedEnded { id, reason }).await
-            }
+            TaskReport::FeedEnded { id, reason } => self.end_feed(id, reason).await,
             TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await,
             TaskReport::Asked { report, events } => self.asked(*report, events).await,
             TaskReport::Observed(report) => self.send(Update::Report(report)).await,
@@ -245,6 +287,9 @@ impl<M: From<Update>> Driver<M> {
     }
 
     async fn frame(&mut self, id: TryId, frame: Box<Frame>) -> Result<(), Gone> {
+        if let Some(Err(reason)) = status_of(&frame).map(|status| self.check_cluster(status)) {
+            return self.end_feed(id, reason).await;
+        }
         let seq = frame.seq;
         let kind = match frame.body {
             FrameBody::Snapshot(_) => FrameKind::Snapshot { seq },
@@ -295,7 +340,7 @@ impl<M: From<Update>> Driver<M> {
         if !self.link.is_polling(id) {
             return Ok(());
         }
-        match result {
+        match result.and_then(|picture| self.check_cluster(&picture.status).map(|()| picture)) {
             Ok(picture) => {
                 let alone = sees_only_itself(&picture.status);
                 let accepted = self.link.accepts_answer(id, alone);
@@ -348,6 +393,7 @@ impl<M: From<Update>> Driver<M> {
         self.asked_ms.retain(|a, _| addresses.contains(a));
         self.event_marks.retain(|a, _| addresses.contains(a));
         self.without_gap.retain(|a| addresses.contains(a));
+        self.cluster_ids.others.retain(|a, _| addresses.contains(a));
         let current = self.link.endpoint().map(str::to_owned);
         let observed = if addresses.len() < LARGE_FROM {
             ObservationScope::All
@@ -378,6 +424,7 @@ impl<M: From<Update>> Driver<M> {
             let mark = self.event_marks.get(&address).copied().unwrap_or_default();
             let observe = (current.as_ref() == Some(&address)).then_some(observed);
             let wanted = Wanted {
+                cluster_ids: self.cluster_ids.clone(),
                 mark,
                 observe,
                 history: !self.without_gap.contains(&address),
@@ -394,11 +441,15 @@ impl<M: From<Update>> Driver<M> {
     async fn asked(&mut self, report: NodeReport, events: Option<NewEvents>) -> Result<(), Gone> {
         let address = report.address.clone();
         self.asking.remove(&address);
-        let result = report.result.as_ref().map(|_| ()).map_err(Clone::clone);
+        let status = report.result.as_ref();
+        let id = status.map(|status| status.cluster.cluster_id.as_str());
+        self.cluster_ids.record(&address, id.ok());
+        let result = id.map_err(Clone::clone);
+        let result = result.and_then(|id| self.cluster_ids.check(id));
         if result.is_err() {
             self.without_gap.remove(&address);
         }
-        if let Some(NewEvents { events, mark }) = events {
+        if let Some(NewEvents { events, mark }) = events.filter(|_| result.is_ok()) {
             self.event_marks.insert(address.clone(), mark);
             if !events.is_empty() {
                 self.send(Update::Report(Report::Events(events))).await?;

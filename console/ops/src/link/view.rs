@@ -1,6 +1,8 @@
 //! The state of the connection, as the screens show it.
 use ringmaster_client::admin::Access;
 
+use super::ClusterIds;
+
 /// Why a console that shows a bundle sends no request.
 pub const IS_FILE: &str = "refused: this is a file, without a connection to the cluster";
 
@@ -69,8 +71,13 @@ impl LinkView {
         if self.is_file {
             return Err(IS_FILE);
         }
-        let endpoint = self.endpoint.clone();
-        endpoint.ok_or("no endpoint has answered yet; retrying")
+        match &self.endpoint {
+            Some(endpoint) if self.cluster_ids.others.contains_key(endpoint) => {
+                Err("refused: the last endpoint answers for another cluster")
+            }
+            Some(endpoint) => Ok(endpoint.clone()),
+            None => Err("no endpoint has answered yet; retrying"),
+        }
     }
 
     /// Whether the operator named no endpoints.
@@ -103,6 +110,7 @@ pub struct LinkView {
     pub access: Access,
     /// The data comes from a bundle; there is no connection.
     pub is_file: bool,
+    pub cluster_ids: ClusterIds,
 }
 
 impl LinkView {

@@ -114,6 +114,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             for screen in ScreenId::ALL {
                 screens.get_mut(screen).reload();
             }
+            app.switching.has_asked = false;
             let cause = Cause::Link(ctx.link.state);
             ctx.notify_while(cause, Tone::Info, "retrying all endpoints now");
             ctx.effects.push(Effect::RetryNow);
@@ -153,9 +154,11 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
             ctx.may_start()?;
             ctx.open(ScreenId::Procedures);
             procedures.close_plans();
+            app.switching.merge_target = Some(plan.into_cluster.clone());
             let command = ProcedureCommand::Merge { plan, into };
             ctx.effects.push(Effect::Procedure(command));
         }
+        ConfirmAction::AcceptCluster(id) => ctx.effects.push(Effect::AcceptCluster(id)),
         ConfirmAction::Cancel => restart::cancel(ctx),
         ConfirmAction::Procedure { job, targets } => {
             restart::confirmed(procedures, ctx, job, targets)?;

@@ -51,6 +51,11 @@ pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Resul
 /// What the dialog says, and again when it is confirmed.
 pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec<String> {
     let mut effects = vec![format!("{}: {}", format::names(nodes), order.effect())];
+    effects.extend(nodes.iter().filter_map(|id| {
+        let cluster = ctx.cluster.cluster_of(id)?;
+        let is_other = ctx.link.cluster_ids.check(cluster).is_err();
+        is_other.then(|| format!("{id} belongs to another cluster, {cluster}"))
+    }));
     if order.interrupts() {
         effects.push(match ctx.cluster.snapshot(ctx.now_ms) {
             Some(snapshot) => effect_on_clients(snapshot.quorums_lost_without(nodes)),

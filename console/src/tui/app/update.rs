@@ -7,7 +7,7 @@ use ringmaster_ops::{
     progress::Progress,
 };
 
-use super::{App, act, input, merging, mouse, orders};
+use super::{App, act, input, merging, mouse, orders, other_cluster};
 use crate::tui::{
     action::ScreenId,
     context::{Cause, Context, LinkChange, Tone},
@@ -34,6 +34,7 @@ pub fn update(app: &mut App, msg: Msg) -> Vec<Effect> {
     }
     let is_second = matches!(msg, Msg::Second);
     handle(app, msg);
+    other_cluster::poll(app);
     app.ctx.drop_outdated_notification();
     for screen in ScreenId::ALL {
         app.screens.get_mut(screen).poll(&mut app.ctx, is_second);
@@ -59,7 +60,14 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Size(columns, rows) => ctx.size = (columns, rows),
         Msg::Display(display) => ctx.display = display,
         Msg::Second => second(ctx),
-        Msg::Link(view) => link(ctx, *view),
+        Msg::Link(view) => {
+            let own = &ctx.link.cluster_ids.own;
+            let has_switched = own.is_some() && *own != view.cluster_ids.own;
+            link(ctx, *view);
+            if has_switched {
+                other_cluster::switched(app);
+            }
+        }
         Msg::Report(report) => {
             take(ctx, report);
             ring_change::follow(procedures, ctx);
@@ -71,7 +79,12 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),
         Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),
-        Msg::Progress(progress) => progressed(ctx, *progress),
+        Msg::Progress(progress) => {
+            if matches!(progress.outcome, Some(Err(_))) {
+                app.switching.merge_target = None;
+            }
+            progressed(ctx, *progress);
+        }
         Msg::Ordered(answers) => orders::answered(ctx, &answers),
         Msg::MergePlanned(sides, plan) => merging::planned(ctx, sides, plan),
     }
@@ -165,6 +178,10 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
         (LinkState::Fallback, _) => {
             let text = "Fallback Mode: no live feed, polling over REST";
             (Tone::Warning, text.to_owned())
+        }
+        (LinkState::Disconnected, _) if !ctx.link.cluster_ids.others.is_empty() => {
+            let text = "Disconnected: only nodes of another cluster answer; retrying";
+            (Tone::Error, text.to_owned())
         }
         (LinkState::Disconnected, _) => {
             let text = "Disconnected: no endpoint answers; retrying, press r to retry now";

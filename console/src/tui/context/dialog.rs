@@ -93,6 +93,8 @@ pub enum ConfirmAction {
         /// Nodes of the cluster that remains.
         into: Vec<String>,
     },
+    /// Switches to the cluster with this ID.
+    AcceptCluster(String),
 }
 
 /// A dialog that confirms an action.

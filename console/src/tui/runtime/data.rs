@@ -5,15 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_client::Client;
-use ringmaster_ops::watch::batches;
+use ringmaster_client::{Client, Outcome, admin::Condition};
+use ringmaster_ops::{link::ClusterIds, watch::batches};
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 
-use crate::tui::message::{DataAnswer, DataRequest, KeysRequest, Msg, WatchRequest};
+use crate::tui::message::{DataAnswer, DataFailure, DataRequest, KeysRequest, Msg, WatchRequest};
 
 /// Longer than the interval at which a held key repeats.
 const DEBOUNCE: Duration = Duration::from_millis(60);
@@ -106,9 +106,54 @@ pub async fn follow(
     operate(client, endpoint, request, sender, Msg::Followed).await;
 }
 
+/// Runs an operation of the operator.
+pub async fn run(
+    client: Client,
+    endpoint: String,
+    ids: ClusterIds,
+    request: DataRequest,
+    sender: mpsc::Sender<Msg>,
+) {
+    // Another cluster may have taken over the address since the last frame. It would reject only a context.
+    let op = &request.op;
+    if op.is_write()
+        && !matches!(op.expects(), Some(Condition::Match(_)))
+        && let Err(failure) = check_cluster(&client, &endpoint, &ids).await
+    {
+        let answer = DataAnswer {
+            id: request.id,
+            op: request.op,
+            endpoint,
+            took_ms: 0,
+            result: Err(failure),
+            replicas: None,
+        };
+        let _ = sender.send(Msg::Answer(Box::new(answer))).await;
+        return;
+    }
+    operate(client, endpoint, request, sender, Msg::Answer).await;
+}
+
+async fn check_cluster(
+    client: &Client,
+    endpoint: &str,
+    ids: &ClusterIds,
+) -> Result<(), DataFailure> {
+    let status = client.node(endpoint).status().await;
+    let status = status.map_err(|error| error.why().to_owned());
+    let checked = status.and_then(|status| ids.check(&status.cluster.cluster_id));
+    checked.map_err(|message| DataFailure {
+        status: None,
+        code: None,
+        message,
+        details: serde_json::Value::Null,
+        left: Outcome::NotStored,
+    })
+}
+
 /// Runs a data operation, then compares the key's replicas. After a write the last replica may need
 /// a moment longer than the quorum, so they are compared until they agree.
-pub async fn operate(
+async fn operate(
     client: Client,
     endpoint: String,
     request: DataRequest,

@@ -49,6 +49,7 @@ struct Mode {
     standby: bool,
     /// Each generation reports the same number of events.
     generation: u64,
+    cluster: &'static str,
 }
 
 const EVENTS_PER_GENERATION: u64 = 3;
@@ -59,6 +60,7 @@ const ALL: Mode = Mode {
     rest: true,
     standby: false,
     generation: 1,
+    cluster: fixture::CLUSTER,
 };
 const NOTHING: Mode = Mode {
     feed: false,
@@ -150,6 +152,7 @@ fn picture(address: &str, mode: Mode) -> ClusterResponse {
     }
     address.clone_into(&mut status.node.address);
     status.node.generation = mode.generation;
+    mode.cluster.clone_into(&mut status.cluster.cluster_id);
     if mode.standby {
         status.node.lifecycle = Lifecycle::Standby;
         status.gossip = None;
@@ -269,7 +272,7 @@ struct Console {
     reports_before_history: Vec<usize>,
     /// The key count of each report of figures.
     keys: Vec<Option<u64>>,
-    _link: LinkHandle,
+    link: LinkHandle,
 }
 
 impl Console {
@@ -288,7 +291,7 @@ impl Console {
             reports: 0,
             reports_before_history: vec![],
             keys: vec![],
-            _link: link,
+            link,
         }
     }
 
@@ -485,4 +488,34 @@ async fn keeps_asking_the_connected_node_for_the_figures() {
     let mut console = Console::start(std::slice::from_ref(&node.address));
     console.until("two reports", |t| t.keys.len() == 2).await;
     assert_eq!(console.keys, [Some(7); 2]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_cluster_delivers_nothing_until_it_is_accepted() {
+    const OTHER: &str = "7d1f0a52-5b1e-4c0f-8a3d-91e2b6c4f222";
+    let (own, other) = (FakeNode::start(ALL).await, FakeNode::start(NOTHING).await);
+    let mut console = Console::start(&[own.address.clone(), other.address.clone()]);
+    console.until_state(LinkState::Connected).await;
+    other.set(Mode {
+        cluster: OTHER,
+        generation: 2,
+        ..ALL
+    });
+    own.set(NOTHING);
+    let is_refused = |t: &Console| {
+        let mut endpoints = t.view.endpoints.iter();
+        t.view.state == LinkState::Disconnected
+            && t.view.cluster_ids.others.contains_key(&other.address)
+            && endpoints.all(|endpoint| endpoint.ws == crate::link::Way::Down)
+    };
+    console.until("without its cluster", is_refused).await;
+    let has_its_events = |t: &Console| t.events.iter().any(|e| e.ends_with("generation 2"));
+    assert!(!has_its_events(&console), "{:?}", console.events);
+    assert_eq!(console.view.endpoint.as_ref(), Some(&own.address));
+
+    console.link.accept_cluster(OTHER.to_owned());
+    console.until_state(LinkState::Connected).await;
+    assert_eq!(console.view.endpoint.as_ref(), Some(&other.address));
+    assert_eq!(console.view.cluster_ids.own.as_deref(), Some(OTHER));
+    console.until("its events", has_its_events).await;
 }
