@@ -5,6 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use jiff::Timestamp;
 use ringmaster_client::{
     ErrorCode, Expiry, Result,
     admin::{Condition, Content, Mutation, Node},
@@ -21,6 +22,8 @@ pub enum Lifetime {
     Keep { sibling: usize, left: Duration },
     /// The operator's choice; `None` never expires.
     Chosen(Option<Duration>),
+    /// The deadline of an earlier version.
+    Until(Timestamp),
 }
 
 impl Lifetime {
@@ -44,6 +47,7 @@ impl Lifetime {
         match self {
             Self::Unset => Ok(Expiry::Never),
             Self::Chosen(ttl) => Ok(ttl.into()),
+            Self::Until(deadline) => Ok(SystemTime::from(deadline).into()),
             Self::Keep { sibling, left } => match node.get::<ReadResponse>(key).await {
                 Ok(read) => {
                     let sibling = read.siblings.iter().flatten().nth(sibling);

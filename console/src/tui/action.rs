@@ -117,6 +117,9 @@ pub enum Action {
     EditFile,
     EditTtl,
     DeleteKey,
+    Undo,
+    /// Scrolls the value by so many pages.
+    ScrollValue(isize),
     /// Shows the next of several siblings.
     NextSibling,
     Cancel,

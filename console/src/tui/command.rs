@@ -9,6 +9,7 @@ use ringmaster_ops::{
     progress::{Job, ProcedureKind},
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
+use serde::de::IgnoredAny;
 
 use crate::{
     config::clusters::Clusters,
@@ -229,19 +230,59 @@ fn ring_change(verb: &str, rest: &str) -> Option<Command> {
 }
 
 fn put(rest: &str) -> Result<Command, String> {
-    let Some((word, value)) = rest.split_once(char::is_whitespace) else {
-        return Ok(Command::Edit(key(rest)?));
+    let (key, value) = match quoted(rest)? {
+        Some(parts) => parts,
+        None => {
+            let (word, value) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+            (word.to_owned(), value.trim())
+        }
     };
+    let key = valid(&key)?;
+    if value.is_empty() {
+        return Ok(Command::Edit(key));
+    }
+    // probably JSON with a typing error, which must not become a string
+    if value.starts_with(['{', '[', '"'])
+        && let Err(error) = serde_json::from_str::<IgnoredAny>(value)
+    {
+        return Err(format!("not valid JSON: {error}; a text needs quotes"));
+    }
     Ok(Command::Data(DataOp::Put {
-        key: key(word)?,
-        value: value_of(value.trim())?,
+        key,
+        value: value_of(value)?.into(),
         lifetime: Lifetime::Unset,
         expects: None,
     }))
 }
 
-fn key(text: &str) -> Result<String, String> {
-    ringmaster_shared::key::Key::new(text)
+/// The whole text as one key, which may be quoted.
+pub fn key(text: &str) -> Result<String, String> {
+    match quoted(text)? {
+        Some((key, "")) => valid(&key),
+        Some(_) => Err("unexpected text after the quoted key".to_owned()),
+        None => valid(text),
+    }
+}
+
+/// The quoted word at the start, and the rest. Double quotes hold a JSON string, as `ringmaster list` prints it.
+fn quoted(text: &str) -> Result<Option<(String, &str)>, String> {
+    let parts = if let Some(rest) = text.strip_prefix('\'') {
+        let parts = rest.split_once('\'');
+        parts.map(|(word, rest)| (word.to_owned(), rest))
+    } else if text.starts_with('"') {
+        let mut words = serde_json::Deserializer::from_str(text).into_iter::<String>();
+        let word = words.next().and_then(Result::ok);
+        word.map(|word| (word, &text[words.byte_offset()..]))
+    } else {
+        return Ok(None);
+    };
+    let parts = parts.filter(|(_, rest)| rest.chars().next().is_none_or(char::is_whitespace));
+    let (word, rest) = parts.ok_or("the key begins with a quote, but is no complete string")?;
+    Ok(Some((word, rest.trim())))
+}
+
+fn valid(key: &str) -> Result<String, String> {
+    ringmaster_shared::key::Key::new(key)
         .map(String::from)
         .map_err(|e| e.to_string())
 }
@@ -290,7 +331,7 @@ mod tests {
         let put = |key: &str, value: &str| {
             Command::Data(DataOp::Put {
                 key: key.into(),
-                value: JsonText::parse(value).expect("JSON").expect("JSON"),
+                value: JsonText::parse(value).expect("JSON").expect("JSON").into(),
                 lifetime: Lifetime::Unset,
                 expects: None,
             })
@@ -300,6 +341,10 @@ mod tests {
             ("  ring ", Command::Open(ScreenId::Ring)),
             ("get user:42", get("user:42")),
             ("get a b", get("a b")),
+            (r#"get "a\nb ""#, get("a\nb ")),
+            (r#"put "cfg/db pool" 7"#, put("cfg/db pool", "7")),
+            ("put 'cfg/db pool'  7", put("cfg/db pool", "7")),
+            (r#"put "a b""#, Command::Edit("a b".into())),
             ("put k", Command::Edit("k".into())),
             ("put k 42", put("k", "42")),
             ("put k 1.10", put("k", "1.10")),
@@ -349,6 +394,11 @@ mod tests {
             ("members now", "takes no arguments"),
             ("get", "usage: :get KEY"),
             ("put", "usage: :put KEY [VALUE]"),
+            (r#"put k {"a": 1,}"#, "not valid JSON: trailing comma"),
+            (r#"put k "open"#, "not valid JSON"),
+            (r#"put "a b 7"#, "no complete string"),
+            (r#"put "a"b 7"#, "no complete string"),
+            (r#"del "a" b"#, "after the quoted key"),
             ("put k 1e400", "the value cannot be stored"),
             ("restart", "rolling keeps serving, clean refuses writes"),
             ("restart n/3", "node id"),

@@ -95,6 +95,7 @@ fn draw_prompt(
         PromptKind::Locate => "key ",
         PromptKind::Value => "",
         PromptKind::Ttl => "time to live ",
+        PromptKind::NewKey => "new key ",
     };
     let (cancel, clear) = (("Esc", "cancel"), ("Esc", "clear"));
     let (syntax, keys): (&str, &[(&str, &str)]) = match prompt.kind {
@@ -104,6 +105,7 @@ fn draw_prompt(
         PromptKind::Ttl => (ttl::SYNTAX, &[("Enter", "set"), cancel]),
         PromptKind::Command => ("", &[("Tab", "complete"), ("Enter", "run"), cancel]),
         PromptKind::Value => ("", &[]),
+        PromptKind::NewKey => ("", &[("Enter", "edit its value"), cancel]),
         PromptKind::Filter if view.ctx.screen == ScreenId::Data => {
             ("any part of a key", &[("Enter", "keep"), clear])
         }

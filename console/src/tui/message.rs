@@ -5,7 +5,7 @@ use std::time::Duration;
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
     Client, Error as ClientError, Outcome,
-    admin::{Condition, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
+    admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
     cluster::Report,
@@ -24,7 +24,6 @@ use ringmaster_shared::{
     },
     error::ErrorCode,
     id::NodeId,
-    json_text::JsonText,
 };
 use serde_json::Value;
 
@@ -205,7 +204,7 @@ pub enum DataOp {
     /// With `expects`, the node refuses the write if the key has changed.
     Put {
         key: String,
-        value: JsonText,
+        value: Content,
         lifetime: Lifetime,
         expects: Option<Condition>,
     },

@@ -36,7 +36,7 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
         Ok(bundle) => {
             let settings = Settings::new(common, Vec::new());
 
-            show(dashboard(&bundle, settings.display), settings).await
+            Box::pin(show(dashboard(&bundle, settings.display), settings)).await
         }
         Err(error) => Err(error),
     };

@@ -10,10 +10,10 @@ use crate::{
         action::{Action, ScreenId},
         command::Command,
         context::{Cause, ConfirmAction, Context, PromptKind, Tone, rows},
-        message::{DataOp, Effect},
+        message::Effect,
         screen::{
             Screen,
-            data::{edit, operation},
+            data::{edit, guard, operation, undo},
             procedures::{restart, ring_change, takeover},
         },
     },
@@ -128,10 +128,8 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
 pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), String> {
     let (ctx, procedures) = (&mut app.ctx, &mut app.screens.procedures);
     match action {
-        ConfirmAction::Delete { key, expects } => {
-            ctx.may_write()?;
-            operation::send(&mut app.screens.data, ctx, DataOp::Delete { key, expects })?;
-        }
+        ConfirmAction::Write(op) => guard::confirmed(&mut app.screens.data, ctx, op)?,
+        ConfirmAction::Undo(op) => undo::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Order { order, targets } => {
             ctx.may_write()?;
             let nodes: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();

@@ -7,11 +7,11 @@ use tui_input::{Input, InputRequest};
 
 use super::{App, act};
 use crate::tui::{
-    action::ScreenId,
+    action::{Action, ScreenId},
     chord::Chord,
     command,
     context::{LINE_MAX, Prompt, PromptKind, Tone, rows},
-    screen::data::{caret, edit, ttl},
+    screen::data::{caret, edit, text::Form, ttl},
 };
 
 /// Typed commands kept in the history.
@@ -26,6 +26,12 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
     if value.is_some_and(|value| editor_key(&mut value.input, &mut app.screens.data.ttl, key)) {
         return changed(app);
     }
+    let prompt = app.ctx.prompt.as_ref();
+    if prompt.is_some_and(|prompt| prompt.kind == PromptKind::Filter)
+        && let Some(action) = movement(key.code)
+    {
+        return act::act(app, app.ctx.screen, action);
+    }
     match key.code {
         _ if is_cancel(key) => cancel(app),
         KeyCode::Enter => enter(app),
@@ -38,6 +44,17 @@ pub(super) fn prompt_key(app: &mut App, key: &KeyEvent) {
             }
             changed(app);
         }
+    }
+}
+
+/// The keys that move through the results while a filter is typed.
+fn movement(code: KeyCode) -> Option<Action> {
+    match code {
+        KeyCode::Up => Some(Action::Step(-1)),
+        KeyCode::Down => Some(Action::Step(1)),
+        KeyCode::PageUp => Some(Action::Page(-1)),
+        KeyCode::PageDown => Some(Action::Page(1)),
+        _ => None,
     }
 }
 
@@ -62,7 +79,7 @@ fn cancel(app: &mut App) {
         return;
     };
     match prompt.kind {
-        PromptKind::Command | PromptKind::Ttl => {}
+        PromptKind::Command | PromptKind::Ttl | PromptKind::NewKey => {}
         PromptKind::Value => app.screens.data.edit = None,
         PromptKind::Filter => set_filter(app, ""),
         PromptKind::Locate => forget_key(app),
@@ -98,7 +115,12 @@ fn enter(app: &mut App) {
             let allowed = app.ctx.may_write();
             allowed.and_then(|()| edit::write_value(&mut app.screens.data, &mut app.ctx, &line))
         }
-        PromptKind::Command | PromptKind::Ttl if line.trim().is_empty() => Ok(()),
+        PromptKind::Command | PromptKind::Ttl | PromptKind::NewKey if line.trim().is_empty() => {
+            Ok(())
+        }
+        PromptKind::NewKey => {
+            command::key(line.trim()).and_then(|key| act::run(app, command::Command::Edit(key)))
+        }
         PromptKind::Ttl => ttl::set(&mut app.screens.data, &mut app.ctx, &line),
         PromptKind::Command => {
             remember(app, &line);
@@ -189,7 +211,7 @@ fn changed(app: &mut App) {
         _ => Vec::new(),
     };
     match prompt.kind {
-        PromptKind::Command | PromptKind::Value | PromptKind::Ttl => {}
+        PromptKind::Command | PromptKind::Value | PromptKind::Ttl | PromptKind::NewKey => {}
         PromptKind::Filter => set_filter(app, &line),
         PromptKind::Locate => {
             if let Err(why) = locate(app, &line) {
@@ -242,7 +264,8 @@ pub(super) fn paste(app: &mut App, text: &str) {
     let Some(prompt) = &mut app.ctx.prompt else {
         return;
     };
-    let (text, ttl) = (text.trim_end(), &mut app.screens.data.ttl);
+    let form = app.screens.data.edit.as_ref().map(|edit| edit.form);
+    let ttl = &mut app.screens.data.ttl;
     let (input, is_value) = match prompt.kind {
         PromptKind::Value if ttl.has_focus => (&mut ttl.input, false),
         kind => (&mut prompt.input, kind == PromptKind::Value),
@@ -253,14 +276,14 @@ pub(super) fn paste(app: &mut App, text: &str) {
         return app.ctx.notify(Tone::Warning, text);
     }
     // as JSON, a value keeps the characters that a line cannot show
-    let text = if is_value {
-        edit::typable(text)
-    } else {
-        text.replace(char::is_control, " ")
+    let text = match form.filter(|_| is_value) {
+        Some(Form::Json) => edit::typable(text.trim_end()),
+        Some(_) => edit::with_line_feeds(text),
+        None => text.trim_end().replace(char::is_control, " "),
     };
     if let Some(c) = text
         .chars()
-        .find(|c| *c != '\n' && is_unsafe_for_terminal(*c))
+        .find(|c| !matches!(c, '\n' | '\t') && is_unsafe_for_terminal(*c))
     {
         let code = u32::from(c);
         let text = format!("not pasted: the text has the invisible character U+{code:04X}");

@@ -1,9 +1,10 @@
 //! What lies over a screen: the prompt and a confirmation.
 
-use ringmaster_client::admin::Condition;
 use ringmaster_ops::{merge::Plan, order::NodeOrder, progress::Job, snapshot::Target};
 use ringmaster_shared::{api::ring::Change, id::Epoch};
 use tui_input::Input;
+
+use crate::tui::message::DataOp;
 
 /// Longest line that can be typed or pasted, characters.
 pub const LINE_MAX: usize = 8 * 1024;
@@ -22,6 +23,8 @@ pub enum PromptKind {
     Value,
     /// A new time to live for the selected key.
     Ttl,
+    /// The name of a key to create.
+    NewKey,
 }
 
 /// The input line at the bottom.
@@ -74,10 +77,9 @@ pub enum ConfirmAction {
     },
     /// Cancels the restart or merge of this console.
     Cancel,
-    Delete {
-        key: String,
-        expects: Option<Condition>,
-    },
+    Write(DataOp),
+    /// The write that reverts the last change of data.
+    Undo(DataOp),
     /// Applies the displayed plan.
     Change {
         change: Change,

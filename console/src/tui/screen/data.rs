@@ -6,6 +6,7 @@ mod countdown;
 mod cursor;
 mod draw;
 pub mod edit;
+pub mod guard;
 mod json;
 mod listing;
 pub mod live;
@@ -13,14 +14,16 @@ pub mod operation;
 mod search;
 #[cfg(test)]
 mod tests;
+pub mod text;
 pub mod ttl;
+pub mod undo;
 
 use std::{cell::Cell, collections::VecDeque};
 
 use jiff::Timestamp;
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_client::{Outcome, admin::Condition};
-use ringmaster_ops::{format, lifetime::Lifetime, link::LinkState};
+use ringmaster_ops::{key_lines, lifetime::Lifetime, link::LinkState};
 
 use super::interface::{
     Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Target, View, on,
@@ -45,9 +48,12 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
     on(&[Char('t')], Action::EditTtl, ("t", "set or remove the time to live")),
     on(&[Char('x')], Action::DeleteKey, ("x", "delete the key; asks first")),
+    on(&[Char('u')], Action::Undo, ("u", "undo the last change; asks first")),
+    on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
+    on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
     on(&[Char('v')], Action::NextSibling, ("v", "next sibling")),
     on(&[Char('o')], Action::GetKey, ("o", "read another key")),
-    on(&[Char('p')], Action::PutKey, ("p", "write another key")),
+    on(&[Char('p')], Action::PutKey, ("p", "create a key")),
     on(&[Char('H')], Action::ToggleLog, ("H", "history of reads and writes")),
 ]};
 
@@ -75,9 +81,13 @@ pub struct Data {
     pub sibling: usize,
     /// The last write of some keys, where it failed. `e` opens its value again.
     pub failed: VecDeque<FailedWrite>,
+    /// The last known version of each key that a write may replace.
+    seen: Vec<Answered>,
+    /// What `u` undoes, newest last.
+    changes: VecDeque<undo::Change>,
     pub edit: Option<Edit>,
     pub ttl: ttl::Field,
-    /// A text that the editor left and that is not valid yet.
+    /// A text that the editor left and that is not written yet.
     pub draft: Option<Edit>,
     /// Earlier operations, newest last.
     pub log: VecDeque<DataLine>,
@@ -101,11 +111,6 @@ impl Data {
             (Action::Sideways(..0), true) => self.fold(),
             (Action::Sideways(_) | Action::Enter, true) => self.unfold(),
             (Action::NextPanel, true) => self.focus = Focus::Keys,
-            // whole pages scroll a value that is longer than its panel
-            (Action::Step(by), false) if by.abs() >= ctx.page() && self.is_value_cut() => {
-                self.scroll
-                    .by(by.signum() * self.value_page.get().cast_signed());
-            }
             (Action::Step(by) | Action::Edge(by), false) => self.move_in_list(by),
             (Action::Sideways(..0) | Action::NextPanel, false) if draw::has_tree(ctx) => {
                 self.focus = Focus::Folders;
@@ -116,18 +121,27 @@ impl Data {
         }
     }
 
-    fn is_value_cut(&self) -> bool {
-        !self.key.is_empty() && self.value_page.get() > 0
+    /// The folder under the cursor. Keys that change data do not act on it.
+    fn selected_folder(&self, ctx: &Context) -> Option<&str> {
+        let in_tree = self.is_in_tree(ctx).then_some(self.browser.folder.as_str());
+        in_tree.or(self.subfolder.as_deref())
     }
 
-    /// The start of a command for a key in the listed folder.
-    fn command(&self, verb: &str) -> String {
-        let folder = &self.browser.folder;
-        let is_typable =
-            !folder.contains(char::is_whitespace) && format::printable(folder) == *folder;
-        let is_shown = is_typable && self.browser.search.is_none();
-        format!("{verb} {}", if is_shown { folder } else { "" })
+    /// The prompt begins with the listed folder, unless that needs quotes.
+    fn ask_new_key(&self, ctx: &mut Context) -> Result<(), String> {
+        ctx.may_write()?;
+        let folder = self.browser.folder.as_str();
+        let is_shown = self.browser.search.is_none()
+            && key_lines::line(folder) == folder
+            && !folder.starts_with('\'');
+        ctx.ask(PromptKind::NewKey, if is_shown { folder } else { "" });
+        Ok(())
     }
+}
+
+/// A key in a sentence.
+fn quoted(key: &str) -> String {
+    serde_json::Value::from(key).to_string()
 }
 
 impl Screen for Data {
@@ -144,10 +158,17 @@ impl Screen for Data {
                 let search = self.browser.search.as_ref();
                 ctx.ask(PromptKind::Filter, search.map_or("", |s| &s.text));
             }
+            Action::EditKey | Action::EditFile | Action::EditTtl | Action::DeleteKey
+                if self.selected_folder(ctx).is_some() =>
+            {
+                result = Err("a folder is selected; → leads to its keys".to_owned());
+            }
             Action::Enter if key.is_empty() => ctx.ask(PromptKind::Command, "get "),
             Action::DeleteKey if key.is_empty() => ctx.ask(PromptKind::Command, "del "),
             Action::GetKey => ctx.ask(PromptKind::Command, "get "),
-            Action::PutKey => ctx.ask(PromptKind::Command, &self.command("put")),
+            Action::PutKey => result = self.ask_new_key(ctx),
+            Action::Undo => result = undo::begin(self, ctx),
+            Action::ScrollValue(by) => self.scroll.by(by * self.value_page.get().cast_signed()),
             Action::Enter => return Some(Command::Data(DataOp::Get { key })),
             Action::DeleteKey => return Some(Command::Data(DataOp::Delete { key, expects: None })),
             Action::EditKey => result = edit::edit(self, ctx, EditIn::Panel),
@@ -206,11 +227,13 @@ impl Screen for Data {
         std::mem::take(&mut self.shows_log) || self.end_search()
     }
 
-    /// The value, or else the key or the folder.
-    fn selection(&self, _: &Context) -> Option<String> {
-        let value = self.read().and_then(|read| self.value(read));
-        let name = self.subfolder.as_ref().unwrap_or(&self.key);
-        let text = value.map_or_else(|| name.clone(), |v| v.as_str().to_owned());
+    /// The folder, or the value, or else the key.
+    fn selection(&self, ctx: &Context) -> Option<String> {
+        let text = match (self.selected_folder(ctx), self.content()) {
+            (Some(folder), _) => folder.to_owned(),
+            (None, Some(content)) => text::copied(&content),
+            (None, None) => self.key.clone(),
+        };
         (!text.is_empty()).then_some(text)
     }
 
@@ -270,18 +293,26 @@ pub struct Edit {
     pub key: String,
     /// The text at the start.
     pub text: String,
-    /// The stored value, if it is displayed.
-    pub stored: Option<String>,
+    pub form: text::Form,
     pub lifetime: Lifetime,
     pub expects: Option<Condition>,
+}
+
+/// What follows the answer to an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Then {
+    Edit(EditIn),
+    /// The operator has confirmed it.
+    Delete,
+    AskUndo,
+    FinishUndo,
 }
 
 /// An operation that has not been answered yet.
 #[derive(Debug, Clone, PartialEq)]
 pub struct InFlight {
     pub request: DataRequest,
-    /// Open the value when it arrives.
-    pub edits: Option<EditIn>,
+    pub then: Option<Then>,
     /// Console clock.
     pub since_ms: u64,
 }

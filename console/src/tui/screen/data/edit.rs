@@ -2,18 +2,18 @@
 //!
 //! The write may replace only the version that the operator has seen. It keeps the deadline of that version.
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_ops::{format, lifetime::Lifetime};
-use ringmaster_shared::json_text::{JsonText, compact, pretty};
+use ringmaster_shared::json_text::{compact, pretty};
 
 use super::{
-    Data, Edit, EditIn, FailedWrite, json,
-    operation::{check_idle, send, show},
+    Data, Edit, EditIn, FailedWrite, Then, guard, json,
+    operation::{check_idle, send_then, show},
+    text::{self, Form},
     ttl,
 };
 use crate::tui::{
     context::{Context, LINE_MAX, PromptKind, Tone},
-    message::{DataAnswer, DataOp, DataOutcome, Effect},
+    message::{DataAnswer, DataOp, Effect},
 };
 
 impl Data {
@@ -38,26 +38,24 @@ pub fn edit_key(data: &mut Data, ctx: &mut Context, key: &str) -> Result<(), Str
 /// awaited.
 pub fn edit(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), String> {
     if data.key.is_empty() {
-        ctx.ask(PromptKind::Command, "put ");
-        return Ok(());
+        return data.ask_new_key(ctx);
     }
     ctx.may_write()?;
     let key = data.key.clone();
     if let Some(flight) = data.in_flight.as_mut()
         && flight.request.op.key() == key
     {
-        flight.edits = Some(place);
+        if !matches!(flight.then, None | Some(Then::Edit(_))) {
+            return check_idle(data);
+        }
+        flight.then = Some(Then::Edit(place));
         return Ok(());
     }
     if data.can_edit() {
         return open_value(data, ctx, place);
     }
     check_idle(data)?;
-    send(data, ctx, DataOp::Get { key })?;
-    if let Some(flight) = &mut data.in_flight {
-        flight.edits = Some(place);
-    }
-    Ok(())
+    send_then(data, ctx, DataOp::Get { key }, Some(Then::Edit(place)))
 }
 
 pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(), String> {
@@ -66,30 +64,24 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
     }
     data.ttl = ttl::Field::default();
     let displayed = data.displayed().map(|a| &a.answer);
-    let stored = match displayed.map(|answer| &answer.result) {
-        Some(Ok(DataOutcome::Read(read))) => data.value(read),
-        Some(Ok(DataOutcome::Written(written))) => written.value.as_ref(),
-        _ => None,
-    };
-    let seen = displayed.and_then(DataAnswer::condition);
     let (value, expects) = match data.failed() {
         Some(FailedWrite {
             op: DataOp::Put { value, expects, .. },
             ..
-        }) => (Some(value), expects.clone()),
-        _ if stored.is_some_and(is_raw) => {
-            return Err("raw bytes cannot be edited here; see: ringmaster help put".to_owned());
-        }
-        _ => (stored, seen),
+        }) => (Some(value.clone()), expects.clone()),
+        _ => (data.content(), displayed.and_then(DataAnswer::condition)),
     };
-    let text = |json: &JsonText| match place {
-        EditIn::Editor => pretty(json.as_str()) + "\n",
-        _ => for_panel(json.as_str()),
+    let binary = "binary data cannot be edited here; see: ringmaster help put";
+    let text = value.map(|value| text::of(&value).ok_or(binary));
+    let (form, text) = match (text.transpose()?, place) {
+        (Some((Form::Json, json)), EditIn::Editor) => (Form::Json, pretty(&json) + "\n"),
+        (Some((Form::Json, json)), _) => (Form::Json, for_panel(&json)),
+        (text, _) => text.unwrap_or_default(),
     };
     let edit = Edit {
         key: data.key.clone(),
-        text: value.map(text).unwrap_or_default(),
-        stored: stored.map(text),
+        text,
+        form,
         lifetime: data.lifetime(ctx),
         expects,
     };
@@ -114,21 +106,6 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
     Ok(())
 }
 
-/// How a node shows raw bytes. Written back, they would become a JSON document.
-fn is_raw(value: &JsonText) -> bool {
-    let start = value.as_str().trim_start().strip_prefix('{');
-    start.is_some_and(|rest| rest.trim_start().starts_with("\"base64\""))
-        && value.to_value().as_object().is_some_and(|o| o.len() == 1)
-}
-
-/// The bytes that a value stands for. `raw` is the node's flag, which older nodes lack.
-pub fn raw_bytes(value: &JsonText, raw: Option<bool>) -> Option<Vec<u8>> {
-    if raw == Some(false) || !is_raw(value) {
-        return None;
-    }
-    STANDARD.decode(value.to_value()["base64"].as_str()?).ok()
-}
-
 /// Takes the text that the editor left. The cluster data may have become stale while it was open; the
 /// condition of the write protects newer versions.
 pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>, String>) {
@@ -149,14 +126,31 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
         Err(why) => return ctx.notify(Tone::Warning, format!("nothing was written: {why}")),
     };
     data.draft.take_if(|draft| draft.key == edit.key);
-    if edit.stored.as_deref().map(str::trim) == Some(text.trim()) {
-        return ctx.notify(Tone::Info, "unchanged: nothing was written");
-    }
-    if let Err(why) = write_value(data, ctx, &text) {
+    let text = match edit.form {
+        Form::Json => text,
+        Form::Lines | Form::Raw => with_ends_of(&edit.text, text),
+    };
+    let result = write_value(data, ctx, &text);
+    if result.is_err() || ctx.confirm.is_some() {
         data.draft = Some(Edit { text, ..edit });
+    }
+    if let Err(why) = result {
         let text = format!("nothing was written: {why}; E opens your text again");
         ctx.notify(Tone::Warning, text);
     }
+}
+
+/// Editors add a last line break, and reading their file drops a byte-order mark.
+fn with_ends_of(original: &str, mut text: String) -> String {
+    const BYTE_ORDER_MARK: char = '\u{feff}';
+    if !original.is_empty() && !original.ends_with('\n') {
+        let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+        text.truncate(line.map_or(text.len(), str::len));
+    }
+    if original.starts_with(BYTE_ORDER_MARK) && !text.starts_with(BYTE_ORDER_MARK) {
+        text.insert(0, BYTE_ORDER_MARK);
+    }
+    text
 }
 
 /// Indented, unless the white space would take it over the limit.
@@ -168,13 +162,18 @@ fn for_panel(value: &str) -> String {
 
 /// JSON as a terminal can show it. Line breaks and tabs outside of strings are white space.
 pub fn typable(json: &str) -> String {
-    let json = json.replace("\r\n", "\n").replace('\r', "\n");
-    format::escape(&json.replace('\t', "  "), "\n")
+    format::escape(&with_line_feeds(json).replace('\t', "  "), "\n")
+}
+
+/// Terminals paste line breaks as carriage returns.
+pub fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
     let Some(Edit {
         key,
+        form,
         lifetime,
         expects,
         ..
@@ -182,22 +181,18 @@ pub fn write_value(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(),
     else {
         return Ok(());
     };
-    // other text is probably JSON with a typing error, and must not become a string
-    let value = JsonText::parse(text.trim())?;
-    let value = value.ok_or("not valid JSON; a text needs quotes")?;
-    let value = JsonText::parse(&compact(value.as_str()))?.unwrap_or(value);
+    let value = form.content(text)?;
     let lifetime = match data.ttl.input.value().trim() {
         "" => lifetime,
         typed => Lifetime::Chosen(ttl::parse(ctx, typed)?),
     };
-    check_idle(data)?;
     let op = DataOp::Put {
         key,
         value,
         lifetime,
         expects,
     };
-    send(data, ctx, op)?;
+    guard::submit(data, ctx, op)?;
     data.edit = None;
     Ok(())
 }

@@ -4,20 +4,20 @@
 //! changed since. A put of any other key is refused if the key exists. The console then reads the key
 //! and shows both values.
 
-use ringmaster_client::{Outcome, admin::Condition};
+use ringmaster_client::{
+    Outcome,
+    admin::{Condition, Content},
+};
 use ringmaster_ops::format;
 use ringmaster_shared::{
     api::data::{ReadResponse, ReplicasResponse},
     error::ErrorCode,
-    id::NodeId,
-    json_text::JsonText,
-    key::Key,
 };
 
-use super::{Answered, Data, DataLine, FailedWrite, InFlight, countdown, edit};
+use super::{Answered, Data, DataLine, FailedWrite, InFlight, Then, countdown, edit, guard, undo};
 use crate::tui::{
     action::ScreenId,
-    context::{Confirm, ConfirmAction, Context, Tone},
+    context::{Context, Tone},
     message::{DataAnswer, DataOp, DataOutcome, DataRequest, Effect},
 };
 
@@ -41,12 +41,8 @@ impl Data {
     }
 
     /// The displayed value: that of the key, or of the selected sibling; `None` if it is deleted.
-    pub fn value<'a>(&self, read: &'a ReadResponse) -> Option<&'a JsonText> {
-        let siblings = read.siblings.as_deref().unwrap_or_default();
-        match siblings.get(self.sibling) {
-            Some(sibling) => sibling.value.as_ref(),
-            None => Some(&read.value),
-        }
+    pub fn content(&self) -> Option<Content> {
+        self.displayed()?.content(self.sibling)
     }
 
     /// The failed write of the selected key.
@@ -70,15 +66,16 @@ impl Data {
     }
 
     /// Takes an answer into the list, and displays it if its key is still selected.
-    fn take(&mut self, answer: DataAnswer, ctx: &Context) {
-        let answered = Answered::new(answer, ctx.utc, ctx.now_ms);
+    fn take(&mut self, answered: Answered) {
         let (answer, key) = (&answered.answer, answered.answer.op.key());
         if answer.condition().is_some() {
-            self.browser.learn(key, size(answer), answer.op.is_write());
+            let size = answered.content(0).map(|value| value.bytes() as u64);
+            self.browser.learn(key, size, answer.op.is_write());
             let countdown = answered.deadline(0).map(|(_, countdown)| countdown);
             self.browser.set_countdown(key, countdown);
+            self.remember(&answered);
         }
-        self.settle(answer);
+        self.settle(&answered);
         if key == self.key {
             (self.sibling, self.scroll.top) = (0, 0);
             self.answer = Some(answered);
@@ -87,16 +84,30 @@ impl Data {
         }
     }
 
+    fn remember(&mut self, version: &Answered) {
+        let mut seen = std::mem::take(&mut self.seen);
+        seen.retain(|older| {
+            let key = older.answer.op.key();
+            let may_be_written = key == self.key
+                || self.failed_write(key).is_some()
+                || self.draft.as_ref().is_some_and(|draft| draft.key == key)
+                || (self.in_flight.as_ref()).is_some_and(|f| f.request.op.key() == key);
+            may_be_written && key != version.answer.op.key()
+        });
+        seen.push(version.clone());
+        self.seen = seen;
+    }
+
     /// Drops what the operator wanted to write.
-    fn forget_failed(&mut self, key: &str) {
+    pub fn forget_failed(&mut self, key: &str) {
         self.failed.retain(|failed| failed.op.key() != key);
         self.draft.take_if(|draft| draft.key == key);
     }
 
     /// Keeps a failed write of the operator with the version that it may replace: the last one on the
     /// screen. Drops it when it is obsolete.
-    fn settle(&mut self, answer: &DataAnswer) {
-        let key = answer.op.key();
+    fn settle(&mut self, answered: &Answered) {
+        let (answer, key) = (&answered.answer, answered.answer.op.key());
         if !answer.op.is_write()
             && key == self.key
             && let Some(seen) = answer.condition()
@@ -110,10 +121,9 @@ impl Data {
         match &answer.result {
             // it has no text that the operator could lose
             _ if matches!(answer.op, DataOp::SetTtl { .. }) => {}
-            Ok(DataOutcome::Read(read)) => {
+            Ok(DataOutcome::Read(_)) => {
                 // the outcome was unknown, but the write took effect
-                let is_stored =
-                    |op: &DataOp| matches!(op, DataOp::Put { value, .. } if *value == read.value);
+                let is_stored = |op: &DataOp| matches!(op, DataOp::Put { value, .. } if answered.content(0).as_ref() == Some(value));
                 self.failed
                     .retain(|f| f.op.key() != key || !is_stored(&f.op));
             }
@@ -157,7 +167,7 @@ pub fn show(data: &mut Data, ctx: &mut Context, key: &str) -> Result<(), String>
     Ok(())
 }
 
-/// Begins a typed operation. A delete asks first.
+/// Begins a typed operation.
 pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), String> {
     if op.is_write() {
         ctx.may_write()?;
@@ -168,38 +178,31 @@ pub fn begin(data: &mut Data, ctx: &mut Context, mut op: DataOp) -> Result<(), S
     }
     let displayed = data.displayed();
     let condition = displayed.and_then(|answered| answered.answer.condition());
-    if op.is_write() {
-        // a repeated write replaces no more than the failed one would have
-        let failed = || data.failed()?.op.expects().cloned();
-        let is_new = matches!(op, DataOp::Put { .. }).then_some(Condition::Absent);
-        op.set_expects(condition.or_else(failed).or(is_new));
-    } else if condition.is_some() {
-        // the operator has seen both versions, and keeps the present one
-        data.forget_failed(op.key());
-    }
-    if let DataOp::Delete { key, expects } = op {
-        if expects == Some(Condition::Absent) {
-            let key = format::printable(&key);
+    match &op {
+        DataOp::Get { key } => {
+            if condition.is_some() {
+                // the operator has seen both versions, and keeps the present one
+                data.forget_failed(key);
+            }
+            return send(data, ctx, op);
+        }
+        DataOp::Delete { key, .. } if condition == Some(Condition::Absent) => {
+            let key = format::printable(key);
             return Err(format!(
                 "{key} had no value when it was read; Enter reads it again"
             ));
         }
-        let replicas = key_replicas(ctx, &key);
-        let title = format!("Delete {}", format::printable(&key));
-        let effects = vec![
-            // in full, because a title may be cut, and hides blanks at the end
-            format!(
-                "deletes \"{}\" with all its siblings on {replicas}",
-                format::printable(&key)
-            ),
-            "cannot be undone".to_owned(),
-        ];
-        let expected = "delete".to_owned();
-        let action = ConfirmAction::Delete { key, expects };
-        ctx.confirm = Some(Confirm::new(action, title, effects, expected));
-        return Ok(());
+        _ => {
+            // a repeated write replaces no more than the failed one would have
+            let failed = || data.failed()?.op.expects().cloned();
+            let is_new = matches!(op, DataOp::Put { .. }).then_some(Condition::Absent);
+            op.set_expects(condition.or_else(failed).or(is_new));
+        }
     }
-    send(data, ctx, op)
+    if matches!(op, DataOp::Delete { .. }) && data.replaced_by(&op).is_none() {
+        op.set_expects(None);
+    }
+    guard::submit(data, ctx, op)
 }
 
 pub fn check_idle(data: &Data) -> Result<(), String> {
@@ -209,24 +212,23 @@ pub fn check_idle(data: &Data) -> Result<(), String> {
     }
 }
 
-fn key_replicas(ctx: &Context, key: &str) -> String {
-    let topology = ctx.cluster.topology.as_ref();
-    let names = topology.zip(Key::new(key).ok()).map(|(topology, key)| {
-        let replicas = topology.all_replicas(topology.partition_of(&key));
-        let names: Vec<&str> = replicas.iter().map(NodeId::as_str).collect();
-        names.join(", ")
-    });
-    names.unwrap_or_else(|| "all its replicas".to_owned())
+pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
+    send_then(data, ctx, op, None)
 }
 
-pub fn send(data: &mut Data, ctx: &mut Context, op: DataOp) -> Result<(), String> {
+pub fn send_then(
+    data: &mut Data,
+    ctx: &mut Context,
+    op: DataOp,
+    then: Option<Then>,
+) -> Result<(), String> {
     let endpoint = ctx.link.target()?;
     let id = ctx.next_request();
     data.reveal(op.key());
     let request = DataRequest { id, op };
     data.in_flight = Some(InFlight {
         request: request.clone(),
-        edits: None,
+        then,
         since_ms: ctx.now_ms,
     });
     ctx.effects.push(Effect::Data { endpoint, request });
@@ -264,7 +266,7 @@ pub fn follow(data: &mut Data, ctx: &mut Context, endpoint: &str) {
         );
         data.following = Some(InFlight {
             request: request.clone(),
-            edits: None,
+            then: None,
             since_ms: ctx.now_ms,
         });
         ctx.effects.push(Effect::Follow { endpoint, request });
@@ -281,26 +283,14 @@ pub fn followed(data: &mut Data, ctx: &Context, answer: DataAnswer) {
     {
         // a value that changes under the operator's eyes keeps its place
         let top = data.scroll.top;
-        data.take(answer, ctx);
+        data.take(Answered::new(answer, ctx.utc, ctx.now_ms));
         data.scroll.top = top;
     }
 }
 
-/// The bytes of the value in an answer.
-pub fn size(answer: &DataAnswer) -> Option<u64> {
-    let bytes = match answer.result.as_ref().ok()? {
-        DataOutcome::Read(read) => {
-            let raw = edit::raw_bytes(&read.value, read.raw);
-            raw.map_or(read.value.as_str().len(), |bytes| bytes.len())
-        }
-        DataOutcome::Written(written) => written.value.as_ref()?.as_str().len(),
-    };
-    Some(bytes as u64)
-}
-
 pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     let awaited = data.in_flight.take_if(|f| f.request.id == answer.id);
-    let Some(InFlight { edits, .. }) = awaited else {
+    let Some(InFlight { then, .. }) = awaited else {
         return;
     };
     let (tone, summary) = summary(&answer);
@@ -311,33 +301,40 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
         let (verb, key) = (answer.op.verb(), answer.op.key());
         ctx.notify(tone, format::printable(&format!("{verb} {key}: {summary}")));
     }
+    let is_undo = then == Some(Then::FinishUndo);
     if data.log.len() == LOG_MAX {
         data.log.pop_front();
     }
     data.log.push_back(DataLine {
         at: ctx.utc,
-        verb: answer.op.verb(),
+        verb: if is_undo { "undo" } else { answer.op.verb() },
         key: answer.op.key().to_owned(),
         tone,
         summary,
         took_ms: answer.took_ms,
     });
-    let is_conflict = answer.is_conflict();
-    data.take(answer, ctx);
-    if !is_selected {
-        return;
+    let answered = Answered::new(answer, ctx.utc, ctx.now_ms);
+    let answer = &answered.answer;
+    match answer.result {
+        Ok(_) if is_undo => undo::finish(data, &answered),
+        Ok(_) if answer.op.is_write() => undo::record(data, &answered),
+        _ => {}
     }
-    if is_conflict {
-        // both versions are shown
-        let key = data.key.clone();
-        let _ = send(data, ctx, DataOp::Get { key });
-        return;
-    }
+    data.take(answered.clone());
     let is_free = ctx.screen == ScreenId::Data && ctx.prompt.is_none() && ctx.confirm.is_none();
-    if let Some(place) = edits.filter(|_| is_free && data.can_edit()) {
-        let result = edit::open_value(data, ctx, place);
-        ctx.warn_on(result);
-    }
+    let result = match then {
+        Some(Then::Delete) => guard::delete(data, ctx, &answered),
+        _ if !is_selected => Ok(()),
+        // both versions are shown
+        _ if answer.is_conflict() => {
+            let key = data.key.clone();
+            send(data, ctx, DataOp::Get { key })
+        }
+        Some(Then::Edit(place)) if is_free && data.can_edit() => edit::open_value(data, ctx, place),
+        Some(Then::AskUndo) if is_free => undo::ask(data, ctx, &answered),
+        _ => Ok(()),
+    };
+    ctx.warn_on(result);
 }
 
 /// The line of the history.

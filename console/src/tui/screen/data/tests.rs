@@ -1,5 +1,6 @@
 //! Browsing, against a node that answers from a map.
 
+mod changes;
 mod expiry;
 mod live;
 
@@ -31,6 +32,7 @@ fn key(c: char) -> Msg {
     let code = match c {
         '←' => KeyCode::Left,
         '→' => KeyCode::Right,
+        '↓' => KeyCode::Down,
         '⇟' => KeyCode::PageDown,
         '\n' => KeyCode::Enter,
         '\t' => KeyCode::Tab,
@@ -324,18 +326,27 @@ fn the_mouse_opens_folders_and_selects_keys() {
 }
 
 #[test]
-fn pages_scroll_a_long_value_and_otherwise_the_list() {
+fn pages_move_through_the_list_past_a_long_value_which_has_its_own_keys() {
     let mut store = Store::of(numbered("k", 99));
     let long = serde_json::json!((1000..1100).collect::<Vec<_>>());
     store.values.insert("k00028".into(), long.to_string());
     let mut console = Console::open(store, WIDE);
     console.text();
     console.press("⇟");
-    assert!(console.text().contains("1000,"));
-    console.press("⇟");
-    assert_eq!(console.place().1, "k00028");
+    console.sees(&["1000,", "J scrolls"]);
+    console.press("J");
     let text = console.text();
     assert!(!text.contains("1000,") && text.contains("1020,"), "{text}");
+    console.press("⇟");
+    assert_eq!(console.place().1, "k00056");
+}
+
+#[test]
+fn arrows_move_through_the_results_while_a_search_is_typed() {
+    let mut console = Console::open(shop(), WIDE);
+    console.press("/user:↓↓");
+    assert_eq!(console.place().1, "user:02");
+    assert!(console.app.prompt.is_some());
 }
 
 #[test]

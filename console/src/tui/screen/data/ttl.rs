@@ -7,10 +7,7 @@ use ringmaster_ops::lifetime::Lifetime;
 use ringmaster_shared::api::expiry::TTL_MIN;
 use tui_input::Input;
 
-use super::{
-    Data, FailedWrite,
-    operation::{check_idle, send},
-};
+use super::{Data, FailedWrite, guard};
 use crate::{
     cli::args,
     tui::{
@@ -66,7 +63,9 @@ impl Data {
             shown.answer.condition(),
             shown.deadline(self.sibling),
         ) {
-            (Lifetime::Chosen(_), ..) | (_, None, _) => earlier,
+            (Lifetime::Chosen(_), ..)
+            | (Lifetime::Until(_), Some(Condition::Absent), _)
+            | (_, None, _) => earlier,
             (_, _, Some((_, countdown))) => Lifetime::Keep {
                 sibling: shown.valued(self.sibling),
                 left: countdown.left(ctx).max(TTL_MIN),
@@ -105,7 +104,6 @@ pub fn ask(data: &Data, ctx: &mut Context) -> Result<(), String> {
 pub fn set(data: &mut Data, ctx: &mut Context, text: &str) -> Result<(), String> {
     let (ttl, context) = (parse(ctx, text)?, data.only_version()?);
     ctx.may_write()?;
-    check_idle(data)?;
     let key = data.key.clone();
-    send(data, ctx, DataOp::SetTtl { key, ttl, context })
+    guard::submit(data, ctx, DataOp::SetTtl { key, ttl, context })
 }

@@ -1,5 +1,6 @@
 //! Reading, writing and deleting values.
 
+use ringmaster_client::admin::Content;
 use ringmaster_ops::lifetime::Lifetime;
 
 use super::*;
@@ -144,7 +145,7 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
     );
     answer(&mut app, Ok(read(json!({"n": 7}), "second")));
     let failed = app.screens.data.failed().expect("kept");
-    assert!(matches!(&failed.op, DataOp::Put { value, .. } if value.as_str() == "2"));
+    assert!(matches!(&failed.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"2"));
 
     // the operator's own value is edited, and replaces the version that is displayed
     typed(&mut app, "e");
@@ -156,7 +157,7 @@ fn a_write_does_not_replace_what_the_operator_has_not_seen() {
     let sent = typed(&mut app, "1\n");
     assert_eq!(condition(&sent), Some(Condition::Match("second".into())));
     assert!(matches!(&sent[..], [Effect::Data { request, .. }]
-        if matches!(&request.op, DataOp::Put { value, .. } if value.as_str() == "21")));
+        if matches!(&request.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"21")));
 
     // any other failure keeps the value, too
     answer(&mut app, Err(failure(ErrorCode::QuorumNotMet)));
@@ -257,13 +258,13 @@ fn only_a_saved_text_of_the_editor_is_written() {
     let sent = edited(&mut app, Some("{\n \"n\": 2 }\n"));
     assert_eq!(condition(&sent), Some(Condition::Match("first".into())));
     assert!(matches!(&sent[..], [Effect::Data { request, .. }]
-        if matches!(&request.op, DataOp::Put { value, .. } if value.as_str() == "{\"n\":2}")));
+        if matches!(&request.op, DataOp::Put { value, .. } if value.clone().into_bytes() == b"{\"n\":2}")));
 
     let mut app = super::app();
     typed(&mut app, ":get photo\n");
     answer(&mut app, Ok(read(json!({"base64": "AAEC"}), "raw")));
     assert_eq!(typed(&mut app, "E"), []);
-    assert!(toast(&app).contains("raw bytes"), "{}", toast(&app));
+    assert!(toast(&app).contains("binary data"), "{}", toast(&app));
 }
 
 #[test]
@@ -332,7 +333,14 @@ fn a_listed_key_is_read_before_it_is_edited() {
     answer(&mut app, Ok(read(json!("x\u{202e}"), "c")));
     let text = app.prompt.as_ref().map(|p| p.input.value().to_owned());
     assert_eq!(text.as_deref(), Some("\"x\\u202e\""));
-    let sent = press(&mut app, KeyCode::Enter);
+    assert_eq!(
+        press(&mut app, KeyCode::Enter),
+        [],
+        "an escape is no change"
+    );
+    typed(&mut app, "e");
+    press(&mut app, KeyCode::Left);
+    let sent = typed(&mut app, "y\n");
     assert_eq!(condition(&sent), Some(Condition::Match("c".into())));
     assert!(matches!(&sent[..], [Effect::Data { request, .. }] if request.op.key() == "a b"));
 }
@@ -353,7 +361,7 @@ fn values_are_json_when_they_are_json() {
             request.op,
             DataOp::Put {
                 key,
-                value: want.into(),
+                value: Content::Json(want.into()),
                 lifetime: Lifetime::Unset,
                 expects: Some(Condition::Absent),
             }

@@ -3,10 +3,12 @@
 use std::rc::Rc;
 
 use ratatui::{style::Style, text::Line};
-use ringmaster_client::Outcome;
+use ringmaster_client::{Outcome, admin::Content};
 use ringmaster_ops::format;
 use ringmaster_shared::{
-    api::data::SiblingInfo, error::ErrorCode, id::NodeId, json_text::JsonText,
+    api::data::{ReadResponse, SiblingInfo},
+    error::ErrorCode,
+    id::NodeId,
 };
 use serde_json::Value;
 
@@ -14,7 +16,12 @@ use super::code;
 use crate::tui::{
     memo::Memo,
     message::{DataAnswer, DataFailure, DataOp, DataOutcome},
-    screen::data::{Answered, Data, FailedWrite, countdown::deadline_text, edit::raw_bytes, json},
+    screen::data::{
+        Answered, Data, FailedWrite,
+        countdown::deadline_text,
+        json,
+        text::{self, Form},
+    },
     theme::{Theme, Tone},
     view::View,
 };
@@ -56,11 +63,11 @@ pub fn body(view: &View, data: &Data, shown: &Answered, width: usize) -> Rc<Body
             text.own(failed, is_read);
         }
         text.body.kind = match &answer.result {
-            Ok(DataOutcome::Read(read)) => match read.siblings.as_deref() {
-                Some(siblings) => text.siblings(siblings, data.sibling),
-                None => text.value(&read.value, read.raw),
-            },
-            Ok(DataOutcome::Written(written)) => text.version(written.value.as_ref(), Some(false)),
+            Ok(DataOutcome::Read(ReadResponse {
+                siblings: Some(siblings),
+                ..
+            })) => text.siblings(shown, siblings, data.sibling),
+            Ok(_) => text.version(shown.content(0)),
             Err(_) if answer.is_conflict() => String::new(),
             Err(failure) => {
                 text.failure(answer, failure);
@@ -84,19 +91,24 @@ impl Text<'_> {
     }
 
     /// Returns its kind and size.
-    fn value(&mut self, value: &JsonText, raw: Option<bool>) -> String {
-        let (theme, json) = (&self.view.theme, value.as_str());
-        let (kind, size, lines) = if let Some(bytes) = raw_bytes(value, raw) {
-            let start = &bytes[..bytes.len().min(SHOWN_MAX)];
-            ("bytes", bytes.len(), code::hex(start, self.width, theme))
-        } else {
-            let end = (0..=SHOWN_MAX).rfind(|end| json.is_char_boundary(*end));
-            let text = format::escape(&json::indent(&json[..end.unwrap_or(0)]), "\n");
-            (
-                "JSON",
-                json.len(),
-                code::numbered(&text, None, self.width, theme).lines,
-            )
+    fn value(&mut self, value: &Content) -> String {
+        let (theme, size) = (&self.view.theme, value.bytes());
+        let (kind, lines) = match (text::of(value), value) {
+            (None, Content::Raw(bytes)) => {
+                let start = &bytes[..size.min(SHOWN_MAX)];
+                ("bytes", code::hex(start, self.width, theme))
+            }
+            (text, _) => {
+                let (form, text) = text.unwrap_or_default();
+                let end = (0..=SHOWN_MAX).rfind(|end| text.is_char_boundary(*end));
+                let start = &text[..end.unwrap_or(0)];
+                let text = match form {
+                    Form::Json => &json::indent(start),
+                    _ => start.strip_suffix('\n').unwrap_or(start),
+                };
+                let code = code::numbered(text, form, None, self.width, theme);
+                (form.label(), code.lines)
+            }
         };
         self.body.lines.extend(lines);
         let total = format::bytes(size as u64);
@@ -106,12 +118,12 @@ impl Text<'_> {
         format!("{kind} · {total}")
     }
 
-    fn version(&mut self, value: Option<&JsonText>, raw: Option<bool>) -> String {
+    fn version(&mut self, value: Option<Content>) -> String {
         let Some(value) = value else {
             self.quiet("(deleted)");
             return String::new();
         };
-        self.value(value, raw)
+        self.value(&value)
     }
 
     /// The failed write of the operator, above the present version.
@@ -130,7 +142,9 @@ impl Text<'_> {
         self.add(self.view.theme.style(Tone::Warn), text);
         if let DataOp::Put { value, .. } = &failed.op {
             self.quiet("yours; e edits it and replaces the other:");
-            self.value(value, Some(false));
+            self.value(value);
+        } else if failed.is_conflict {
+            self.quiet("x deletes it anyway");
         }
         if is_read {
             self.quiet("present version; Enter keeps it:");
@@ -138,7 +152,7 @@ impl Text<'_> {
     }
 
     /// All siblings, the selected one first.
-    fn siblings(&mut self, siblings: &[SiblingInfo], first: usize) -> String {
+    fn siblings(&mut self, shown: &Answered, siblings: &[SiblingInfo], first: usize) -> String {
         let count = siblings.len();
         let text = format!("▲ {count} siblings; writing with e resolves them");
         self.add(self.view.theme.style(Tone::Warn), &text);
@@ -152,7 +166,7 @@ impl Text<'_> {
             self.quiet(&format!(
                 "{number} of {count}, written {time} through {through}{expires}"
             ));
-            self.version(sibling.value.as_ref(), sibling.raw);
+            self.version(shown.content(index));
         }
         format!("{count} siblings")
     }

@@ -1,4 +1,4 @@
-//! Values as numbered lines: JSON in colour, raw bytes in hexadecimal.
+//! Values as numbered lines: JSON in colour, text as it is, binary data in hexadecimal.
 
 use ratatui::{
     style::Style,
@@ -8,9 +8,14 @@ use ringmaster_ops::format;
 use unicode_width::UnicodeWidthChar;
 
 use crate::tui::{
-    screen::data::json::{self, Token},
+    screen::data::{
+        json::{self, Token},
+        text::Form,
+    },
     theme::{NodeColor, Theme},
 };
+
+const TAB: &str = "    ";
 
 fn style(token: Token, theme: &Theme) -> Style {
     match token {
@@ -28,8 +33,8 @@ pub struct Code {
     pub caret: (usize, usize),
 }
 
-/// Folds long lines. `text` has no control characters but line breaks, and `caret` counts its characters.
-pub fn numbered(text: &str, caret: Option<usize>, width: usize, theme: &Theme) -> Code {
+/// Folds long lines, and escapes control characters. `caret` counts the characters of `text`.
+pub fn numbered(text: &str, form: Form, caret: Option<usize>, width: usize, theme: &Theme) -> Code {
     let digits = text.split('\n').count().to_string().len().max(2);
     let gutter =
         |number: &str| Line::from(Span::styled(format!("{number:>digits$}  "), theme.faint()));
@@ -38,10 +43,18 @@ pub fn numbered(text: &str, caret: Option<usize>, width: usize, theme: &Theme) -
     let (mut code, mut characters) = (Code::default(), 0);
     for (index, source) in text.split('\n').enumerate() {
         let (mut line, mut used) = (gutter(&(index + 1).to_string()), digits + 2);
-        for (token, text) in json::tokens(source) {
+        let tokens = match form {
+            Form::Json => json::tokens(source),
+            Form::Lines | Form::Raw => vec![(Token::Text, source)],
+        };
+        for (token, text) in tokens {
             let (style, mut run) = (style(token, theme), String::new());
             for c in text.chars() {
-                let cells = c.width().unwrap_or(0);
+                let escaped = format::is_unsafe_for_terminal(c).then(|| match c {
+                    '\t' => TAB.to_owned(),
+                    _ => format::printable(&c.to_string()),
+                });
+                let cells = escaped.as_ref().map_or(c.width().unwrap_or(0), String::len);
                 if used + cells > width && used > digits + 2 {
                     line.push_span(Span::styled(std::mem::take(&mut run), style));
                     code.lines.push(std::mem::replace(&mut line, gutter("")));
@@ -50,7 +63,10 @@ pub fn numbered(text: &str, caret: Option<usize>, width: usize, theme: &Theme) -
                 if caret == Some(characters) {
                     code.caret = (code.lines.len(), used);
                 }
-                run.push(c);
+                match escaped {
+                    Some(escaped) => run += &escaped,
+                    None => run.push(c),
+                }
                 (used, characters) = (used + cells, characters + 1);
             }
             line.push_span(Span::styled(run, style));

@@ -37,11 +37,13 @@ const BOTH_WIDTH_MIN: u16 = 30;
 /// A shorter countdown stands out.
 const SOON: Duration = Duration::from_secs(60);
 
-fn keys(view: &View, browser: &Browser, has_tree: bool) -> Vec<KeyHint<'static>> {
+fn keys(view: &View, data: &Data, has_tree: bool) -> Vec<KeyHint<'static>> {
+    let browser = &data.browser;
     let (is_search, writes) = (browser.search.is_some(), !view.ctx.read_only);
     let has_parent = !is_search && !browser.folder.is_empty();
     let all = [
         (is_search, (Action::Back, "Esc", "end")),
+        (!data.changes.is_empty(), (Action::Undo, "u", "undo")),
         (has_parent && !has_tree, (Action::Sideways(-1), "←", "up")),
         (true, (Action::Search, "/", "find")),
         (writes && !is_search, (Action::PutKey, "p", "put")),
@@ -70,7 +72,7 @@ pub fn draw(
         (None, "") => ("Top level".to_owned(), browser.total("")),
         (None, folder) => (folder.to_owned(), browser.total(folder)),
     };
-    let keys = keys(view, browser, has_tree);
+    let keys = keys(view, data, has_tree);
     let count = match total {
         Some((1, false)) => "1 key".to_owned(),
         Some((0, true)) | None => String::new(),

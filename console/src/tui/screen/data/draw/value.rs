@@ -16,7 +16,7 @@ use crate::tui::{
     context::Prompt,
     message::{DataAnswer, DataOp, DataOutcome},
     panel::{KeyHint, Panel},
-    screen::data::{Answered, Data, VALUE, countdown, ttl},
+    screen::data::{Answered, Data, VALUE, countdown, text::Form, ttl},
     theme::Tone,
     view::View,
     widget::{
@@ -122,8 +122,8 @@ pub fn draw(
         };
         widget::scroll_bar(buf, track(rows), top, body.lines.len(), &view.theme);
         let more = match body.lines.len() - top - room {
-            0 => "PgUp".to_owned(),
-            hidden => format!("{}, PgDn", format::plural(hidden, "more line")),
+            0 => "K scrolls up".to_owned(),
+            hidden => format!("{}, J scrolls", format::plural(hidden, "more line")),
         };
         widget::draw_right(buf, gap, &Line::styled(more, view.theme.quiet()), 0);
     }
@@ -295,8 +295,10 @@ fn draw_intro(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
 
 pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, area: Rect) {
     let (theme, text) = (&view.theme, prompt.input.value());
-    let flaw = flaw(text);
+    let form = data.edit.as_ref().map(|edit| edit.form).unwrap_or_default();
+    let flaw = (form == Form::Json).then(|| flaw(text)).flatten();
     let figure = match flaw {
+        None if form != Form::Json => Line::raw(form.label()),
         None => Line::styled("✓ valid JSON", theme.style(Tone::Good)),
         Some(_) => Line::styled("▲ not valid JSON", theme.style(Tone::Warn)),
     };
@@ -324,7 +326,7 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
         let line = Line::styled(format::printable(&why), theme.style(Tone::Warn));
         widget::draw_line(buf, below, &widget::fit(line, width));
     }
-    let code = code::numbered(text, Some(prompt.input.cursor()), width, theme);
+    let code = code::numbered(text, form, Some(prompt.input.cursor()), width, theme);
     let ((line, column), total) = (code.caret, code.lines.len());
     let shown = window(&data.tops[2], line, total, rows.height);
     Rows::new(rows).lines(
@@ -355,6 +357,10 @@ fn draw_ttl_field(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
         _ if !typed.is_empty() => Span::raw(typed),
         Some(Lifetime::Keep { .. }) => Span::styled("keeps its deadline", theme.quiet()),
         Some(Lifetime::Chosen(Some(ttl))) => Span::styled(countdown::text(ttl), theme.quiet()),
+        Some(Lifetime::Until(deadline)) => {
+            let text = format!("until {}", countdown::deadline_text(deadline, view.utc));
+            Span::styled(text, theme.quiet())
+        }
         _ => Span::styled("never expires", theme.quiet()),
     };
     let (label, hint) = if field.has_focus {

@@ -1,0 +1,84 @@
+//! A stored value as the text that the operator reads, edits and copies, and that text as a value again.
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use ringmaster_client::admin::Content;
+use ringmaster_shared::json_text::JsonText;
+
+use super::Answered;
+use crate::tui::message::{DataOp, DataOutcome};
+
+/// How a text is stored. An edit keeps it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Form {
+    #[default]
+    Json,
+    /// A JSON string of several lines.
+    Lines,
+    /// Raw bytes in UTF-8.
+    Raw,
+}
+
+impl Form {
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Json => "JSON",
+            Self::Lines => "text",
+            Self::Raw => "raw text",
+        }
+    }
+
+    pub fn content(self, text: &str) -> Result<Content, String> {
+        Ok(match self {
+            Self::Json => {
+                // other text is probably JSON with a typing error, and must not become a string
+                let value = JsonText::parse(text.trim())?;
+                let value = value.ok_or("not valid JSON; a text needs quotes")?;
+                value.compact().into()
+            }
+            Self::Lines => JsonText::string(text).into(),
+            Self::Raw => Content::Raw(text.into()),
+        })
+    }
+}
+
+/// `None` for binary data.
+pub fn of(content: &Content) -> Option<(Form, String)> {
+    match content {
+        Content::Json(json) => Some(match json.contents().filter(|text| text.contains('\n')) {
+            Some(lines) => (Form::Lines, lines),
+            None => (Form::Json, json.as_str().to_owned()),
+        }),
+        Content::Raw(bytes) => {
+            let is_binary = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t');
+            let text = str::from_utf8(bytes).ok()?;
+            (!text.contains(is_binary)).then(|| (Form::Raw, text.to_owned()))
+        }
+    }
+}
+
+/// Of a value in a response. `raw` is the node's flag, which older nodes lack.
+fn content(value: &JsonText, raw: Option<bool>) -> Content {
+    Content::of(value.clone(), raw != Some(false))
+}
+
+/// For the clipboard; binary data in Base64.
+pub fn copied(content: &Content) -> String {
+    match (of(content), content) {
+        (None, Content::Raw(bytes)) => STANDARD.encode(bytes),
+        (text, _) => text.unwrap_or_default().1,
+    }
+}
+
+impl Answered {
+    /// The value of a sibling, if it has one. The newest one is the first.
+    pub fn content(&self, sibling: usize) -> Option<Content> {
+        match (self.answer.result.as_ref().ok()?, &self.answer.op) {
+            (DataOutcome::Read(read), _) => match read.siblings.iter().flatten().nth(sibling) {
+                Some(sibling) => Some(content(sibling.value.as_ref()?, sibling.raw)),
+                None => Some(content(&read.value, read.raw)),
+            },
+            (DataOutcome::Written(_), DataOp::Put { value, .. }) => Some(value.clone()),
+            (DataOutcome::Written(_), _) => None,
+        }
+    }
+}
