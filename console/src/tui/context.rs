@@ -74,8 +74,8 @@ pub struct Context {
     pub screen: ScreenId,
     /// The member table of Overview and Members.
     pub table: TableState,
-    /// The node that Overview and Ring highlight in the ring.
-    pub highlight: Option<NodeId>,
+    /// Whether Overview and Ring highlight the selected node in the ring.
+    pub is_highlighted: bool,
     /// The restart or merge that this console runs, or the last one.
     pub progress: Option<Progress>,
     pub prompt: Option<Prompt>,
@@ -123,6 +123,18 @@ impl Context {
     pub fn node_at_cursor(&self) -> Option<MemberRow> {
         let mut rows = rows::members(rows::all_members(self.shown()), &self.table);
         self.table.cursor(&rows).map(|at| rows.swap_remove(at))
+    }
+
+    /// All screens share one selected node. Drops a filter that would hide it.
+    pub fn select_node(&mut self, id: &NodeId) {
+        self.table.selected = Some(id.clone());
+        if self.node_at_cursor().is_none_or(|row| row.id != *id) {
+            self.table.filter.clear();
+        }
+    }
+
+    pub fn highlight(&self) -> Option<&NodeId> {
+        self.table.selected.as_ref().filter(|_| self.is_highlighted)
     }
 
     /// Sets the clocks; called before each message.

@@ -30,6 +30,8 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
     match action {
         // the ring shows the selected key
         Action::Open(ScreenId::Ring) if on == ScreenId::Data => command = screen.act(ctx, action),
+        // the tile under the cursor is the selected node, also before the cursor has moved
+        Action::Open(ScreenId::Log) if on == ScreenId::Quorum => command = screen.act(ctx, action),
         Action::Open(screen) => command = Some(Command::Open(screen)),
         Action::RetryNow => command = Some(Command::RetryNow),
         Action::Quit => quit(ctx),
@@ -79,10 +81,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             if !rows::all_members(ctx.shown()).iter().any(|r| r.id == id) {
                 return Err(format!("unknown node {id}"));
             }
-            ctx.table.selected = Some(id.clone());
-            if ctx.node_at_cursor().is_none_or(|row| row.id != id) {
-                ctx.table.filter.clear();
-            }
+            ctx.select_node(&id);
             act(app, ScreenId::Members, Action::Enter);
         }
         Command::Filter(text) => screens.get_mut(ctx.screen).set_filter(ctx, &text),

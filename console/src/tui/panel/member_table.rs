@@ -117,7 +117,7 @@ fn column(view: &View, which: Option<MemberColumn>, width: u16) -> Column {
 /// Selects the node or sorts by the column under a click.
 pub fn point(ctx: &mut Context, target: &Target) {
     match target {
-        Target::Node(id) => ctx.table.selected = Some(id.clone()),
+        Target::Node(id) => ctx.select_node(id),
         Target::Column(index) => {
             if let Some(column) = shown().nth(*index).flatten() {
                 ctx.table.descending = column == ctx.table.sort && !ctx.table.descending;

@@ -44,6 +44,8 @@ pub trait Screen {
     /// On a screen without a filter, `:filter` applies to the member table.
     fn set_filter(&mut self, ctx: &mut Context, text: &str) {
         text.clone_into(&mut ctx.table.filter);
+        // the filter may move the cursor to another node
+        ctx.is_highlighted = false;
     }
 
     /// Requests what the screen reads by itself. Called after every message, also while it is closed.

@@ -27,7 +27,7 @@ use crate::tui::{
         rows::{self, MemberRow},
     },
     panel::{
-        KeyHint, Panel, events,
+        KeyHint, Panel, events, finding,
         member_table::{self, MemberTable},
         ring::SMALL,
     },
@@ -100,11 +100,6 @@ impl Screen for Members {
 
     fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
         member_table::point(ctx, target);
-        // the ring and the matrix also have the nodes that the filter hides
-        if matches!(target, Target::Node(id) if ctx.node_at_cursor().is_none_or(|row| row.id != *id))
-        {
-            ctx.table.filter.clear();
-        }
         None
     }
 
@@ -220,6 +215,16 @@ pub(super) fn act_on_table(ctx: &mut Context, action: Action) -> Option<Command>
         _ => {}
     }
     None
+}
+
+/// The start command of the node that the operator has selected, if it is down. Otherwise the fix of the worst problem.
+pub(super) fn fix_command(ctx: &Context) -> Option<String> {
+    let view = View::new(ctx);
+    let row = ctx
+        .node_at_cursor()
+        .filter(|_| ctx.table.selected.is_some());
+    let start = row.and_then(|row| node::start_command(&view, &row));
+    start.or_else(|| view.problems().next().and_then(finding::command))
 }
 
 /// Moves the selection by rows.

@@ -73,7 +73,7 @@ impl Screen for Overview {
                 .as_ref()
                 .map(|t| format!("epoch {}", t.epoch));
             let selection = Selection {
-                node: view.ctx.highlight.as_ref(),
+                node: view.ctx.highlight(),
                 partition: None,
             };
             ring::draw(
@@ -102,12 +102,11 @@ impl Screen for Overview {
     }
 
     fn back(&mut self, ctx: &mut Context) -> bool {
-        !std::mem::take(&mut ctx.table.filter).is_empty() || ctx.highlight.take().is_some()
+        !std::mem::take(&mut ctx.table.filter).is_empty() || std::mem::take(&mut ctx.is_highlighted)
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        let command = View::new(ctx).problems().next().and_then(finding::command);
-        command.or_else(|| ctx.node_at_cursor().map(|row| row.id.to_string()))
+        members::fix_command(ctx).or_else(|| ctx.node_at_cursor().map(|row| row.id.to_string()))
     }
 
     fn shows_moment(&self) -> bool {

@@ -8,10 +8,10 @@ mod tests;
 mod tiles;
 
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_shared::{id::NodeId, key::Key};
+use ringmaster_shared::key::Key;
 
 use super::interface::{
-    Action, Char, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target, View, on,
+    Action, Code, Command, Context, KeyCode, Keys, Screen, ScreenId, Size, Target, View, on,
 };
 use crate::tui::{
     context::PromptKind,
@@ -27,8 +27,8 @@ use tiles::Tiles;
 
 #[rustfmt::skip]
 pub const KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum, ScreenId::Ring], bindings: &[
-    on(&[Char('h'), Code(KeyCode::Left)], Action::Sideways(-1), ("h ←", "previous partition or node")),
-    on(&[Char('l'), Code(KeyCode::Right)], Action::Sideways(1), ("l →", "next partition or node")),
+    on(&[Code(KeyCode::Left)], Action::Sideways(-1), ("←", "previous partition or node")),
+    on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "next partition or node")),
 ]};
 #[rustfmt::skip]
 pub const FOCUS_KEYS: Keys = Keys { topic: "Ring and quorum", screens: &[ScreenId::Quorum], bindings: &[
@@ -46,7 +46,6 @@ const PARTITIONS_WIDTH: u16 = 68;
 
 #[derive(Debug, Clone, Default)]
 pub struct Quorum {
-    node: Option<NodeId>,
     /// The partition under the cursor; at first the one with the fewest copies.
     partition: Option<usize>,
     /// The key that the operator has looked for in that partition.
@@ -69,8 +68,15 @@ impl Screen for Quorum {
             Action::Search => ctx.ask(PromptKind::Locate, ""),
             Action::Enter if !self.is_on_partitions => {
                 let ring = RingView::of(ctx.shown());
-                let member = ring.members.get(self.member(&ring))?;
+                let member = ring.members.get(selected(ctx, &ring))?;
                 return Some(Command::Node(member.id.clone()));
+            }
+            Action::Open(screen) => {
+                let ring = RingView::of(ctx.shown());
+                if let Some(member) = ring.members.get(selected(ctx, &ring)) {
+                    ctx.select_node(&member.id);
+                }
+                return Some(Command::Open(screen));
             }
             Action::Step(rows) => self.move_by(ctx, rows, 0),
             Action::Sideways(by) | Action::Edge(by) => self.move_by(ctx, 0, by),
@@ -79,9 +85,12 @@ impl Screen for Quorum {
         None
     }
 
-    fn point(&mut self, _: &mut Context, target: &Target) -> Option<Command> {
+    fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
         match target {
-            Target::Node(id) => (self.node, self.is_on_partitions) = (Some(id.clone()), false),
+            Target::Node(id) => {
+                ctx.select_node(id);
+                self.is_on_partitions = false;
+            }
             Target::Item(partitions::NAME, partition) => self.show(*partition, None),
             _ => {}
         }
@@ -99,7 +108,7 @@ impl Screen for Quorum {
     }
 
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
-        let (layout, member) = (self.layout(view, area), self.member(&view.ring));
+        let (layout, member) = (self.layout(view, area), selected(view.ctx, &view.ring));
         layout.tiles.draw(view, buf, member, !self.is_on_partitions);
         keys::draw(view, buf, layout.keys, member);
         let grid = Grid::new(&view.ring, layout.partitions, member, self.partition);
@@ -121,13 +130,20 @@ impl Screen for Quorum {
 
     fn selection(&self, ctx: &Context) -> Option<String> {
         let ring = RingView::of(ctx.shown());
-        let member = self.member(&ring);
+        let member = selected(ctx, &ring);
         if !self.is_on_partitions {
             return ring.members.get(member).map(|member| member.id.to_string());
         }
         let cursor = Grid::new(&ring, Rect::default(), member, self.partition).cursor();
         cursor.map(|partition| partition.to_string())
     }
+}
+
+/// The selected member; at first one whose replicas count.
+fn selected(ctx: &Context, ring: &RingView) -> usize {
+    let chosen = ctx.table.selected.as_ref().and_then(|id| ring.index_of(id));
+    let first = || ring.members.iter().position(|member| member.is_up);
+    chosen.or_else(first).unwrap_or(0)
 }
 
 impl Quorum {
@@ -151,23 +167,20 @@ impl Quorum {
         self.is_on_partitions = true;
     }
 
-    /// The selected member; at first one whose replicas count.
-    fn member(&self, ring: &RingView) -> usize {
-        let chosen = self.node.as_ref().and_then(|id| ring.index_of(id));
-        let first = || ring.members.iter().position(|member| member.is_up);
-        chosen.or_else(first).unwrap_or(0)
-    }
-
-    fn move_by(&mut self, ctx: &Context, rows: isize, places: isize) {
+    fn move_by(&mut self, ctx: &mut Context, rows: isize, places: isize) {
         let view = View::new(ctx);
         let area = Rect::new(0, 0, ctx.size.0, ctx.size.1.saturating_sub(FRAME_ROWS));
-        let (layout, member) = (self.layout(&view, area), self.member(&view.ring));
+        let (layout, member) = (self.layout(&view, area), selected(ctx, &view.ring));
         if self.is_on_partitions {
             let grid = Grid::new(&view.ring, layout.partitions, member, self.partition);
             (self.partition, self.key) = (grid.moved(rows, places), None);
         } else {
             let there = layout.tiles.moved(member, rows, places);
-            self.node = view.ring.members.get(there).map(|member| member.id.clone());
+            let id = view.ring.members.get(there).map(|member| member.id.clone());
+            drop(view);
+            if let Some(id) = id {
+                ctx.select_node(&id);
+            }
         }
     }
 

@@ -74,8 +74,7 @@ impl Screen for Ring {
             }
             Action::Search => ctx.ask(PromptKind::Locate, ""),
             Action::NextNode => highlight_next(ctx),
-            Action::Enter if ctx.highlight.is_some() => {
-                ctx.table.selected.clone_from(&ctx.highlight);
+            Action::Enter if ctx.highlight().is_some() => {
                 return Some(Command::Act(ScreenId::Members, action));
             }
             _ => {}
@@ -85,7 +84,8 @@ impl Screen for Ring {
 
     fn point(&mut self, ctx: &mut Context, target: &Target) -> Option<Command> {
         if let Target::Node(id) = target {
-            ctx.highlight = Some(id.clone());
+            ctx.select_node(id);
+            ctx.is_highlighted = true;
         }
         None
     }
@@ -123,7 +123,7 @@ impl Screen for Ring {
         let mut column = Rows::new(right);
         if ring::fits(view, left) {
             let selection = Selection {
-                node: view.ctx.highlight.as_ref(),
+                node: view.ctx.highlight(),
                 partition: self.marked(),
             };
             ring::draw(view, buf, left, panel.figure(figure), selection);
@@ -147,11 +147,11 @@ impl Screen for Ring {
     fn back(&mut self, ctx: &mut Context) -> bool {
         let was_marked = self.marked().is_some();
         (self.located, self.has_cursor) = (None, false);
-        was_marked || ctx.highlight.take().is_some()
+        was_marked || std::mem::take(&mut ctx.is_highlighted)
     }
 
     fn selection(&self, ctx: &Context) -> Option<String> {
-        let command = View::new(ctx).problems().next().and_then(finding::command);
+        let command = super::members::fix_command(ctx);
         let key = self.located.as_ref().map(|located| located.key.clone());
         command
             .filter(|_| self.marked().is_none())
@@ -250,11 +250,12 @@ pub(super) fn highlight_next(ctx: &mut Context) {
 /// `to` gets the position of the highlighted member and their number.
 fn highlight(ctx: &mut Context, to: impl Fn(Option<usize>, usize) -> usize) {
     let rows = ring_members(ctx.shown());
-    let here = rows
-        .iter()
-        .position(|r| Some(&r.id) == ctx.highlight.as_ref());
+    let here = rows.iter().position(|r| Some(&r.id) == ctx.highlight());
     let next = rows.get(to(here, rows.len()));
-    ctx.highlight = next.map(|row| row.id.clone());
+    ctx.is_highlighted = next.is_some();
+    if let Some(row) = next {
+        ctx.select_node(&row.id);
+    }
 }
 
 fn last_height(view: &View) -> u16 {

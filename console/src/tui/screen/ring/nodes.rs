@@ -33,7 +33,7 @@ fn is_grid(view: &View) -> bool {
 /// The rows that a panel of this width needs at least to show all members.
 pub fn height(view: &View, width: u16) -> u16 {
     if is_grid(view) {
-        return node_grid::height(view, width.saturating_sub(4), view.ctx.highlight.as_ref()) + 2;
+        return node_grid::height(view, width.saturating_sub(4), view.ctx.highlight()) + 2;
     }
     cells(view.ring.members.len()) + 3
 }
@@ -76,7 +76,7 @@ pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     let figure = figures.into_iter().find(fits).unwrap_or_default();
     let inside = panel.figure(figure).scrolls(NAME).draw(view, buf, area);
     if is_grid(view) {
-        node_grid::draw(view, buf, inside.text, view.ctx.highlight.as_ref());
+        node_grid::draw(view, buf, inside.text, view.ctx.highlight());
     } else if has_bars {
         members.sort_by_key(|(row, _)| row.moves.is_none());
         draw_bars(view, buf, inside.full, &members, is_changing);
@@ -147,7 +147,7 @@ fn draw_bars(
                 .extend(bar::change([now, member.after, most], room, color, theme));
         }
         widget::draw_ends(buf, place, left, &right);
-        if view.ctx.highlight.as_ref() == Some(&row.id) {
+        if view.ctx.highlight() == Some(&row.id) {
             widget::select(buf, place, theme);
         }
         view.ctx.targets.add(place, Target::Node(row.id.clone()));
@@ -187,7 +187,7 @@ fn draw_table(view: &View, buf: &mut Buffer, area: Rect, members: &[(&MemberRow,
         states: members.iter().map(|(row, _)| row.state_word()).collect(),
         selected: members
             .iter()
-            .position(|(row, _)| view.ctx.highlight.as_ref() == Some(&row.id)),
+            .position(|(row, _)| view.ctx.highlight() == Some(&row.id)),
         sort: None,
         total: None,
     };

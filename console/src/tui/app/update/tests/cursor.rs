@@ -89,3 +89,37 @@ fn another_node_at_the_address_gets_no_order_and_gives_no_log() {
     update(&mut app, Msg::Report(Report::Log(id("node-2"), Ok(log))));
     assert!(screen(&app).contains("node-9 answers at its address"));
 }
+
+#[test]
+fn the_ring_the_tiles_and_the_table_have_one_selection() {
+    for (screen_key, code) in [
+        ("1", KeyCode::Tab),
+        ("4", KeyCode::Tab),
+        ("3", KeyCode::Right),
+    ] {
+        let mut app = app();
+        typed(&mut app, screen_key);
+        for _ in 0..if code == KeyCode::Tab { 2 } else { 1 } {
+            press(&mut app, code);
+        }
+        let mut log = app.clone();
+        typed(&mut log, "l");
+        assert!(screen(&log).contains("Log of node-2"), "{screen_key}");
+        typed(&mut app, "1");
+        assert_keys_act_on(&app, "node-2");
+    }
+}
+
+#[test]
+fn the_overview_copies_the_start_command_of_the_selected_node() {
+    for node in ["node-2", "node-3"] {
+        let mut app = fixture::two_dead();
+        app.select_node(&id(node));
+        let effects = typed(&mut app, "y");
+        let start = format!("ringd --node-id={node} ");
+        assert!(
+            matches!(&effects[..], [Effect::Yank(text)] if text.starts_with(&start)),
+            "{effects:?}"
+        );
+    }
+}

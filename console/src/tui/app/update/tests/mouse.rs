@@ -58,7 +58,7 @@ fn a_click_on_an_arc_highlights_its_node() {
     typed(&mut app, "4");
     // the first arc begins at the top, and the last one ends there
     click(&mut app, 5, "█");
-    assert_eq!(app.highlight, Some(id("node-3")));
+    assert_eq!(app.highlight(), Some(&id("node-3")));
 }
 
 #[test]
