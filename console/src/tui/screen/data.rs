@@ -111,6 +111,10 @@ impl Data {
             (Action::Sideways(..0), true) => self.fold(),
             (Action::Sideways(_) | Action::Enter, true) => self.unfold(),
             (Action::NextPanel, true) => self.focus = Focus::Keys,
+            (Action::Edge(..0), false) => {
+                self.browser.rewind();
+                self.select("");
+            }
             (Action::Step(by) | Action::Edge(by), false) => self.move_in_list(by),
             (Action::Sideways(..0) | Action::NextPanel, false) if draw::has_tree(ctx) => {
                 self.focus = Focus::Folders;
@@ -252,6 +256,7 @@ impl Screen for Data {
             && let Ok(endpoint) = ctx.link.target()
         {
             operation::follow(self, ctx, &endpoint);
+            self.browser.follow(&self.key);
             let row = self.row().unwrap_or_else(|row| row);
             self.browser
                 .poll(ctx, endpoint, row, self.subfolder.as_deref());

@@ -232,6 +232,24 @@ impl Browser {
         self.open.extend(above.map(str::to_owned));
     }
 
+    /// Lets the loaded keys of the listed folder follow the selected one.
+    pub fn follow(&mut self, key: &str) {
+        if self.search.is_none()
+            && !key.is_empty()
+            && folder_with(key) == self.folder
+            && let Some(listing) = self.listings.get_mut(&self.folder)
+        {
+            listing.follow(&self.folder, key);
+        }
+    }
+
+    /// Lets the list begin with the first key of its folder.
+    pub fn rewind(&mut self) {
+        if let Some(listing) = self.listings.get_mut(&self.folder) {
+            listing.rewind();
+        }
+    }
+
     /// Closes a folder of the tree, with all below it.
     pub fn close(&mut self, folder: &str) {
         self.open.retain(|open| !open.starts_with(folder));

@@ -92,6 +92,7 @@ impl Data {
     pub fn enter(&mut self, folder: &str) {
         if folder != self.browser.folder || self.browser.search.is_some() {
             self.browser.show(folder);
+            self.browser.rewind();
             self.select("");
         }
     }

@@ -13,7 +13,7 @@ mod value;
 use std::{cell::Cell, ops::Range};
 
 use ratatui::{buffer::Buffer, layout::Rect};
-use ringmaster_ops::format;
+use ringmaster_ops::{format, key_lines};
 
 use super::{Answered, Data, browser::Count};
 use crate::tui::{
@@ -117,6 +117,26 @@ fn count_text((count, at_least): Count) -> String {
         format::count(count),
         if at_least { "+" } else { "" }
     )
+}
+
+/// A name as `ringmaster list` prints it. If its cut would look like a neighbour's, it shows where they differ.
+fn distinct(name: &str, neighbours: &[&str], width: usize) -> String {
+    /// Characters before the first one that differs.
+    const LEAD: usize = 4;
+    let name = key_lines::line(name);
+    let cut = short(&name, width);
+    let lines = neighbours.iter().map(|other| key_lines::line(other));
+    let shared = lines
+        .filter(|other| *other != name && short(other, width) == cut)
+        .map(|other| {
+            let pairs = name.chars().zip(other.chars());
+            pairs.take_while(|(a, b)| a == b).count()
+        });
+    let Some(shared) = shared.max() else {
+        return cut;
+    };
+    let rest: String = name.chars().skip(shared.saturating_sub(LEAD)).collect();
+    format::truncate(&format!("…{rest}"), width, "…")
 }
 
 /// Cuts a name in its middle, because keys differ at either end.

@@ -4,6 +4,7 @@
 //! they take longer. A page replaces the rows that it covers, so reading again does not empty the screen.
 
 mod deadlines;
+mod window;
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use self::deadlines::Deadlines;
 use super::countdown::Countdown;
 use crate::tui::message::{DELIMITERS, Listed, NAMES_PAGE};
 
-/// Keys in the list. A search finds those behind them.
+/// Keys that are loaded at once.
 pub const KEYS_MAX: usize = 10_000;
 /// Rows that are loaded below the cursor.
 pub const AHEAD: usize = NAMES_PAGE / 2;
@@ -123,6 +124,12 @@ pub struct Listing {
     pub is_loaded: bool,
     /// Console clock at its last page.
     pub read_ms: u64,
+    /// The loaded keys begin after this name; empty at the start of the folder.
+    start: String,
+    /// The window has moved, and its pages have not reached the selected key yet.
+    is_seeking: bool,
+    /// An older node lists it. Its subfolders are found among its keys, so the window cannot move.
+    is_flat: bool,
     names: Pass,
     counts: Pass,
     /// A subfolder has changed since it was counted.
@@ -144,15 +151,15 @@ pub struct Interest {
 }
 
 impl Listing {
-    /// Reads it again from the start.
+    /// Reads it again.
     pub fn reload(&mut self) {
         (
-            self.names,
             self.failure,
             self.old_sizes,
             self.has_overflowed,
             self.deadlines,
         ) = Default::default();
+        self.restart_names();
         self.recount();
     }
 
@@ -170,12 +177,16 @@ impl Listing {
     }
 
     pub fn is_complete(&self) -> bool {
-        self.names.is_complete() && !self.has_overflowed
+        self.start.is_empty() && self.names.is_complete() && !self.has_overflowed
     }
 
     /// Whether it has more rows than the console loads.
     pub fn is_cut(&self) -> bool {
-        !self.is_complete() && (self.keys.len() >= KEYS_MAX || self.names.pages >= PAGES_MAX)
+        self.has_overflowed || (!self.names.is_complete() && !self.may_load_names())
+    }
+
+    fn may_load_names(&self) -> bool {
+        self.names.may_continue() && !(self.is_flat && self.keys.len() >= KEYS_MAX)
     }
 
     pub fn folder(&self, prefix: &str) -> Result<usize, usize> {
@@ -208,8 +219,7 @@ impl Listing {
         let is_near_end = interest.row.is_some_and(|row| row + AHEAD >= read);
         // an older node reveals its folders only through their keys
         let is_scanned = kind == Listed::Flat && interest.is_open;
-        self.names.pages == 0
-            || (self.names.may_continue() && !self.is_cut() && (is_near_end || is_scanned))
+        self.names.pages == 0 || (self.may_load_names() && (is_near_end || is_scanned))
     }
 
     pub fn cursor(&self, kind: Listed) -> Option<String> {
@@ -227,7 +237,8 @@ impl Listing {
             let covered = self.counts.advance(&page);
             return covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
         }
-        if kind == Listed::Flat {
+        self.is_flat = kind == Listed::Flat;
+        if self.is_flat {
             page = grouped(prefix, page);
             self.continue_count(&mut page);
         }
@@ -249,6 +260,7 @@ impl Listing {
         let keys = keys.collect();
         covered.replace(&mut self.keys, |row| &row.key, keys);
         covered.replace(&mut self.folders, |f| &f.prefix, page.folders);
+        self.slide();
     }
 
     /// A page of an older node may begin in the folder in which the last one ended.
@@ -285,7 +297,8 @@ impl Listing {
 
     /// Whether the pages so far would have had this name.
     fn covers(&self, name: &str) -> bool {
-        self.names.is_complete() || name <= self.names.reached.as_str()
+        name > self.start.as_str()
+            && (self.names.is_complete() || name <= self.names.reached.as_str())
     }
 
     /// Follows a watch's report of a key directly in this folder. A later page brings the keys behind the loaded ones.

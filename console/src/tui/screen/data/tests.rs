@@ -208,8 +208,40 @@ fn keys_are_loaded_as_far_as_the_cursor_goes_and_reading_again_keeps_the_place()
     assert_eq!(console.place().1, "a:00399");
     assert_eq!(console.rows()[299..301], ["a:00299", "a:00301"]);
     console.press(&"G".repeat(60));
-    assert_eq!(console.rows().len(), 10_000);
-    assert!(console.text().contains("The list ends early"));
+    assert_eq!(console.place().1, "a:11999");
+    assert!(console.rows().len() <= 10_000);
+    console.press("gg");
+    assert_eq!(console.place().1, "a:00000");
+}
+
+#[test]
+fn the_neighbours_of_a_key_deep_in_a_folder_are_loaded_without_the_keys_before_them() {
+    for (number, pages_max) in [(11_234, 20), (11_000, 30)] {
+        let mut console = Console::open(Store::of(numbered("a:", 12_000)), WIDE);
+        console.press(&format!(":get a:{number}\n"));
+        console.press("j");
+        assert_eq!(console.place().1, format!("a:{}", number + 1));
+        let asked = console.store.asked.len();
+        assert!(asked <= pages_max, "{asked} pages");
+        for row in (number - 300..=number).rev() {
+            console.press("k");
+            assert_eq!(console.place().1, format!("a:{row}"));
+        }
+    }
+}
+
+#[test]
+fn different_keys_have_different_rows() {
+    let long = |middle| format!("{0}{middle}{0}", "x".repeat(40));
+    let keys = ["a", "a ", "b\nc", r"b\nc", &long("one"), &long("two")];
+    let console = Console::open(Store::of(keys), WIDE);
+    console.sees(&[
+        r#""a " 1 B"#,
+        r#""b\nc" 1 B"#,
+        r" b\nc 1 B",
+        "xonex",
+        "xtwox",
+    ]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use ratatui::{
 };
 use ringmaster_ops::format;
 
-use super::short;
+use super::distinct;
 use crate::tui::{
     action::Action, context, panel::Panel, screen::data::Data, theme::Tone, view::View,
     widget::Rows,
@@ -43,7 +43,7 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, closes: bool
                 Span::raw(format!(
                     "{} {}",
                     entry.verb,
-                    short(&entry.key, room.saturating_sub(4))
+                    distinct(&entry.key, &[], room.saturating_sub(4))
                 )),
             ]),
         );

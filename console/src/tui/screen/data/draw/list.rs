@@ -8,15 +8,15 @@ use ratatui::{
     style::Style,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, watch::batches::Liveness};
+use ringmaster_ops::{format, key_lines, watch::batches::Liveness};
 
-use super::{count_text, short, track, window};
+use super::{count_text, distinct, short, track, window};
 use crate::tui::{
     action::Action,
     panel::{KeyHint, Panel},
     screen::data::{
         Data, LIST,
-        browser::{Browser, Row, count_of},
+        browser::{self, Browser, Row, count_of},
         countdown,
         live::{BUSY_POLL_MS, Mark},
         search::{self, Search},
@@ -170,9 +170,16 @@ pub fn draw(
         };
         let taken = amount.width() + usize::from(amount.width() > 0);
         let room = usize::from(place.width).saturating_sub(taken);
+        let is_plain = |key: &str| {
+            let neighbours = neighbours(rows, index, "");
+            key_lines::line(key) == key && distinct(key, &neighbours, room) == short(key, room)
+        };
         let name = match (&browser.search, row) {
-            (Some(search), Row::Key(row)) => result(view, &row.key, search, room, style),
-            _ => name(view, row, &browser.folder, room, style),
+            (Some(search), Row::Key(row)) if is_plain(&row.key) => {
+                result(view, &row.key, search, room, style)
+            }
+            (Some(_), _) => name(view, rows, index, "", room, style),
+            (None, _) => name(view, rows, index, &browser.folder, room, style),
         };
         widget::draw_ends(buf, place, name, &amount);
         let full = Rect {
@@ -227,15 +234,32 @@ fn liveness_note(liveness: &Liveness) -> Option<(Tone, String)> {
     }
 }
 
+fn within<'a>(row: Row<'a>, folder: &str) -> &'a str {
+    let name = row.name().strip_prefix(folder);
+    name.filter(|rest| !rest.is_empty()).unwrap_or(row.name())
+}
+
+fn neighbours<'a>(rows: browser::Rows<'a>, index: usize, folder: &str) -> Vec<&'a str> {
+    let both = index.checked_sub(1).into_iter().chain([index + 1]);
+    let both = both.filter_map(|index| rows.get(index));
+    both.map(|row| within(row, folder)).collect()
+}
+
 /// The name of a row within its folder.
-pub fn name(view: &View, row: Row, folder: &str, room: usize, style: Style) -> Line<'static> {
+pub fn name(
+    view: &View,
+    rows: browser::Rows,
+    index: usize,
+    folder: &str,
+    room: usize,
+    style: Style,
+) -> Line<'static> {
+    let Some(row) = rows.get(index) else {
+        return Line::default();
+    };
     let mark = if let Row::Folder(_) = row { "▸ " } else { "" };
-    let whole = row.name();
-    let name = whole.strip_prefix(folder).filter(|rest| !rest.is_empty());
-    let name = short(
-        name.unwrap_or(whole),
-        room.saturating_sub(mark.chars().count()),
-    );
+    let room = room.saturating_sub(mark.chars().count());
+    let name = distinct(within(row, folder), &neighbours(rows, index, folder), room);
     Line::from(vec![
         Span::styled(mark, view.theme.quiet()),
         Span::styled(name, style),

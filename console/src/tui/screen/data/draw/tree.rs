@@ -6,7 +6,7 @@ use ratatui::{
     text::{Line, Span},
 };
 
-use super::{count_text, short, track, window};
+use super::{count_text, distinct, track, window};
 use crate::tui::{
     action::Action,
     panel::Panel,
@@ -53,7 +53,9 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
         let count = branch.count.map(count_text).unwrap_or_default();
         let lead = format!("{}{mark} ", " ".repeat((2 * branch.depth).min(width / 3)));
         let room = width.saturating_sub(lead.chars().count() + count.len() + 1);
-        let name = Span::styled(short(name, room), name_style);
+        let both = index.checked_sub(1).into_iter().chain([index + 1]);
+        let neighbours: Vec<&str> = both.filter_map(|at| Some(tree.get(at)?.name)).collect();
+        let name = Span::styled(distinct(name, &neighbours, room), name_style);
         let left = Line::from(vec![Span::styled(lead, theme.quiet()), name]);
         let text = Rect {
             y: row.y,

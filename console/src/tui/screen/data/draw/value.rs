@@ -7,7 +7,7 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{format, lifetime::Lifetime};
+use ringmaster_ops::{format, key_lines, lifetime::Lifetime};
 use ringmaster_shared::json_text::JsonText;
 
 use super::{answer, code, count_text, list, replicas, short, track, window};
@@ -75,7 +75,7 @@ pub fn draw(
         (true, true) => &[SIBLING, COPY, READ],
     };
     let key = shown.map_or(data.key.as_str(), |shown| shown.answer.op.key());
-    let panel = Panel::new(title(key, &figure, area)).figure(figure);
+    let panel = Panel::new(title(&key_lines::line(key), &figure, area)).figure(figure);
     let inside = panel.keys(keys).scrolls(VALUE).draw(view, buf, area);
 
     let mut facts = shown
@@ -256,10 +256,11 @@ fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: R
         .draw(view, buf, area);
     let [text, _] = beside(inside.text, 52);
     let rows = browser.rows_of(folder);
-    for (row, place) in (0..).map_while(|index| rows.get(index)).zip(text.rows()) {
+    for (index, place) in text.rows().enumerate() {
+        let Some(row) = rows.get(index) else { break };
         let amount = list::amount(row, browser.has_sizes());
         let room = usize::from(place.width).saturating_sub(amount.len() + 1);
-        let name = list::name(view, row, folder, room, theme.plain());
+        let name = list::name(view, rows, index, folder, room, theme.plain());
         widget::draw_ends(buf, place, name, &Line::styled(amount, theme.quiet()));
     }
 }
@@ -302,7 +303,7 @@ pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, 
         None => Line::styled("✓ valid JSON", theme.style(Tone::Good)),
         Some(_) => Line::styled("▲ not valid JSON", theme.style(Tone::Warn)),
     };
-    let key = data.edit.as_ref().map_or("", |edit| &edit.key);
+    let key = key_lines::line(data.edit.as_ref().map_or("", |edit| &edit.key));
     let keys = [
         ("Enter", " write  "),
         ("Ctrl-J", " new line  "),
