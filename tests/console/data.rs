@@ -1,5 +1,8 @@
 //! Data commands, on the data screen and on the command line.
 
+use std::time::Duration;
+
+use ringmaster_client::Client;
 use ringmaster_shared::member::Lifecycle;
 use serde_json::json;
 use test_support::{
@@ -24,8 +27,10 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     console.press("5");
     console.wait_for("the screen", GENEROUS, |s| s.contains(":get user:42"));
     console.press("p");
-    console.wait_for("the prompt", GENEROUS, |s| s.contains(":put "));
-    console.press("screen:key {\"n\": 7}\r");
+    console.wait_for("the prompt", GENEROUS, |s| s.contains("new key"));
+    console.press("screen:key\r");
+    console.wait_for("the editor", GENEROUS, |s| s.contains("Edit screen:key"));
+    console.press("{\"n\": 7}\r");
     console.wait_for("the confirmation", GENEROUS, |s| {
         s.contains("written, on disk at")
     });
@@ -177,6 +182,63 @@ async fn a_new_key_replaces_an_existing_one_only_after_both_were_shown() {
         s.contains("written, on disk at")
     });
     cluster.reads(0, "k", &json!("mine")).await;
+    quits(&mut console);
+}
+
+#[tokio::test]
+async fn changes_are_undone_while_no_other_client_has_written() {
+    let cluster = Cluster::start(1).await;
+    let client = Client::new(endpoints(&cluster)).expect("a client");
+    let hour = Duration::from_secs(3_600);
+    let written = client.put_bytes("k", *b"a: 1\n").ttl(hour).await;
+    let deadline = written.expect("written").expires_at;
+    let mut console = open(&endpoints(&cluster));
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
+    let mut step = |keys: &str, text: &str| {
+        console.press(keys);
+        console.wait_for(text, GENEROUS, |s| has_row(s, text));
+    };
+    step("5", "1 a: 1");
+    step("eb: 2\r", "written, on disk");
+    step("t5h\r", "in 4h 59m");
+    step("xdelete\r", "deleted, on disk");
+    for verb in ["del", "ttl", "put"] {
+        step("u", &format!("Undo {verb} k"));
+        step("\r", "written, on disk");
+    }
+    let read = client.get_bytes("k").await.expect("read").expect("a value");
+    assert_eq!(
+        (read.value, read.expires_at),
+        (b"a: 1\n".to_vec(), deadline)
+    );
+
+    step("pnew\r", "Edit new");
+    step("1\r", "written, on disk");
+    client.put("new", &2).await.expect("written");
+    step("u", "cannot undo put new");
+    cluster.reads(0, "new", &json!(2)).await;
+    quits(&mut console);
+}
+
+#[tokio::test]
+async fn a_key_deep_in_a_folder_has_its_neighbours() {
+    let cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    let keys = (0..2_000).map(|n| (format!("user:{n:04}"), json!(n)));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, keys.collect::<serde_json::Value>().to_string()).expect("written");
+    let put = ringmaster(
+        &all,
+        &["put", "--batch", &file.path().display().to_string()],
+    )
+    .await;
+    assert_eq!(put.code, Some(0), "{put:?}");
+    let mut console = open(&all);
+    console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
+    console.press(":get user:1700\r");
+    console.wait_for("the row above it", GENEROUS, |s| has_row(s, "1699 4 B"));
+    console.press("j");
+    console.wait_for("the next key", GENEROUS, |s| s.contains("─ user:1701 ─"));
     quits(&mut console);
 }
 

@@ -1,9 +1,10 @@
-//! Endpoints of different clusters: `check` and `restart` must not accept a part of them.
+//! Endpoints of different clusters: `check` and `restart` must not accept a part of them, and the dashboard stays with one.
 
 use ringmaster_shared::member::Lifecycle;
 use test_support::{
     cluster::Cluster,
     command::{Ended, endpoints, ringmaster},
+    dashboard::{connected_to, is_well, open, quits},
     port::free_port,
     wait::{GENEROUS, eventually, same},
 };
@@ -79,4 +80,36 @@ async fn a_joining_endpoint_does_not_hide_the_cluster() {
     let check = ringmaster(&all[..1], &["check"]).await;
     assert_eq!(check.code, Some(1), "{check:?}");
     assert!(check.out.contains("(node-2) is joining"), "{check:?}");
+}
+
+#[tokio::test]
+async fn the_dashboard_moves_to_another_cluster_only_when_the_operator_agrees() {
+    let mut cluster = Cluster::empty();
+    for i in 0..2 {
+        cluster.add(&[]).await;
+        cluster.sees_quorum(i, true).await;
+    }
+    let all = endpoints(&cluster);
+    let mut console = open(&all);
+    let seen = console.wait_for("both clusters", GENEROUS, |s| {
+        s.contains("Split brain") && connected_to(s).is_some()
+    });
+    let own = usize::from(connected_to(&seen).as_ref() == Some(&all[1]));
+    console.press("5pk\r");
+    console.wait_for("the editor", GENEROUS, |s| s.contains("Edit k"));
+    console.press("1");
+    cluster.nodes[own].kill9();
+    console.wait_for("the question", GENEROUS, |s| s.contains("Type switch"));
+    console.press("\r");
+    console.wait_for("the refusal", GENEROUS, |s| s.contains("type exactly"));
+    console.press("switch\r");
+    console.wait_for("the other cluster", GENEROUS, |s| {
+        connected_to(s).as_ref() == Some(&all[1 - own])
+    });
+    console.press("1");
+    let seen = console.wait_for("only its node", GENEROUS, |s| is_well(s, 1));
+    assert!(!seen.contains(&format!("node-{}", own + 1)), "{seen}");
+    let found = cluster.api(1 - own).value("k").await;
+    assert_eq!(found.expect("an answer"), None);
+    quits(&mut console);
 }

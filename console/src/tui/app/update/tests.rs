@@ -7,6 +7,7 @@ mod moment;
 mod mouse;
 mod notifications;
 mod procedures;
+mod slips;
 mod values;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

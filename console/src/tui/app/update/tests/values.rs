@@ -445,3 +445,26 @@ fn a_delete_is_confirmed_by_typing_and_keeps_its_target() {
     assert_eq!(request.op.key(), "user:42");
     assert!(app.confirm.is_none());
 }
+
+#[test]
+fn another_cluster_closes_an_edit_and_gets_nothing_of_the_previous_one() {
+    let mut app = app();
+    typed(&mut app, ":put new 1");
+    let mut view = app.link.clone();
+    (view.state, view.since_ms) = (LinkState::Disconnected, app.now_ms);
+    view.cluster_ids.others = [("b:1".to_owned(), "other".to_owned())].into();
+    update(&mut app, Msg::Link(Box::new(view.clone())));
+    assert_eq!(typed(&mut app, "\n"), []);
+    later(&mut app, 2_000);
+    update(&mut app, Msg::Second);
+    assert!(app.prompt.is_none() && screen(&app).contains("cluster other answers at b:1"));
+    assert_eq!(typed(&mut app, "\n"), []);
+    press(&mut app, KeyCode::Esc);
+    assert!(app.confirm.is_none());
+    let accept = Effect::AcceptCluster("other".to_owned());
+    assert_eq!(typed(&mut app, "rswitch\n"), [Effect::RetryNow, accept]);
+    assert!(!app.cluster.events.is_empty());
+    view.cluster_ids.accept("other".to_owned());
+    update(&mut app, Msg::Link(Box::new(view)));
+    assert!(app.cluster.events.is_empty() && app.cluster.nodes.is_empty());
+}
