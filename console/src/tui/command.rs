@@ -230,13 +230,10 @@ fn ring_change(verb: &str, rest: &str) -> Option<Command> {
 }
 
 fn put(rest: &str) -> Result<Command, String> {
-    let (key, value) = match quoted(rest)? {
-        Some(parts) => parts,
-        None => {
-            let (word, value) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-            (word.to_owned(), value.trim())
-        }
-    };
+    let (key, value) = quoted(rest)?.unwrap_or_else(|| {
+        let (word, value) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
+        (word.to_owned(), value.trim())
+    });
     let key = valid(&key)?;
     if value.is_empty() {
         return Ok(Command::Edit(key));

@@ -293,7 +293,7 @@ impl World {
                 }
                 (_, _, None) => self.require_dialog("delete", consent, &[name]),
                 (_, Some(_), _) if after.1 < before.1 => {
-                    self.require_dialog("deadline", consent, &[name])
+                    self.require_dialog("deadline", consent, &[name]);
                 }
                 _ => {
                     let is_saved = match consent {
