@@ -191,7 +191,9 @@ async fn changes_are_undone_while_no_other_client_has_written() {
     let client = Client::new(endpoints(&cluster)).expect("a client");
     let hour = Duration::from_secs(3_600);
     let written = client.put_bytes("k", *b"a: 1\n").ttl(hour).await;
-    let deadline = written.expect("written").expires_at;
+    written.expect("written");
+    let read = async || client.get_bytes("k").await.expect("read").expect("a value");
+    let deadline = read().await.expires_at;
     let mut console = open(&endpoints(&cluster));
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
     let mut step = |keys: &str, text: &str| {
@@ -206,7 +208,7 @@ async fn changes_are_undone_while_no_other_client_has_written() {
         step("u", &format!("Undo {verb} k"));
         step("\r", "written, on disk");
     }
-    let read = client.get_bytes("k").await.expect("read").expect("a value");
+    let read = read().await;
     assert_eq!(
         (read.value, read.expires_at),
         (b"a: 1\n".to_vec(), deadline)

@@ -9,7 +9,6 @@ use ringmaster_ops::{
     progress::{Job, ProcedureKind},
 };
 use ringmaster_shared::{api::ring::Change, id::NodeId};
-use serde::de::IgnoredAny;
 
 use crate::{
     config::clusters::Clusters,
@@ -240,7 +239,7 @@ fn put(rest: &str) -> Result<Command, String> {
     }
     // probably JSON with a typing error, which must not become a string
     if value.starts_with(['{', '[', '"'])
-        && let Err(error) = serde_json::from_str::<IgnoredAny>(value)
+        && let Err(error) = serde_json::from_str::<serde_json::Value>(value)
     {
         return Err(format!("not valid JSON: {error}; a text needs quotes"));
     }

@@ -219,7 +219,7 @@ fn the_ring_finds_a_key_while_it_is_typed() {
     assert_eq!(located.partition, key.partition(partitions));
     press(&mut app, KeyCode::Enter);
     assert!(app.prompt.is_none() && app.screens.ring.located.is_some());
-    typed(&mut app, "l");
+    press(&mut app, KeyCode::Right);
     assert!(
         app.screens.ring.located.is_none(),
         "moving the cursor clears the located key"

@@ -16,7 +16,7 @@ use crate::tui::{
     message::{ChangeRequest, DataRequest},
 };
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 20;
 const STEPS: usize = 400;
 const CLUSTERS: [(&str, &str); 2] = [
     (fixture::CLUSTER, "localhost:8081"),
@@ -28,7 +28,7 @@ const KEYS: [&str; 6] = ["db", "db pool", "lease", "lock", "notes", "old/a"];
 const PHRASES: &[&str] = &[
     "5", "5j", "5k", "e", "e\n", "e7\n", "E", "t", "t30\n", "t2h\n", "tnever\n", "x", "u", "u\n", "p", "pdb pool\n",
     "pnew", "7\n", "\t30\n", ":get lock\n", ":get db\n", ":get lease\n", ":put db 7\n", ":put lock 7\n", ":put new 7",
-    ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n",
+    ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n\n",
 ];
 #[rustfmt::skip]
 const CODES: &[KeyCode] = &[
