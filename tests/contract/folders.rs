@@ -105,3 +105,37 @@ async fn the_client_and_the_console_list_folders() {
     let printed = ringmaster(&[endpoint], &["list", "-d", ":", "-d", "/", "--counts"]).await;
     assert_eq!(printed.out, "a\ncart:\t2\nconfig/\t3\nz\n", "{printed:?}");
 }
+
+#[tokio::test]
+async fn in_an_outage_a_partial_listing_has_the_keys_that_can_be_read() {
+    let mut cluster = Cluster::start(4).await;
+    let keys: Vec<String> = (10..50).map(|n| format!("k{n}")).collect();
+    for key in &keys {
+        cluster.write(0, key, &json!(1), GENEROUS).await;
+    }
+    let api = cluster.api(0);
+    let whole: Value = api.get("/api/v1/data?partial=true").await.expect("listed");
+    assert_eq!(whole, json!({"keys": keys}));
+    cluster.nodes[2].kill9();
+    cluster.nodes[3].kill9();
+    let page: Value = eventually("both nodes are skipped", GENEROUS, async || {
+        api.get("/api/v1/data?partial=true").await
+    })
+    .await;
+    let mut readable = Vec::new();
+    for key in &keys {
+        let status = api.read(key).await.expect("a response").status;
+        readable.extend((status == 200).then_some(key.as_str()));
+    }
+    assert!((1..keys.len()).contains(&readable.len()), "{readable:?}");
+    assert_eq!(page, json!({"keys": readable, "partial": true}));
+    let strict = api.send(Method::GET, "/api/v1/data", None).await;
+    assert_eq!(strict.expect("a response").status, 503);
+
+    let printed = ringmaster(&[cluster.nodes[0].address()], &["list"]).await;
+    assert_eq!(
+        (printed.code, Vec::from_iter(printed.out.lines())),
+        (Some(1), readable)
+    );
+    assert!(printed.err.contains("no quorum"), "{printed:?}");
+}

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crossterm::event::{KeyEvent, MouseEvent};
 use ringmaster_client::{
-    Client, Error as ClientError, Outcome,
+    Client, Error as ClientError, ErrorCode, Outcome,
     admin::{Condition, Content, ListQuery, Mutation, PAGE_MAX, PATIENT_TIMEOUT, Scope},
 };
 use ringmaster_ops::{
@@ -184,8 +184,24 @@ impl KeysRequest {
                 _ => PAGE_MAX,
             },
             cursor: self.cursor.as_deref(),
+            partial: false,
         };
-        match client.node(&endpoint).list(query).await {
+        let node = client.node(&endpoint);
+        let mut page = node.list(query).await;
+        if groups
+            && page
+                .as_ref()
+                .is_err_and(|error| error.is(ErrorCode::QuorumNotMet))
+        {
+            page = node
+                .list(ListQuery {
+                    partial: true,
+                    ..query
+                })
+                .await
+                .or(page);
+        }
+        match page {
             Ok(page) => Ok(page),
             Err(error) if error.is_unsupported() => Err(KeysFailure::NoFolders { endpoint }),
             Err(error) => Err(KeysFailure::Other {

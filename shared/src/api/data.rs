@@ -273,6 +273,9 @@ pub struct ListResponse {
     /// successors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cursor: Option<String>,
+    /// With `partial=true`: the page lacks the keys of partitions that have no quorum.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
 /// The keys that share a prefix up to a delimiter.

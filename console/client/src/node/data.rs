@@ -45,6 +45,8 @@ pub struct ListQuery<'a> {
     pub counts: bool,
     /// Report the size of each key's value.
     pub sizes: bool,
+    /// Skip the partitions without a quorum.
+    pub partial: bool,
     /// Keys and folders together: 1 to [`PAGE_MAX`].
     pub limit: u64,
     /// From the previous page.
@@ -325,6 +327,7 @@ impl Node<'_> {
         );
         parameters.extend(query.counts.then(|| "counts=true".to_owned()));
         parameters.extend(query.sizes.then(|| "sizes=true".to_owned()));
+        parameters.extend(query.partial.then(|| "partial=true".to_owned()));
         parameters.extend(
             query
                 .cursor
@@ -333,8 +336,9 @@ impl Node<'_> {
         let path = format!("/api/v1/data?{}", parameters.join("&"));
         let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
         let response = patient.call(get(path)).await;
-        // one release has added all three
         let feature = match query {
+            ListQuery { partial: true, .. } => Feature::PARTIAL_LISTING,
+            // one release has added these three
             ListQuery {
                 delimiters: [_, ..],
                 ..

@@ -1,7 +1,7 @@
 //! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks among them.
 
 use ringmaster_client::{
-    Claim, Client,
+    Claim, Client, ErrorCode,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
 use ringmaster_ops::{key_lines::line, lock};
@@ -14,7 +14,7 @@ use crate::{
         table::{Align, Table},
     },
     exit::{self, Exit},
-    output::{Output, is_closed, print_text},
+    output::{Output, is_closed, print_text, report},
 };
 
 pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
@@ -25,16 +25,26 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut cursor = args.cursor.clone();
     let (mut keys, mut folders) = (Vec::new(), Vec::new());
+    let (mut lost_quorum, mut is_partial) = (None, false);
     while left > 0 {
         let query = ListQuery {
             prefix: &args.prefix,
             delimiters: &args.delimiter,
             counts: args.counts,
             sizes: false,
+            partial: lost_quorum.is_some(),
             limit: left.min(PAGE_MAX),
             cursor: cursor.as_deref(),
         };
-        let page = client.read(|node| node.list(query)).await?;
+        let page = match client.read(|node| node.list(query)).await {
+            Ok(page) => page,
+            Err(error) if error.is(ErrorCode::QuorumNotMet) && lost_quorum.is_none() => {
+                lost_quorum = Some(error);
+                continue;
+            }
+            Err(error) => return Err(lost_quorum.unwrap_or(error).into()),
+        };
+        is_partial |= page.partial;
         left = left.saturating_sub((page.keys.len() + page.folders.len()) as u64);
         if args.output.output == Output::Json {
             keys.extend(page.keys);
@@ -51,7 +61,17 @@ pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     if !args.delimiter.is_empty() {
         document["folders"] = serde_json::json!(folders);
     }
+    if is_partial {
+        document["partial"] = true.into();
+    }
     args.output.output.json(&document)?;
+    if let Some(error) = lost_quorum.filter(|_| is_partial) {
+        report!(
+            "the list lacks the keys that have no quorum: {}",
+            error.why()
+        );
+        return Ok(exit::FAILED);
+    }
     Ok(exit::OK)
 }
 

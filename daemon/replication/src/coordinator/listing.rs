@@ -65,6 +65,7 @@ impl Inner {
         let began = Instant::now();
         let deadline = began + timeout;
         let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
+        let mut is_partial = false;
         loop {
             match walk.step() {
                 Step::Done => break,
@@ -72,7 +73,16 @@ impl Inner {
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
                 Step::List { after, limit } => {
                     let (topology, prefix) = (self.topology()?, &request.prefix);
-                    let pages = self.pages(&topology, prefix, after.as_deref(), limit, deadline);
+                    let listed = self.listed_partitions(&topology, request.allows_partial);
+                    is_partial |= listed.len() < usize::from(topology.partition_count());
+                    let pages = self.pages(
+                        &topology,
+                        &listed,
+                        prefix,
+                        after.as_deref(),
+                        limit,
+                        deadline,
+                    );
                     if let Some(pages) = pages.await? {
                         let replicas: Vec<_> = (0..topology.partition_count())
                             .map(|p| topology.requirement(p, Access::Read).replicas())
@@ -107,6 +117,10 @@ impl Inner {
             });
         }
         let mut listing = walk.finish();
+        listing.is_partial = is_partial;
+        for folder in &mut listing.folders {
+            folder.at_least |= is_partial && request.counts;
+        }
         if listing.keys.iter().any(|key| deadlines.contains_key(key)) {
             listing.deadlines = listing
                 .keys
@@ -120,11 +134,27 @@ impl Inner {
         Ok(listing)
     }
 
-    /// Asks every reachable replica; fails unless each partition gets a read quorum. `None` if the topology has
-    /// changed.
+    fn listed_partitions(&self, topology: &Topology, allows_partial: bool) -> Vec<PartitionId> {
+        let all = 0..topology.partition_count();
+        if allows_partial {
+            let unreachable = self.off(topology);
+            let ids = topology.members.iter().map(|member| member.id.clone());
+            let reachable: Vec<_> = ids.filter(|id| !unreachable.contains_key(id)).collect();
+            let has_quorum = |p: &_| topology.requirement(*p, Access::Read).is_met_by(&reachable);
+            let available: Vec<_> = all.clone().filter(has_quorum).collect();
+            if !available.is_empty() {
+                return available;
+            }
+        }
+        all.collect()
+    }
+
+    /// Asks every reachable replica; fails unless each of the `listed` partitions gets a read quorum. `None` if the
+    /// topology has changed.
     async fn pages(
         &self,
         topology: &Topology,
+        listed: &[PartitionId],
         prefix: &str,
         after: Option<&str>,
         limit: usize,
@@ -132,7 +162,7 @@ impl Inner {
     ) -> Result<Option<Pages>, ReplicationError> {
         let mut groups = Vec::new();
         let mut partitions: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
-        for partition in 0..topology.partition_count() {
+        for &partition in listed {
             let need = topology.requirement(partition, Access::Read);
             for id in need.replicas() {
                 partitions.entry(id).or_default().push(partition);
@@ -142,7 +172,7 @@ impl Inner {
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
         let reach = self.off(topology).into_iter().collect();
         let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
-        require_quorums(topology, round.waiting(), round.missing())?;
+        require_quorums(topology, listed, round.waiting(), round.missing())?;
         let request = |id: &NodeId| Request::ListKeys {
             partitions: partitions[id].clone(),
             prefix: prefix.to_owned(),
@@ -170,7 +200,7 @@ impl Inner {
         let Some(pages) = pages.await? else {
             return Ok(None);
         };
-        require_quorums(topology, round.responders(), round.missing())?;
+        require_quorums(topology, listed, round.responders(), round.missing())?;
         Ok(Some(pages.into_iter().collect()))
     }
 
@@ -303,13 +333,14 @@ impl Inner {
     }
 }
 
-/// Whether `have` is a read quorum of every partition.
+/// Whether `have` is a read quorum of every `listed` partition.
 fn require_quorums(
     topology: &Topology,
+    listed: &[PartitionId],
     have: &[NodeId],
     missing: &BTreeMap<NodeId, String>,
 ) -> Result<(), ReplicationError> {
-    for partition in 0..topology.partition_count() {
+    for &partition in listed {
         let need = topology.requirement(partition, Access::Read);
         if need.is_met_by(have) {
             continue;

@@ -354,9 +354,9 @@ impl Browser {
                 old.reload();
             }
         }
-        if !matches!(&self.awaited, Some((_, request)) if request.kind == Listed::Counts) {
+        if self.awaited.is_none() {
             for listing in self.listings.values_mut() {
-                listing.recount_if_due(ctx.now_ms);
+                listing.refresh_if_due(ctx.now_ms);
             }
         }
         let page = self.next_page(ctx.now_ms, row, subfolder);

@@ -21,6 +21,7 @@ use crate::tui::message::{DELIMITERS, Listed, NAMES_PAGE};
 pub const KEYS_MAX: usize = 10_000;
 /// Rows that are loaded below the cursor.
 pub const AHEAD: usize = NAMES_PAGE / 2;
+pub const NO_QUORUM: &str = "some partitions have no quorum";
 /// Requests of one pass.
 const PAGES_MAX: usize = 100;
 /// Requests that look for subfolders behind the loaded names.
@@ -122,6 +123,8 @@ pub struct Listing {
     pub failure: Option<Failure>,
     /// Whether a page has ever arrived.
     pub is_loaded: bool,
+    /// It lacks the keys that have no quorum.
+    pub is_partial: bool,
     /// Console clock at its last page.
     pub read_ms: u64,
     /// The loaded keys begin after this name; empty at the start of the folder.
@@ -167,7 +170,10 @@ impl Listing {
         (self.counts, self.has_old_counts) = Default::default();
     }
 
-    pub fn recount_if_due(&mut self, now_ms: u64) {
+    pub fn refresh_if_due(&mut self, now_ms: u64) {
+        if self.is_partial && self.names.pages > 0 && now_ms >= self.read_ms + RETRY_MS {
+            return self.reload();
+        }
         let counted = || self.folders.iter().filter_map(|f| f.count).sum::<u64>();
         if self.has_old_counts
             && now_ms >= self.read_ms + RECOUNT_MS + counted() / RECOUNT_KEYS_PER_MS
@@ -177,7 +183,10 @@ impl Listing {
     }
 
     pub fn is_complete(&self) -> bool {
-        self.start.is_empty() && self.names.is_complete() && !self.has_overflowed
+        self.start.is_empty()
+            && self.names.is_complete()
+            && !self.has_overflowed
+            && !self.is_partial
     }
 
     /// Whether it has more rows than the console loads.
@@ -232,6 +241,17 @@ impl Listing {
     }
 
     pub fn add(&mut self, prefix: &str, kind: Listed, mut page: ListResponse) {
+        if page.partial && self.is_loaded && !self.is_partial {
+            // its rows are more complete than this page
+            self.failure = Some(Failure {
+                why: NO_QUORUM.to_owned(),
+                is_denied: false,
+                at_ms: self.read_ms,
+            });
+            return;
+        }
+        let is_first = kind != Listed::Counts && self.names.pages == 0;
+        self.is_partial = page.partial || (self.is_partial && !is_first);
         (self.failure, self.is_loaded) = (None, true);
         if kind == Listed::Counts {
             let covered = self.counts.advance(&page);

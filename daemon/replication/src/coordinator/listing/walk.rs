@@ -33,6 +33,8 @@ pub struct ListRequest {
     pub limit: usize,
     pub counts: bool,
     pub sizes: bool,
+    /// Skip the partitions without a quorum, unless none has one.
+    pub allows_partial: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -47,6 +49,8 @@ pub struct Listing {
     pub folders: Vec<Folder>,
     /// The start of the next page, if there may be one. A page can be short or empty without being the last.
     pub after: Option<String>,
+    /// Partitions were skipped.
+    pub is_partial: bool,
 }
 
 /// A position at or behind every key in the folder, and before every later key.

@@ -28,6 +28,8 @@ struct Page {
     counts: bool,
     #[serde(default)]
     sizes: bool,
+    #[serde(default)]
+    partial: bool,
 }
 
 /// Keys and folders in byte order.
@@ -36,6 +38,7 @@ struct Page {
            ("delimiter" = Option<Vec<String>>, Query, description = "Group the keys that contain this text after the prefix into folders; up to 8 times"),
            ("counts" = Option<bool>, Query, description = "Count the keys of each folder, up to 10,000"),
            ("sizes" = Option<bool>, Query, description = "Report the size of each key's value"),
+           ("partial" = Option<bool>, Query, description = "Skip the partitions without a quorum, instead of returning 503"),
            ("limit" = Option<usize>, Query, description = "Keys and folders together: 1 to 1000, 100 by default"),
            ("cursor" = Option<String>, Query, description = "From the previous page")),
     responses((status = 200, body = ListResponse)))]
@@ -59,6 +62,7 @@ pub async fn list(
         delimiters,
         counts: page.counts,
         sizes: page.sizes,
+        allows_partial: page.partial,
     };
     let service = DataService::open(&node)?;
     let _slot = service.admission_slot()?;
@@ -69,6 +73,7 @@ pub async fn list(
     Ok(Json(ListResponse {
         keys: found.keys.iter().map(ToString::to_string).collect(),
         sizes: found.sizes,
+        partial: found.is_partial,
         folders: found.folders,
         cursor: found.after.as_deref().map(cursor),
         ttls: found

@@ -320,11 +320,8 @@ fn a_listed_key_is_read_before_it_is_edited() {
         panic!("{effects:?}");
     };
     let page = ListResponse {
-        sizes: Vec::new(),
-        folders: Vec::new(),
         keys: vec!["a b".into(), "k".into()],
-        cursor: None,
-        ttls: Vec::new(),
+        ..ListResponse::default()
     };
     update(&mut app, Msg::Keys(*id, Ok(page)));
     assert_eq!(app.screens.data.key, "a b");

@@ -18,6 +18,7 @@ use crate::tui::{
         Data, LIST,
         browser::{self, Browser, Row, count_of},
         countdown,
+        listing::NO_QUORUM,
         live::{BUSY_POLL_MS, Mark},
         search::{self, Search},
     },
@@ -335,6 +336,9 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             Tone::Warn,
             format!("▲ Some keys may be missing here: {}", failure.why),
         )),
+        None if listing.is_partial => {
+            Some((Tone::Warn, format!("▲ Keys are missing here: {NO_QUORUM}")))
+        }
         None if listing.is_cut() && is_near_end => {
             quiet("The list ends early; / finds the other keys.")
         }
