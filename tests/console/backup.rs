@@ -272,8 +272,8 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
     let small = ringmaster(&all, &["backup", path, "--keep", "1"]).await;
     assert_eq!(small.code, Some(1), "{small:?}");
     assert_eq!(backups(dir.path()).len(), 4);
-    let doubted = ringmaster(&all, &["verify", path]).await;
-    assert_eq!(doubted.code, Some(1), "{doubted:?}");
+    let warned = succeeds(&all, &["verify", path]).await;
+    assert!(warned.err.contains("twice as many keys (9)"), "{warned:?}");
     succeeds(&all, &["backup", path, "--keep", "2", "--new-baseline"]).await;
     succeeds(&all, &["verify", path]).await;
 
@@ -296,7 +296,7 @@ async fn old_backups_go_and_damaged_ones_are_noticed() {
 
     let late = ringmaster(&all, &["verify", path, "--max-age", "1ms"]).await;
     assert_eq!(late.code, Some(1), "{late:?}");
-    let latest = &backups(dir.path())[1];
+    let latest = backups(dir.path()).pop().expect("a backup");
     let file = latest.join("00001.jsonl.gz");
     let bytes = fs::read(&file).expect("readable");
     for damaged in [&bytes[..bytes.len() - 9], &[&bytes[..], b"x"].concat()] {

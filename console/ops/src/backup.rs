@@ -11,5 +11,5 @@ pub mod undo;
 
 pub(crate) use locks::is_lock;
 pub use observer::Observer;
-pub use retention::Created;
+pub use retention::{Created, Suspicion};
 pub use save::{Options, age_fault, create, export, prune, verify};

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use rustix::{
     fs::{FlockOperation, Mode, OFlags},
     io::Errno,
@@ -83,6 +83,12 @@ pub struct Catalog {
 impl Catalog {
     /// Creates the directory if necessary, locks it, and removes what an interrupted run left.
     pub fn lock(dir: &Path) -> anyhow::Result<Self> {
+        // `verify` and `restore` would never see a backup inside another one
+        ensure!(
+            Backup::open(dir).is_err(),
+            "{} is itself a backup; name the directory that holds the backups",
+            dir.display()
+        );
         create_private(dir)?;
         let path = dir.join(LOCK);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;

@@ -23,7 +23,7 @@ pub struct Choice {
     pub is_named: bool,
     /// Describes the newer backups that were passed over as suspect, if there are any.
     pub suspects: Option<String>,
-    /// What else was passed over.
+    /// What else was passed over, and whether the cluster had far more keys before.
     pub warnings: Vec<String>,
     /// The names of the older backups that are not suspect, the latest first.
     pub older: Option<String>,
@@ -118,7 +118,15 @@ fn warnings(history: &History, at: usize) -> Vec<String> {
     let misdated = misdated.map(|all| format!("passed over backups dated in the future: {all}"));
     let others = others.map(|all| format!("passed over newer backups of other clusters: {all}"));
     let unreadable = history.unreadable.iter().map(|old| old.why.clone());
-    unreadable.chain(misdated).chain(others).collect()
+    let larger = history.shrunk_from(at).map(|larger| {
+        format!(
+            "warning: an earlier backup has more than twice as many keys ({}); to restore those, name {}",
+            format::count(larger.manifest.keys),
+            format::shell_word(&larger.path.to_string_lossy())
+        )
+    });
+    let all = unreadable.chain(misdated).chain(others);
+    all.chain(larger).collect()
 }
 
 /// The backups of other clusters that may be the ones that the operator wants. After a loss, the new cluster's own

@@ -3,8 +3,9 @@
 //! The order is that of `sequence` in the manifests, a hybrid logical clock: the Unix time, but above that of every
 //! backup in the directory. So a wrong clock cannot reorder backups, and those without a sequence fit in by their time.
 //!
-//! A backup is suspect if it lacks most keys of an earlier one: its cluster may have lost its data. `backup` decides
-//! that and states it in the name. The counts are compared here again, for backups of 0.2.0 and for merged directories.
+//! A new cluster's backups are suspect while they lack most keys of the former cluster: all disks may have been lost.
+//! `backup` decides that and states it in the name. The counts are compared here again, for backups of 0.2.0 and for
+//! merged directories. After one trusted backup, a cluster may shrink.
 
 use std::{collections::HashSet, io::ErrorKind, path::Path};
 
@@ -50,7 +51,7 @@ pub struct History {
     pub next_sequence: i64,
 }
 
-/// Whether a backup with `keys` is suspect after one with `before`.
+/// Whether `keys` are fewer than half of those `before`.
 pub fn has_shrunk(keys: u64, before: u64) -> bool {
     keys < before.div_ceil(2)
 }
@@ -97,22 +98,29 @@ impl History {
             }
         }
         for at in 0..history.all.len() {
-            let has_shrunk = history.has_shrunk_at(at);
-            history.all[at].is_suspect |= has_shrunk;
+            history.all[at].is_suspect = history.is_suspect_at(at);
         }
         Ok(history)
     }
 
-    fn has_shrunk_at(&self, at: usize) -> bool {
-        let (manifest, cluster) = (&self.all[at].backup.manifest, self.all[at].cluster());
-        let mut earlier = self.all[..at].iter();
-        let own = earlier.rfind(|other| !other.is_suspect && other.cluster() == cluster);
-        let before = own.or_else(|| {
-            let other = self.predecessor(cluster);
-            other.filter(|other| !manifest.other_clusters.contains(other.cluster()))
-        });
-        let before = before.map_or(0, |before| before.backup.manifest.data_keys());
-        !manifest.baseline && has_shrunk(manifest.data_keys(), before)
+    fn is_suspect_at(&self, at: usize) -> bool {
+        let listed = &self.all[at];
+        let (manifest, cluster) = (&listed.backup.manifest, listed.cluster());
+        // 0.3.0 also named a backup suspect after a mass delete
+        if manifest.baseline || largest(&self.all[..at], cluster).is_some() {
+            return false;
+        }
+        let former = self.predecessor(cluster);
+        let former = former.filter(|former| !manifest.other_clusters.contains(former.cluster()));
+        let before = former.map_or(0, |former| former.backup.manifest.data_keys());
+        listed.is_suspect || has_shrunk(manifest.data_keys(), before)
+    }
+
+    /// An earlier backup of the same cluster with more than twice the keys of the one `at` this position.
+    pub fn shrunk_from(&self, at: usize) -> Option<&Backup> {
+        let keys = self.all[at].backup.manifest.data_keys();
+        let largest = largest(&self.all[..=at], self.all[at].cluster());
+        largest.filter(|largest| has_shrunk(keys, largest.manifest.data_keys()))
     }
 
     /// The backups that are not suspect, the latest first.
@@ -160,17 +168,20 @@ impl History {
             .max_by_key(|listed| listed.backup.manifest.data_keys())
     }
 
-    /// The largest trusted backup of a cluster since its latest baseline.
     pub fn largest(&self, cluster: &ClusterId) -> Option<&Backup> {
-        let own = self.trusted().filter(|own| own.cluster() == cluster);
-        let mut own: Vec<&Backup> = own.map(|own| &own.backup).collect();
-        if let Some(baseline) = own.iter().position(|own| own.manifest.baseline) {
-            own.truncate(baseline + 1);
-        }
-        // of equal ones the latest
-        let own = own.into_iter().rev();
-        own.max_by_key(|own| own.manifest.data_keys())
+        largest(&self.all, cluster)
     }
+}
+
+/// The largest trusted backup of a cluster since its latest baseline.
+fn largest<'a>(all: &'a [Listed], cluster: &ClusterId) -> Option<&'a Backup> {
+    let own = all.iter();
+    let own = own.filter(|own| !own.is_suspect && own.cluster() == cluster);
+    let own: Vec<&Backup> = own.map(|own| &own.backup).collect();
+    let baseline = own.iter().rposition(|own| own.manifest.baseline);
+    // of equal ones the latest
+    let since = own.into_iter().skip(baseline.unwrap_or(0));
+    since.max_by_key(|own| own.manifest.data_keys())
 }
 
 /// Another job may name its directories after the time, too.

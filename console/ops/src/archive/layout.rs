@@ -21,7 +21,7 @@ const PARTIAL: &str = ".partial";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, EnumIter)]
 pub enum Kind {
     Regular,
-    /// It lacks most keys of an earlier backup.
+    /// Its cluster is new, and lacks most keys of the former one.
     Suspect,
     /// Some keys could not be read.
     Incomplete,

@@ -1,7 +1,7 @@
 //! Judges a new backup by the earlier ones, and removes old backups.
 //!
-//! - A suspect backup removes nothing.
-//! - Only trusted backups whose checksums match count as kept, and the new one is the first of them.
+//! - A backup that lacks most keys of an earlier one removes nothing.
+//! - Only the other backups count as kept, if their checksums match, and the new one is the first of them.
 //! - Backups of other clusters are never removed.
 
 use std::{collections::HashSet, path::Path};
@@ -38,8 +38,16 @@ struct Reference {
 #[derive(Debug)]
 pub struct Created {
     pub backup: Backup,
-    /// Why it is suspect, if it is.
-    pub suspicion: Option<String>,
+    pub suspicion: Option<Suspicion>,
+}
+
+/// Why a new backup must not displace the earlier ones.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Suspicion {
+    /// The same cluster had far more keys. Its clients have deleted them, so the backup is valid.
+    Shrunk(String),
+    /// The cluster is new, and may have replaced one that lost all its disks.
+    Lost(String),
 }
 
 impl Draft {
@@ -100,14 +108,14 @@ impl Draft {
                 let why = self
                     .unreadable
                     .filter(|_| keys + self.manifest.expiring == 0 && missing.is_empty())?;
-                Some(format!(
+                Some(Suspicion::Lost(format!(
                     "it has no keys, and an earlier backup may have some ({why})"
-                ))
+                )))
             });
         let kind = match suspicion {
-            Some(_) => Kind::Suspect,
-            None if missing.is_empty() => Kind::Regular,
-            None => Kind::Incomplete,
+            Some(Suspicion::Lost(_)) => Kind::Suspect,
+            _ if missing.is_empty() => Kind::Regular,
+            _ => Kind::Incomplete,
         };
         self.manifest.missing = missing;
         let backup = self.writer.finish(kind, self.manifest)?;
@@ -132,7 +140,7 @@ impl Reference {
         Some(Self { backup, lacking })
     }
 
-    fn suspicion(&self, new: &Manifest) -> Option<String> {
+    fn suspicion(&self, new: &Manifest) -> Option<Suspicion> {
         let keys = new.data_keys();
         let counted = match new.expiring + self.backup.manifest.expiring {
             0 => "",
@@ -141,18 +149,21 @@ impl Reference {
         let (name, before) = (self.backup.name(), self.backup.manifest.data_keys());
         match &self.lacking {
             Some((lacking, all)) => (lacking.len() * 2 >= *all).then(|| {
-                format!(
+                Suspicion::Lost(format!(
                     "the cluster has a new ID, and lacks {} of the {} in {name}{counted}",
                     format::count(lacking.len() as u64),
                     format::plural(*all, "key"),
-                )
+                ))
             }),
             None => has_shrunk(keys, before).then(|| {
                 let keys = format::plural(keys as usize, "key");
-                format!(
-                    "it has {keys}, and {name} has {}{counted}",
-                    format::count(before)
-                )
+                let before = format::count(before);
+                let why = format!("it has {keys}, and {name} has {before}{counted}");
+                if self.backup.manifest.origin.cluster_id == new.origin.cluster_id {
+                    Suspicion::Shrunk(why)
+                } else {
+                    Suspicion::Lost(why)
+                }
             }),
         }
     }
@@ -185,10 +196,10 @@ pub fn prune(
     );
     let history = History::read(dir, now)?;
     let cluster = &new.manifest.origin.cluster_id;
-    let own = history.all.iter().rev();
-    let older = own.filter(|own| own.cluster() == cluster && own.backup.path != new.path);
+    let own = history.all.iter().enumerate().rev();
+    let older = own.filter(|(_, own)| own.cluster() == cluster && own.backup.path != new.path);
     let mut kept = 1;
-    for old in older {
+    for (at, old) in older {
         let path = old.backup.path.display();
         if kept >= keep {
             if !old.backup.remove()? {
@@ -196,7 +207,7 @@ pub fn prune(
                     "removed the backup in {path}, and left the other files there"
                 ));
             }
-        } else if !old.is_suspect {
+        } else if !old.is_suspect && history.shrunk_from(at).is_none() {
             if archive::is_intact(&old.backup) {
                 kept += 1;
             } else {

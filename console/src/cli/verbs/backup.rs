@@ -3,7 +3,7 @@
 use ringmaster_client::Client;
 use ringmaster_ops::{
     archive::{Backup, Catalog},
-    backup::{self, Created, Options},
+    backup::{self, Created, Options, Suspicion},
     format,
 };
 use serde_json::json;
@@ -27,19 +27,31 @@ pub async fn run(client: &Client, args: &BackupArgs) -> Result<Exit> {
         report!("{} is incomplete: {gaps}", backup.path.display());
         return Ok(exit::FAILED);
     }
-    if let Some(why) = suspicion {
-        let dir = format::shell_word(&args.dir.to_string_lossy());
-        report!("this backup is suspect: {why}; kept all old backups");
-        report!(
-            "if the keys were lost, restore them into this cluster: `restore {dir}`, with a token that may write"
-        );
-        report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
-        return Ok(exit::FAILED);
+    match (suspicion, args.keep) {
+        (None, None) => return Ok(exit::OK),
+        (None, Some(keep)) => {
+            backup::prune(&catalog, &backup, keep.into(), OBSERVER).await?;
+            return Ok(exit::OK);
+        }
+        (Some(Suspicion::Shrunk(why)), None) => {
+            report!("warning: this backup is much smaller than an earlier one: {why}");
+            return Ok(exit::OK);
+        }
+        // it fails, because the directory grows until the operator decides
+        (Some(Suspicion::Shrunk(why)), Some(_)) => {
+            report!("kept all old backups, because this one is much smaller: {why}");
+            report!("if the keys were deleted by mistake, restore that earlier backup");
+        }
+        (Some(Suspicion::Lost(why)), _) => {
+            let dir = format::shell_word(&args.dir.to_string_lossy());
+            report!("this backup is suspect: {why}; kept all old backups");
+            report!(
+                "if the keys were lost, restore them into this cluster: `restore {dir}`, with a token that may write"
+            );
+        }
     }
-    if let Some(keep) = args.keep {
-        backup::prune(&catalog, &backup, keep.into(), OBSERVER).await?;
-    }
-    Ok(exit::OK)
+    report!("if the cluster is right as it is, repeat this backup once with --new-baseline");
+    Ok(exit::FAILED)
 }
 
 pub(super) fn print(Backup { path, manifest }: &Backup, output: Output) -> anyhow::Result<()> {

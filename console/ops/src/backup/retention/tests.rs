@@ -110,6 +110,35 @@ fn a_new_cluster_is_suspect_until_it_has_the_keys_of_the_former_one() {
 }
 
 #[test]
+fn a_cluster_that_shrinks_restores_its_latest_backup_and_keeps_the_large_one() {
+    let dir = Dir::new();
+    let large = dir.run(origin(1, 0), 0..10, 2, false).backup;
+    for on in 1..4 {
+        let Created { backup, suspicion } = dir.run(origin(1, on), 0..4, 2, false);
+        assert!(matches!(suspicion, Some(Suspicion::Shrunk(_))));
+        assert_eq!(backup.name(), Kind::Regular.name(day(on)));
+        if on == 3 {
+            // as 0.3.0 names it
+            let name = Kind::Suspect.name(day(on));
+            fs::rename(backup.path, dir.path().join(name)).expect("renamed");
+        }
+        let choice = dir.choice(1, on);
+        assert_eq!(choice.backup.manifest.origin.started, day(on));
+        assert!(choice.suspects.is_none() && choice.warnings[0].contains(&large.name()));
+    }
+    // after a restore, the small ones do not count as kept
+    assert!(dir.nightly(1, 4, 0..10) && large.path.exists());
+    assert!(dir.choice(1, 4).warnings.is_empty());
+}
+
+#[test]
+fn a_backup_takes_no_further_backups() {
+    let dir = Dir::new();
+    let why = Catalog::lock(&dir.released(1, 0, 0..1).path).expect_err("a backup");
+    assert!(why.to_string().contains("is itself a backup"), "{why}");
+}
+
+#[test]
 fn a_new_baseline_lasts_after_it_is_pruned() {
     for id in [1, 2] {
         let dir = Dir::new();
@@ -254,8 +283,9 @@ fn keys_that_have_expired_make_no_backup_suspect() {
     let quiet = save(origin(1, 1), 4, 0);
     assert_eq!((quiet.suspicion, quiet.backup.manifest.format), (None, 1));
     assert_eq!(save(origin(1, 2), 4, 100).suspicion, None);
-    let lost = save(origin(1, 3), 1, 100).suspicion.expect("suspect");
-    assert!(lost.contains("it has 1 key"), "{lost}");
+    let small = save(origin(1, 3), 1, 100).suspicion;
+    let counts_one = matches!(&small, Some(Suspicion::Shrunk(why)) if why.contains("it has 1 key"));
+    assert!(counts_one, "{small:?}");
     assert_eq!(save(origin(2, 4), 4, 0).suspicion, None, "a new cluster");
 }
 
