@@ -122,13 +122,10 @@ async fn pipes_and_a_prefix_touch_exactly_their_own_keys() {
 async fn a_cut_list_or_an_empty_prefix_deletes_nothing() {
     let store = Store::start().await;
     store.add(["user:1", "user:10", "user:2"]).await;
-    let cut = "ringmaster list | grep 10 | head -c 6 | ringmaster del --batch -";
+    // the writer dies after its first block
+    let cut = "{ yes '' | head -4090; printf user:1; } | ringmaster del --batch -";
     for (script, code, cause) in [
-        (
-            cut,
-            4,
-            r#""user:1" may be the cut-off beginning of "user:10""#,
-        ),
+        (cut, 4, r#"may be the cut-off beginning of "user:10""#),
         (r#"ringmaster del --prefix "$1" --yes"#, 2, "empty prefix"),
         ("ringmaster del --prefix $1 --yes", 2, "--prefix"),
         ("ringmaster del --prefix user: user:1 --yes", 2, "--prefix"),
@@ -138,6 +135,11 @@ async fn a_cut_list_or_an_empty_prefix_deletes_nothing() {
             "read-only",
         ),
         ("ringmaster export | ringmaster del --batch -", 1, "jq .key"),
+        (
+            "ringmaster list -o json | ringmaster del --batch -",
+            1,
+            "JSON document",
+        ),
     ] {
         let ended = store.run(script, "").await;
         assert!(
@@ -147,7 +149,7 @@ async fn a_cut_list_or_an_empty_prefix_deletes_nothing() {
         assert_eq!(store.keys().await.len(), 3, "{script}");
     }
     // scripts often omit the last line end
-    let complete = r"printf 'user:1\nuser:2' | ringmaster del --batch -";
+    let complete = r"printf 'user:2\nuser:1' | ringmaster del --batch -";
     store.succeeds(complete, "").await;
     assert_eq!(store.keys().await, ["user:10".to_owned()].into());
 }

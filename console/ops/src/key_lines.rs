@@ -1,23 +1,27 @@
 //! Keys as lines of text: what `list` prints, and what `get --batch` and `del --batch` read.
 //!
 //! Every key is read back as itself. A key is printed as it is, unless a reader could take it for another one.
-//! Then it is printed as a JSON string, which is why a line that begins with `"` is read as one.
+//! Then it is printed as a JSON string. Other programs print every key as it is, so such a line has two readings,
+//! and the keys that exist decide.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::HashSet};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
 use futures_util::{StreamExt, TryStreamExt};
-use ringmaster_client::{Client, Error as ClientError};
+use ringmaster_client::{Client, Error as ClientError, admin::KeyAnswer};
 
 use crate::format::{is_unsafe_for_terminal, printable};
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 const EXPORTED: &str = r#"{"key":"#;
+/// A writer that dies or fills its disk has written whole blocks.
+const BLOCK_BYTES: usize = 4096;
 
 /// The line of a key, without its end.
 pub fn line(key: &str) -> Cow<'_, str> {
     let is_plain = key.trim() == key
-        && !key.starts_with(['"', BYTE_ORDER_MARK])
+        && unquoted(key).is_none()
+        && !key.starts_with(BYTE_ORDER_MARK)
         && !key.starts_with(EXPORTED)
         && !key.contains(is_unsafe_for_terminal);
     if is_plain {
@@ -27,56 +31,134 @@ pub fn line(key: &str) -> Cow<'_, str> {
     format!("\"{}\"", printable(&escaped)).into()
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct KeyLines {
-    pub keys: Vec<String>,
-    /// The last key has neither a line end nor a closing quote.
-    is_open_ended: bool,
+fn unquoted(line: &str) -> Option<String> {
+    let quoted = line.starts_with('"').then_some(line)?;
+    serde_json::from_str(quoted).ok()
 }
 
-impl KeyLines {
-    /// Skips empty lines, and the blanks and byte-order marks that editors add.
-    pub fn parse(text: &str) -> anyhow::Result<Self> {
-        let mut parsed = Self::default();
-        for (whole, number) in text.split_inclusive('\n').zip(1_u64..) {
-            let line = whole.trim_start_matches(BYTE_ORDER_MARK).trim_end();
-            if !line.is_empty() {
-                let key = key_of(line).with_context(|| format!("line {number}"))?;
-                parsed.keys.push(key);
-                parsed.is_open_ended = !whole.ends_with('\n') && !line.starts_with('"');
+/// What a line probably is, if no key has that name.
+fn other_output(line: &str) -> Option<&'static str> {
+    if line.starts_with(EXPORTED) {
+        Some("it is a line of `ringmaster export`; `jq .key` extracts the keys")
+    } else if matches!(line, "{" | "[") {
+        Some("it begins a JSON document; give one key per line")
+    } else if line.contains(['\0', '\r']) {
+        Some("it has a NUL or a carriage return; separate the keys with newlines")
+    } else {
+        None
+    }
+}
+
+/// Whether the line has a blank or a control character that `list` would have quoted.
+fn is_unusual(line: &str) -> bool {
+    line.starts_with(char::is_whitespace) || line.contains(char::is_control)
+}
+
+/// The input may have been cut off in the `longer` key, and so name the wrong one.
+#[derive(Debug)]
+pub struct OpenEnd {
+    pub longer: String,
+    /// The input ends where a failed writer stops. Without that sign, a script has omitted the last newline.
+    pub is_at_block_end: bool,
+}
+
+#[derive(Debug)]
+pub struct KeyLines<'a> {
+    text: &'a str,
+    /// With their numbers.
+    lines: Vec<(&'a str, u64)>,
+}
+
+impl<'a> KeyLines<'a> {
+    /// Skips empty lines, and the trailing blanks and byte-order marks that editors add.
+    pub fn parse(text: &'a str) -> Self {
+        let lines = text.lines();
+        let lines = lines.map(|line| line.trim_start_matches(BYTE_ORDER_MARK).trim_end());
+        let lines = lines.zip(1..).filter(|(line, _)| !line.is_empty());
+        Self {
+            text,
+            lines: lines.collect(),
+        }
+    }
+
+    /// The key of each line. It reads only the keys of lines that leave a doubt.
+    pub async fn keys(&self, client: &Client, notice: fn(&str)) -> anyhow::Result<Vec<String>> {
+        let mut readings = Vec::new();
+        for (line, _) in &self.lines {
+            let key = unquoted(line);
+            if key.is_some() || other_output(line).is_some() || is_unusual(line) {
+                readings.push((*line).to_owned());
+                readings.extend(key);
             }
         }
-        Ok(parsed)
+        let mut existing = HashSet::new();
+        for (key, answer) in readings.iter().zip(client.read_batch(&readings).await) {
+            match answer {
+                KeyAnswer::Answered(Ok(_)) => drop(existing.insert(key.as_str())),
+                // it is absent, invalid, or outside the token's prefixes
+                KeyAnswer::Answered(Err(error)) if !error.is_temporary() => {}
+                KeyAnswer::Answered(Err(error))
+                | KeyAnswer::RequestFailed(error)
+                | KeyAnswer::NotSent(error) => {
+                    return Err(error).with_context(|| format!("cannot read {key:?}"));
+                }
+            }
+        }
+        self.choose(|key| existing.contains(key), notice)
     }
 
-    /// The last key and a longer one, if the text may have been cut off in the longer one and so names the wrong key.
-    ///
-    /// Many scripts and editors omit the last line end, so that alone is no sign of a cut.
-    pub async fn ambiguous_end(&self, client: &Client) -> Result<Option<[String; 2]>, ClientError> {
-        let Some(last) = self.keys.last().filter(|_| self.is_open_ended) else {
+    fn choose(
+        &self,
+        exists: impl Fn(&str) -> bool,
+        notice: fn(&str),
+    ) -> anyhow::Result<Vec<String>> {
+        let key_of = |&(line, number): &(&str, u64)| match (unquoted(line), exists(line)) {
+            (Some(key), true) if exists(&key) => bail!(
+                "line {number}: the key {line} exists both with and without its quotes; give it as an argument"
+            ),
+            (_, true) => Ok(line.to_owned()),
+            (Some(key), false) => Ok(key),
+            (None, false) => {
+                if let Some(why) = other_output(line) {
+                    bail!("line {number} names no key: {why}");
+                }
+                if is_unusual(line) {
+                    notice(&format!(
+                        "warning: line {number} has a leading blank or a control character, and the key {line:?} does not exist"
+                    ));
+                }
+                Ok(line.to_owned())
+            }
+        };
+        self.lines.iter().map(key_of).collect()
+    }
+
+    /// The last line, if it has neither a newline nor a closing quote.
+    fn open_line(&self) -> Option<&'a str> {
+        let (last, _) = self.lines.last()?;
+        let after = &self.text[self.text.trim_end().len()..];
+        (!after.contains('\n') && unquoted(last).is_none()).then_some(last)
+    }
+
+    /// `None` unless the last line is open, and names both a key and the beginning of another.
+    pub async fn open_end(&self, client: &Client) -> Result<Option<OpenEnd>, ClientError> {
+        let Some(last) = self.open_line() else {
             return Ok(None);
         };
-        let first: Vec<String> = client.list(last).take(2).try_collect().await?;
+        let is_at_block_end = self.text.len().is_multiple_of(BLOCK_BYTES);
+        let first: Vec<String> = match client.list(last).take(2).try_collect().await {
+            Ok(first) => first,
+            Err(error) if is_at_block_end => return Err(error),
+            // a listing needs more replicas than the deletes may
+            Err(_) => return Ok(None),
+        };
         let pair = <[String; 2]>::try_from(first).ok();
-        Ok(pair.filter(|[shortest, _]| shortest == last))
+        let pair = pair.filter(|[shortest, _]| shortest == last);
+        Ok(pair.map(|[_, longer]| OpenEnd {
+            longer,
+            is_at_block_end,
+        }))
     }
-}
-
-fn key_of(line: &str) -> anyhow::Result<String> {
-    if line.starts_with('"') {
-        let key = serde_json::from_str(line).ok();
-        return key.context("it begins with a quote, but is not one complete JSON string");
-    }
-    ensure!(
-        !line.starts_with(EXPORTED),
-        "it is a line of `ringmaster export`; `jq .key` extracts the keys"
-    );
-    ensure!(
-        !line.starts_with(char::is_whitespace) && !line.contains(char::is_control),
-        "it begins with a blank or has a control character; if that belongs to the key, write {}",
-        self::line(line)
-    );
-    Ok(line.to_owned())
 }
 
 #[cfg(test)]
@@ -98,27 +180,30 @@ mod tests {
         keys.iter().map(|key| line(key) + "\n").collect()
     }
 
+    fn read(text: &str, existing: &[&str]) -> anyhow::Result<Vec<String>> {
+        KeyLines::parse(text).choose(|key| existing.contains(&key), |_| {})
+    }
+
     proptest! {
         #[test]
-        fn every_key_is_read_back_as_itself(keys in prop::collection::vec(any_key(), 0..8)) {
-            let text = printed(&keys);
+        fn every_key_is_read_back_as_itself(key in any_key()) {
+            let text = printed(std::slice::from_ref(&key));
             let from_windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
             for text in [text, from_windows] {
-                let want = KeyLines { keys: keys.clone(), is_open_ended: false };
-                prop_assert_eq!(KeyLines::parse(&text).expect("its own lines"), want);
+                prop_assert_eq!(read(&text, &[&key]).expect("its own line"), [key.as_str()]);
+                prop_assert_eq!(KeyLines::parse(&text).open_line(), None);
             }
         }
 
         #[test]
-        fn a_cut_line_is_refused_or_marked(keys in prop::collection::vec(any_key(), 1..4)) {
-            let text = printed(&keys);
-            for (cut, _) in text.char_indices() {
-                let Ok(mut read) = KeyLines::parse(&text[..cut]) else { continue };
-                if read.is_open_ended {
-                    let last = read.keys.pop().expect("a key");
-                    prop_assert!(keys[read.keys.len()].starts_with(&last));
-                }
-                prop_assert!(keys.starts_with(&read.keys));
+        fn a_cut_line_is_open_or_names_its_key(key in any_key()) {
+            let text = printed(std::slice::from_ref(&key));
+            for (cut, _) in text.char_indices().skip(1) {
+                let cut = &text[..cut];
+                let is_open = KeyLines::parse(cut).open_line().is_some();
+                // a key such as `"a" b` begins with a JSON string
+                let is_quoted_part = key.starts_with(cut);
+                prop_assert!(is_open || is_quoted_part || read(cut, &[&key]).expect("a key") == [key.as_str()]);
             }
         }
     }
@@ -133,6 +218,7 @@ mod tests {
             r"C:\new",
             "it's \"so\"",
             "{a}:é",
+            r#""Dune" review"#,
         ] {
             assert_eq!(line(key), key);
         }
@@ -140,16 +226,34 @@ mod tests {
     }
 
     #[test]
+    fn the_keys_that_exist_decide_between_two_readings() {
+        let (quoted, review) = (r#""abc""#, r#""Dune" review"#);
+        for (text, existing, want) in [
+            (review, &[][..], review),
+            (" a\tb", &[], " a\tb"),
+            (quoted, &[quoted], quoted),
+            (quoted, &["abc"], "abc"),
+            (quoted, &[], "abc"),
+            (r#"{"key":1}"#, &[r#"{"key":1}"#], r#"{"key":1}"#),
+        ] {
+            assert_eq!(read(text, existing).expect(text), [want]);
+        }
+        let why = read(quoted, &["abc", quoted]).expect_err("both");
+        assert!(why.to_string().contains("with and without"), "{why}");
+    }
+
+    #[test]
     fn other_output_is_refused_with_its_line() {
         for (text, cause) in [
-            ("a\nfolder/\t12\n", "line 2: it begins with a blank or has"),
-            ("{\n  \"keys\": [\n", "line 2: it begins with a blank"),
-            ("a\rb\r", r#"write "a\rb""#),
-            ("a\0b\0", "control character"),
-            ("\"a\",\"b\"\n", "not one complete JSON string"),
+            (
+                "\n{\n  \"keys\": [\n",
+                "line 2 names no key: it begins a JSON",
+            ),
+            ("a\rb\r", "carriage return"),
+            ("a\0b\0", "NUL"),
             ("{\"key\":\"a\",\"value\":1}\n", "jq .key"),
         ] {
-            let why = format!("{:#}", KeyLines::parse(text).expect_err(text));
+            let why = read(text, &[]).expect_err(text).to_string();
             assert!(why.contains(cause), "{text:?}: {why}");
         }
     }

@@ -27,8 +27,8 @@ use crate::{
         table::{Align, Table},
     },
     exit::{self, Exit},
-    output::{Output, report},
-    source::{self, INPUT_BYTES_MAX},
+    output::{Output, notice, report},
+    source,
 };
 
 /// The status of a key for which there is no HTTP status, because no node answered.
@@ -213,10 +213,10 @@ fn show(
     Ok(exit::OK)
 }
 
-/// The keys in `file`, one a line; `-` is standard input.
-pub fn key_lines(file: &str) -> anyhow::Result<KeyLines> {
-    let text = source::text(file, INPUT_BYTES_MAX)?;
-    KeyLines::parse(&text).with_context(|| format!("{} is not a list of keys", source::name(file)))
+/// The keys of the lines of `file`.
+pub async fn keys_of(client: &Client, lines: &KeyLines<'_>, file: &str) -> Result<Vec<String>> {
+    let keys = lines.keys(client, notice).await;
+    Ok(keys.with_context(|| format!("cannot use the keys in {}", source::name(file)))?)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use ringmaster_client::{
 use ringmaster_ops::{
     delete::{self, Prefix, Tally},
     format,
-    key_lines::line,
+    key_lines::{KeyLines, line},
     lock::describe,
 };
 use serde_json::json;
@@ -22,6 +22,7 @@ use crate::{
     },
     exit::{self, Exit},
     output::{Output, report},
+    source::{self, INPUT_BYTES_MAX},
 };
 
 pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
@@ -43,14 +44,22 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
     let Some(file) = &args.batch else {
         return many::delete(&client, &args.keys, output).await;
     };
-    let listed = many::key_lines(file)?;
-    if let Some([last, longer]) = listed.ambiguous_end(&client).await? {
-        return Err(CliError::refused(format!(
-            "the last line has no line end, so {last:?} may be the cut-off beginning of {longer:?}; \
-             if the input is complete, end it with a line end"
-        )));
+    let text = source::text(file, INPUT_BYTES_MAX)?;
+    let lines = KeyLines::parse(&text);
+    let keys = many::keys_of(&client, &lines, file).await?;
+    if let Some(end) = lines.open_end(&client).await? {
+        let doubt = format!(
+            "the last line has no newline, so it may be the cut-off beginning of {:?}",
+            end.longer
+        );
+        if end.is_at_block_end {
+            return Err(CliError::refused(format!(
+                "{doubt}; if the input is complete, end it with a newline"
+            )));
+        }
+        report!("warning: {doubt}");
     }
-    many::delete(&client, &listed.keys, output).await
+    many::delete(&client, &keys, output).await
 }
 
 async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) -> Result<Exit> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringmaster_client::{Client, admin::time_left};
-use ringmaster_ops::format::age;
+use ringmaster_ops::{format::age, key_lines::KeyLines};
 use ringmaster_shared::{api::data::ReadResponse, error::ErrorCode};
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     },
     exit::{self, Exit},
     output::{Output, print_bytes, print_text, report},
+    source::{self, INPUT_BYTES_MAX},
 };
 
 pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
@@ -32,7 +33,10 @@ pub async fn run(client: &Client, args: &GetArgs) -> Result<Exit> {
         }
         (keys, false) => {
             let keys = match &args.batch {
-                Some(file) => many::key_lines(file)?.keys,
+                Some(file) => {
+                    let text = source::text(file, INPUT_BYTES_MAX)?;
+                    many::keys_of(&client, &KeyLines::parse(&text), file).await?
+                }
                 None => keys.to_vec(),
             };
             return many::get(&client, &keys, output).await;
