@@ -53,7 +53,7 @@ impl Source {
 pub struct Rules {
     /// As bytes, even if they are JSON or text.
     pub raw: bool,
-    /// Also keys that expire there.
+    /// Also keys with a lease of etcd or a session of Consul.
     pub with_leases: bool,
     /// Also an export of etcd in which no key has a value.
     pub empty_values: bool,
@@ -62,7 +62,7 @@ pub struct Rules {
 /// What was left out.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Skipped {
-    /// They would never expire here.
+    /// Keys with a lease or a session, which would never expire here.
     pub leases: u64,
     /// Empty Consul keys that end with `/`.
     pub folders: u64,
@@ -316,6 +316,10 @@ impl<'de> Visitor<'de> for &mut Pair {
                 "key" | "Key" => self.key = Some(map.next_value()?),
                 "value" | "Value" => self.value = map.next_value()?,
                 "lease" => self.has_lease = !is_zero(&map.next_value()?),
+                "session" | "Session" => {
+                    let session: Option<String> = map.next_value()?;
+                    self.has_lease = session.is_some_and(|id| !id.is_empty());
+                }
                 _ => {
                     self.has_flags |= name.eq_ignore_ascii_case("flags");
                     map.next_value::<IgnoredAny>()?;
@@ -435,6 +439,21 @@ mod tests {
         let (lines, skipped) = converted(text, Rules::default()).expect("valid");
         assert_eq!(lines, [r#"{"key":"app/number","value":1.10}"#]);
         assert_eq!(skipped.folders, 1);
+    }
+
+    #[test]
+    fn a_session_of_consul_counts_as_a_lease() {
+        let text = r#"[{"Key":"leader","Flags":0,"Value":"MQ==","Session":"adf4238a-882b"},
+            {"Key":"released","Flags":0,"Value":"MQ==","LockIndex":1,"Session":""},
+            {"Key":"plain","Flags":0,"Value":"MQ==","Session":null}]"#;
+        for (with_leases, want) in [(false, (2, 1)), (true, (3, 0))] {
+            let rules = Rules {
+                with_leases,
+                ..Rules::default()
+            };
+            let (lines, skipped) = converted(text, rules).expect("valid");
+            assert_eq!((lines.len(), skipped.leases), want);
+        }
     }
 
     #[test]

@@ -20,6 +20,8 @@ use super::{
 
 /// Bytes from which the format is recognized.
 const HEAD_BYTES: u64 = 4096;
+/// Unix seconds. No export has an earlier deadline, but many languages write the year 1 or 1970 for no time.
+const YEAR_2000: i64 = 946_684_800;
 const FROM_ETCD: &str = "`etcdctl get \"\" --prefix -w json`";
 
 /// A sequence of entries that can be read several times.
@@ -109,6 +111,14 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     let mut add = |entry: Entry| {
         let is_new = Key::new(&entry.key).map_or(true, |key| known.insert(key.hash()));
         ensure!(is_new, "{:?} occurs twice", entry.key);
+        let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
+        if let Some(unset) = deadlines.find(|deadline| deadline.as_second() < YEAR_2000) {
+            bail!(
+                "{:?} has the expires_at {unset}, which looks like an unset time; omit the field for a value that \
+                 never expires",
+                entry.key
+            );
+        }
         keys += 1;
         has_deadlines |= entry.has_deadline();
         let written = writeln!(out, "{}", entry.to_line()?);
@@ -166,11 +176,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_import_without_keys_or_with_a_repeated_one_is_refused() {
+    fn an_import_that_is_empty_or_has_a_repeated_key_or_an_unset_time_is_refused() {
+        let due =
+            |year| format!(r#"{{"key":"a","value":1,"expires_at":"{year}-01-01T00:00:00Z"}}"#);
         let line = |key: &str| format!(r#"{{"key":"{key}","value":1}}"#);
         for (lines, cause) in [
             (vec![], "it is empty"),
             (vec![line("a"), line("b"), line("a")], "\"a\" occurs twice"),
+            (vec![due("0001")], "unset time"),
+            (vec![due("1970")], "unset time"),
         ] {
             let mut file = tempfile::NamedTempFile::new().expect("a file");
             let text = lines.join("\n");

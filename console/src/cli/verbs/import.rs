@@ -48,7 +48,7 @@ fn report_skipped(skipped: &Skipped) -> bool {
     if skipped.leases > 0 {
         let keys = count(skipped.leases);
         report!(
-            "left out {keys} with a lease, which would never expire; --with-leases imports them"
+            "left out {keys} with a lease or a session, which would never expire; --with-leases imports them"
         );
     }
     if skipped.folders > 0 {

@@ -21,18 +21,20 @@ pub fn from_file(file: &str) -> anyhow::Result<Vec<BatchPut>> {
     parse(&text).with_context(|| format!("{} is not a batch of writes", source::name(file)))
 }
 
-/// The names in the JSON output of other commands, which would be written as keys.
-const OTHER_OUTPUT: [(&[&str], &str); 6] = [
-    (&["key", "base64"], "ringmaster export"),
-    (&["key", "siblings"], "ringmaster export"),
+/// The names in the JSON output of other commands, which would be written as keys, and how the value of the first begins.
+const OTHER_OUTPUT: [(&[&str], char, &str); 6] = [
+    (&["base64", "key"], '"', "ringmaster export"),
+    (&["siblings", "key"], '[', "ringmaster export"),
     (
-        &["key", "value", "context", "read_result"],
+        &["read_result", "key", "value", "context"],
+        '{',
         "ringmaster get",
     ),
-    (&["results", "succeeded", "failed"], "ringmaster get"),
-    (&["keys", "cursor"], "ringmaster list"),
-    (&["header", "kvs"], "etcdctl get"),
+    (&["results", "succeeded", "failed"], '[', "ringmaster get"),
+    (&["keys", "cursor"], '[', "ringmaster list"),
+    (&["kvs", "header"], '[', "etcdctl get"),
 ];
+const ENTRY_FIELDS: [&str; 5] = ["key", "value", "context", "ttl", "expires_at"];
 const USE_IMPORT: &str =
     "`ringmaster import` reads the output of `ringmaster export`, etcd and Consul";
 
@@ -60,15 +62,16 @@ fn parse(text: &str) -> anyhow::Result<Vec<BatchPut>> {
         )?;
         return Ok(body.entries);
     }
-    for (names, command) in OTHER_OUTPUT {
+    for (names, start, command) in OTHER_OUTPUT {
+        let is_first = |e: &BatchPut| e.key == names[0] && e.value.as_str().starts_with(start);
         ensure!(
-            !names.iter().all(|name| has(name)),
+            !(names.iter().all(|name| has(name)) && entries.iter().any(is_first)),
             "it looks like the output of `{command}`; {USE_IMPORT}. \
              Write keys of these names as [{{\"key\": ..., \"value\": ...}}]"
         );
     }
-    let count = entries.len();
-    let is_one_entry = has("key") && has("value") && (count == 2 || count == 3 && has("context"));
+    let is_field = |entry: &BatchPut| ENTRY_FIELDS.contains(&entry.key.as_str());
+    let is_one_entry = has("key") && has("value") && entries.iter().all(is_field);
     ensure!(
         !is_one_entry,
         "it looks like one entry with \"key\" and \"value\"; write [{{\"key\": ..., \"value\": ...}}]"
@@ -153,6 +156,8 @@ mod tests {
         for one in [
             r#"{"key": "a", "value": 7}"#,
             r#"{"key": "a", "value": 7, "context": "x"}"#,
+            r#"{"key": "a", "value": 7, "ttl": 30}"#,
+            r#"{"key": "a", "value": 7, "expires_at": "2027-01-05T10:30:00Z"}"#,
         ] {
             let why = parse(one).expect_err(one).to_string();
             assert!(why.contains("looks like one entry"), "{why}");
@@ -194,6 +199,8 @@ mod tests {
             let why = parse(text).expect_err(text).to_string();
             assert!(why.contains("ringmaster import"), "{why}");
         }
+        let counters = r#"{"results": 5, "succeeded": 4, "failed": 1}"#;
+        assert_eq!(written(counters).len(), 3);
     }
 
     #[test]
