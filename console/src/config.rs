@@ -54,9 +54,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    pub fn new(common: &Common, mut warnings: Vec<String>) -> Self {
+    pub fn new(common: &Common, warnings: Vec<String>) -> Self {
         let lookup = |name: &str| env::var(name).ok();
-        warnings.extend(common.config_error.clone());
         let mut clusters = common.clusters.clone();
         if common.cluster.is_none() && !clusters.is_empty() {
             let start = clusters.entry(START.to_owned());
@@ -135,6 +134,17 @@ pub fn unknown_variables() -> Vec<String> {
             .then(|| variables::unknown_variable_warning(name, PREFIX, known.iter().copied()))
     };
     env::vars_os().filter_map(warning).collect()
+}
+
+/// The name and value of a variable that differs from `known` only in underscores, a plural or a final `_FILE`.
+pub fn misspelt(known: &str) -> Option<(String, String)> {
+    let stem = |name: &str| {
+        let name = name.trim_end_matches("_FILE").trim_end_matches('S');
+        name.replace('_', "")
+    };
+    let all = env::vars_os();
+    all.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .find(|(name, value)| name != known && !value.is_empty() && stem(name) == stem(known))
 }
 
 /// Whether the locale uses UTF-8; assumed if no locale is set.

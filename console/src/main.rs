@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     }
     args::completion::answer_shell();
     let cli = args::Cli::read();
-    let warnings = config::unknown_variables();
+    let warnings = [config::unknown_variables(), cli.common.warnings.clone()].concat();
     for warning in &warnings {
         output::report!("{warning}");
     }

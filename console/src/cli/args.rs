@@ -8,6 +8,7 @@ mod common;
 pub mod completion;
 mod data;
 mod operate;
+mod paths;
 #[cfg(test)]
 mod reference;
 mod ring;
@@ -92,13 +93,17 @@ impl Cli {
         }
         let purpose = match &cli.verb {
             None => Purpose::Dashboard,
-            Some(Verb::Batch(_)) => Purpose::Verb,
+            Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
             Some(_) => Purpose::Local,
         };
         let used = cli
             .common
             .use_cluster(purpose, |id| matches.value_source(id));
         used.map_err(refused)?;
+        let spelt = cli
+            .common
+            .check_spelling(purpose, |id| matches.value_source(id));
+        spelt.map_err(refused)?;
         if let Some(Verb::Batch(BatchVerb::Adopt(args))) = &mut cli.verb {
             let named = cli.common.take_named(&mut args.losing).map_err(refused)?;
             args.losing_access = named;
@@ -233,7 +238,7 @@ pub enum Verb {
     },
     /// Print the manual page, or write those of all verbs into a directory
     Man {
-        #[arg(value_name = "DIR")]
+        #[arg(value_name = "DIR", value_parser = paths::destination())]
         dir: Option<PathBuf>,
     },
 }
@@ -302,6 +307,13 @@ pub enum BatchVerb {
     Keyring(KeyringVerb),
 }
 
+impl BatchVerb {
+    /// Whether it asks no node.
+    pub fn is_local(&self) -> bool {
+        matches!(self, Self::Keyring(KeyringVerb::Generate) | Self::Verify(_))
+    }
+}
+
 /// Wait until the cluster is ready for reads and writes through every member that serves.
 ///
 /// Without a condition it waits until every known member serves and every partition has a quorum. A
@@ -333,7 +345,7 @@ pub struct DemoArgs {
     #[arg(long, conflicts_with = "from")]
     pub busy: bool,
     /// Directory for the nodes' data; without it, a temporary one that is removed
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = paths::destination())]
     pub data_dir: Option<PathBuf>,
     /// Load this backup, or the latest of these backups
     #[arg(long, value_name = "DIR")]

@@ -58,13 +58,11 @@ use crate::{
 };
 
 pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
-    if let Some(why) = &common.config_error {
-        report!("{why}; going on without the config file");
-    }
-    let access = match verb {
-        // these ask no node, and must work where the token cannot be read
-        BatchVerb::Keyring(KeyringVerb::Generate) | BatchVerb::Verify(_) => &Access::default(),
-        _ => &common.access,
+    // it must work where the token cannot be read
+    let access = if verb.is_local() {
+        &Access::default()
+    } else {
+        &common.access
     };
     let client = match connect::client(&common.endpoints, access) {
         Ok(client) => client,
@@ -96,6 +94,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Put(args) => changes(put::run(client, args)).warns_of_split(),
         V::Renew(args) => changes(renew::run(client, args)).warns_of_split(),
         V::Del(args) if args.prefix.is_some() => changes_if(args.yes, del::run(client, args))
+            .or_plans()
             .refuses_split()
             .interruptible(),
         V::Del(args) => changes(del::run(client, args)).warns_of_split(),
@@ -103,9 +102,13 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Lock(args) => changes(lock::run(client, args)).refuses_split(),
         V::Backup(args) => reads(backup::run(client, args)).interruptible(),
         V::Verify(args) => reads(verify::run(args)).interruptible(),
-        V::Restore(args) => changes_if(args.yes, restore::run(client, args)).interruptible(),
+        V::Restore(args) => changes_if(args.yes, restore::run(client, args))
+            .or_plans()
+            .interruptible(),
         V::Export(args) => reads(export::run(client, args)).interruptible(),
-        V::Import(args) => changes_if(args.yes, import::run(client, args)).interruptible(),
+        V::Import(args) => changes_if(args.yes, import::run(client, args))
+            .or_plans()
+            .interruptible(),
         V::Restart(args) => changes_if(args.yes, restart::run(client, args)),
         V::Drain(args) => changes(orders::drain(client, args)),
         V::Resume(args) => changes(orders::resume(client, args)),
@@ -127,6 +130,7 @@ struct Call<'a> {
     work: LocalBoxFuture<'a, Result<Exit>>,
     /// It may change the cluster or its data; showing a plan does not.
     changes: bool,
+    is_plan: bool,
     on_split: OnSplit,
 }
 
@@ -149,11 +153,18 @@ fn changes_if<'a>(changes: bool, work: impl Future<Output = Result<Exit>> + 'a) 
     Call {
         work: Box::pin(work),
         changes,
+        is_plan: false,
         on_split: OnSplit::Ignore,
     }
 }
 
 impl Call<'_> {
+    /// Unless it changes keys, it shows what `--yes` would do.
+    fn or_plans(mut self) -> Self {
+        self.is_plan = !self.changes;
+        self
+    }
+
     fn warns_of_split(mut self) -> Self {
         self.on_split = OnSplit::Warn;
         self
@@ -178,9 +189,14 @@ impl Call<'_> {
     }
 
     async fn run(self, client: &Client, common: &Common) -> Result<Exit> {
-        if self.changes && common.refuses_changes() {
+        if common.refuses_changes() {
             let why = "this cluster is read-only, by --read-only or by the config file";
-            return Err(CliError::refused(why));
+            if self.changes {
+                return Err(CliError::refused(why));
+            }
+            if self.is_plan {
+                report!("warning: --yes would be refused: {why}");
+            }
         }
         match self.on_split {
             OnSplit::Ignore => self.work.await,

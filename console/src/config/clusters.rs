@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    env,
+    env, io,
     path::{Path, PathBuf},
 };
 
@@ -129,7 +129,15 @@ pub fn load(file: Option<&Path>) -> anyhow::Result<Config> {
     let usual = [Some(SYSTEM_PATH.into()), user_path()]
         .into_iter()
         .flatten();
-    read(&usual.filter(|path| path.exists()).collect::<Vec<_>>())
+    read(&usual.filter(|path| is_set_up(path)).collect::<Vec<_>>())
+}
+
+/// Also true behind a dangling link, or in a directory that this user cannot enter: that file must not be skipped.
+fn is_set_up(file: &Path) -> bool {
+    let dir = file.parent().unwrap_or(file);
+    let is_absent = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
+    let lacks_file = dir.exists() && file.symlink_metadata().is_err_and(is_absent);
+    dir.symlink_metadata().is_ok() && !lacks_file
 }
 
 /// A later file counts more.
@@ -204,6 +212,20 @@ mod tests {
             }
             assert_eq!(config.default.as_deref(), default, "{user}");
             assert_eq!(config.clusters["a"].endpoints, [endpoint], "{user}");
+        }
+    }
+
+    #[test]
+    fn a_dangling_link_is_not_taken_for_an_absent_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::os::unix::fs::symlink("unmounted", dir.path().join("link")).expect("linked");
+        for (file, want) in [
+            ("link", true),
+            ("link/config.toml", true),
+            ("config.toml", false),
+            ("absent/config.toml", false),
+        ] {
+            assert_eq!(is_set_up(&dir.path().join(file)), want, "{file}");
         }
     }
 

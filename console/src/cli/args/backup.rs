@@ -13,7 +13,7 @@ use super::values::{OutputArgs, age};
 #[derive(Debug, Clone, Args)]
 pub struct BackupArgs {
     /// Directory of the backups; created if necessary
-    #[arg(value_name = "DIR")]
+    #[arg(value_name = "DIR", value_parser = super::paths::destination())]
     pub dir: PathBuf,
     /// Then remove the oldest backups of this cluster, and keep this many good ones
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..))]
@@ -62,7 +62,7 @@ pub struct RestoreArgs {
     #[arg(long)]
     pub delete: bool,
     /// Where to put undo-TIME [default: beside the backup; if that is read-only, ~/.local/state/ringmaster]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = super::paths::destination())]
     pub undo_dir: Option<PathBuf>,
     /// Leave out all values that expire, for a cluster that accepts no deadlines
     #[arg(long)]
@@ -96,7 +96,7 @@ pub struct ImportArgs {
     #[arg(long)]
     pub overwrite: bool,
     /// Where to put undo-TIME [default: the current directory; if that is read-only, ~/.local/state/ringmaster]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = super::paths::destination())]
     pub undo_dir: Option<PathBuf>,
     /// Leave out all values that expire, for a cluster that accepts no deadlines
     #[arg(long)]
@@ -104,7 +104,7 @@ pub struct ImportArgs {
     /// Store all values of etcd and Consul as raw bytes
     #[arg(long)]
     pub raw: bool,
-    /// Also import the keys that expire in etcd; they will never expire here
+    /// Also import the keys with a lease of etcd or a session of Consul; they will never expire here
     #[arg(long)]
     pub with_leases: bool,
     /// Accept an export of etcd in which all values are empty, as they are with --keys-only

@@ -13,7 +13,7 @@ use super::values::OutputArgs;
 #[derive(Debug, Clone, Args)]
 pub struct BundleArgs {
     /// The new file [default: ringmaster-CLUSTER-TIME.json.gz]
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "FILE", value_parser = super::paths::destination())]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub output: OutputArgs,

@@ -24,7 +24,7 @@ pub enum CertVerb {
 #[derive(Debug, Clone, Args)]
 pub struct CertArgs {
     /// Directory of the CA (ca.crt and ca.key), with a directory for each node
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = super::paths::destination())]
     pub dir: PathBuf,
     /// Lifetime of the certificates, days; none is valid longer than the CA
     #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = days)]

@@ -15,6 +15,7 @@ use crate::config::{
     clusters::{self, Clusters, NamedCluster},
     color::ColorChoice,
     endpoint::{endpoint_or_nothing, take_https},
+    misspelt,
 };
 
 /// Options of all verbs.
@@ -57,9 +58,9 @@ pub struct Common {
     is_cluster_read_only: bool,
     #[arg(skip)]
     pub clusters: Clusters,
-    /// Why the config file was not read, if the command can do without it.
+    /// About settings that have no effect.
     #[arg(skip)]
-    pub config_error: Option<String>,
+    pub warnings: Vec<String>,
     /// Refuse everything that would change the cluster or its data. In the environment, an empty
     /// value, 0, false, no or off disables it, and 1, true, yes or on enables it
     // any other value enables it, too: it was meant to protect
@@ -96,7 +97,7 @@ impl Common {
         purpose: Purpose,
         source: impl Fn(&str) -> Option<ValueSource>,
     ) -> Result<(), String> {
-        self.cluster.take_if(|name| name.is_empty());
+        let has_empty_name = self.cluster.take_if(|name| name.is_empty()).is_some();
         self.access = Access {
             ca_file: given(self.ca_file.as_ref()),
             https: take_https(&mut self.endpoints),
@@ -109,17 +110,37 @@ impl Common {
         let is_given = |id: &str| is_flag(id) || source(id) == Some(ValueSource::EnvVariable);
         let config = match clusters::load(self.config.as_deref()) {
             Ok(config) => config,
-            Err(error) if self.cluster.is_some() => return Err(format!("{error:#}")),
+            // the file may name another cluster than the built-in endpoints, or protect it
+            Err(error) if self.cluster.is_some() || !is_given("endpoints") => {
+                return Err(format!("{error:#}"));
+            }
             Err(error) => {
-                let matters = purpose == Purpose::Dashboard || !is_given("endpoints");
-                self.config_error = matters.then(|| format!("{error:#}"));
+                let lacks_clusters = purpose == Purpose::Dashboard;
+                self.warnings
+                    .extend(lacks_clusters.then(|| format!("{error:#}")));
                 return Ok(());
             }
         };
         self.clusters = config.clusters;
-        // the environment may be meant for another cluster than the named one
         if let Some(name) = self.cluster.clone() {
+            let named = &clusters::find(&self.clusters, &name)?.endpoints;
+            let mut endpoints = self.endpoints.iter().filter(|e| !e.is_empty());
+            if is_given("endpoints") && !is_flag("cluster") && !endpoints.all(|e| named.contains(e))
+            {
+                self.warnings.push(format!(
+                    "RINGMASTER_ENDPOINTS is ignored, because RINGMASTER_CLUSTER names {name}"
+                ));
+            }
+            // the environment may be meant for another cluster than the named one
             return self.choose(&name, is_flag);
+        }
+        // usually an unset shell variable
+        if has_empty_name
+            && is_flag("cluster")
+            && !is_given("endpoints")
+            && !self.clusters.is_empty()
+        {
+            return Err("--cluster is empty; name a cluster, or omit the flag".to_owned());
         }
         let Some(name) = config.default else {
             return Ok(());
@@ -134,6 +155,34 @@ impl Common {
             let https = self.access.https;
             self.access = self.access_to(cluster, is_given);
             self.access.https |= https;
+        }
+        Ok(())
+    }
+
+    /// A misspelt variable was meant to choose or protect the cluster, so a warning is not enough.
+    pub(super) fn check_spelling(
+        &mut self,
+        purpose: Purpose,
+        source: impl Fn(&str) -> Option<ValueSource>,
+    ) -> Result<(), String> {
+        let is_given = |id| source(id).is_some_and(|source| source != ValueSource::DefaultValue);
+        let is_on = |(_, value): (String, String)| {
+            !["0", "false", "no", "off"].contains(&value.to_lowercase().as_str())
+        };
+        self.read_only |= misspelt("RINGMASTER_READ_ONLY").is_some_and(is_on);
+        if purpose == Purpose::Local || is_given("endpoints") || is_given("cluster") {
+            return Ok(());
+        }
+        for meant in [
+            "RINGMASTER_ENDPOINTS",
+            "RINGMASTER_CLUSTER",
+            "RINGMASTER_CONFIG",
+        ] {
+            if let Some((name, _)) = misspelt(meant) {
+                return Err(format!(
+                    "unknown variable {name}; set {meant}, or name the cluster with --endpoint"
+                ));
+            }
         }
         Ok(())
     }
@@ -292,6 +341,31 @@ mod tests {
                 want,
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn a_command_is_refused_if_its_cluster_is_in_doubt() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (name, field) in [("good", "endpoints"), ("typo", "endpoint")] {
+            let text = format!("default = 'a'\n[clusters.a]\n{field} = ['a:1']");
+            std::fs::write(dir.path().join(name), text).expect("written");
+        }
+        for (file, line, purpose, is_refused) in [
+            ("typo", "", Purpose::Verb, true),
+            ("typo", "", Purpose::Dashboard, true),
+            ("absent", "", Purpose::Verb, true),
+            ("good", "--cluster=", Purpose::Verb, true),
+            ("typo", "--endpoint b:1", Purpose::Verb, false),
+            ("typo", "", Purpose::Local, false),
+        ] {
+            let config = format!("--config={}", dir.path().join(file).display());
+            let words = ["ringmaster", &config].into_iter();
+            let cli = Cli::try_parse_from(words.chain(line.split_whitespace()));
+            let is_flag = |id: &str| line.contains(id.trim_end_matches('s'));
+            let source = |id: &str| is_flag(id).then_some(ValueSource::CommandLine);
+            let used = cli.expect(line).common.use_cluster(purpose, source);
+            assert_eq!(used.is_err(), is_refused, "{file} {line}: {used:?}");
         }
     }
 

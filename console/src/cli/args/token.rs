@@ -35,7 +35,7 @@ pub struct TokenArgs {
     #[arg(long, value_name = "DATE", value_parser = time::date)]
     pub expires: Option<Date>,
     /// The tokens file; created if it does not exist
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = super::paths::destination())]
     pub file: PathBuf,
 }
 

@@ -33,6 +33,14 @@ pub fn run(verb: &TokenVerb) -> Result<Exit> {
         write: args.write.clone(),
         expires: args.expires,
     };
+    for prefix in args.read.iter().chain(&args.write) {
+        if prefix.contains(',') || prefix.ends_with('*') {
+            report!(
+                "warning: {prefix:?} is one literal prefix, not a list or a pattern; repeat the flag for several"
+            );
+        }
+    }
+    let is_new = !args.file.exists();
     let token = tokens::create(&args.file, &grant).map_err(CliError::of_setup)?;
     print_lines([token]);
     if output::cut_off().is_some() || output::is_closed() {
@@ -45,7 +53,8 @@ pub fn run(verb: &TokenVerb) -> Result<Exit> {
     } else {
         "copy the file to all nodes"
     };
-    report!("added {name} to {file}; {next}. The token is not shown again");
+    let new = if is_new { "the new file " } else { "" };
+    report!("added {name} to {new}{file}; {next}. The token is not shown again");
     Ok(exit::OK)
 }
 
