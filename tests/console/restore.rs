@@ -168,24 +168,49 @@ async fn the_undo_backup_of_read_only_backups_goes_elsewhere() {
 #[tokio::test]
 async fn a_plan_fails_where_the_run_would() {
     let files = AccessFiles::create(1);
-    files.add_token("reader", &["--read", ""]);
+    files.add_token("shop", &["--read", "", "--write", "a"]);
     let cluster = Cluster::start_secure(1, &files).await;
     let (all, ca) = (endpoints(&cluster), files.path("certs/ca.crt"));
-    let import = async |token: &str, value: &str| {
-        let (file, token) = (files.path("keys.jsonl"), files.path(token));
-        fs::write(&file, json!({"key": "k", "value": value}).to_string()).expect("written");
+    let run = async |token: &str, args: &[&str]| {
+        let token = files.path(&format!("{token}.token"));
         let access = ["--ca-file", text(&ca), "--token-file", text(&token)];
-        ringmaster(&all, &[&["import", text(&file)], &access[..]].concat()).await
+        ringmaster(&all, &[args, &access[..]].concat()).await
     };
-    let denied = import("reader.token", "v").await;
-    assert_eq!(denied.code, Some(1), "{denied:?}");
-    assert!(denied.err.contains("write"), "{denied:?}");
-    let large = import("admin.token", &"x".repeat(2_000_000)).await;
-    assert!(large.err.contains("1 key would be refused"), "{large:?}");
-    // the checks have stored nothing
-    let allowed = import("admin.token", "v").await;
+    let (file, dir) = (files.path("keys.jsonl"), files.path("backups"));
+    let (import, dir) = (["import", text(&file)], text(&dir));
+    let write = |second: Value| {
+        let first = json!({"key": "a", "value": 1});
+        fs::write(&file, format!("{first}\n{second}")).expect("written");
+    };
+    let fails_alike = async |token: &str, args: &[&str], why: &str| {
+        for args in [args, &[args, &["--yes"]].concat()] {
+            let ended = run(token, args).await;
+            let is_refused = ended.code == Some(1) && ended.err.contains(why);
+            assert!(is_refused, "{args:?}: {ended:?}");
+        }
+    };
+
+    write(json!({"key": "k", "value": 1}));
+    let allowed = run("admin", &import).await;
+    assert!(allowed.out.contains("missing  2"), "{allowed:?}");
     assert_eq!(allowed.code, Some(0), "{allowed:?}");
-    assert!(allowed.out.contains("missing  1"), "{allowed:?}");
+    let read_only = run("admin", &[&import[..], &["--read-only"]].concat()).await;
+    assert!(read_only.err.contains("--yes would be"), "{read_only:?}");
+    assert_eq!(run("admin", &["list"]).await.out, "", "plans store nothing");
+    fails_alike("shop", &import, "write").await;
+    write(json!({"key": "k", "value": "x".repeat(2_000_000)}));
+    fails_alike("admin", &import, "are allowed").await;
+    write(json!({"key": "k", "value": 1, "expires_at": "9999-01-01T00:00:00Z"}));
+    fails_alike("admin", &import, "ten years").await;
+
+    run("admin", &["put", "k", "1"]).await;
+    run("admin", &["backup", dir]).await;
+    fails_alike("shop", &["del", "--prefix=k"], "write").await;
+    assert_eq!(run("shop", &["del", "--prefix=a"]).await.code, Some(0));
+    run("admin", &["put", "new", "1"]).await;
+    fails_alike("shop", &["restore", dir, "--delete"], "write").await;
+    let listed = run("shop", &["restore", dir, "--delete", "--list"]).await;
+    assert_eq!(listed.code, Some(1), "{listed:?}");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use test_support::{
     client::Api,
     cluster::Cluster,
-    command::{endpoints, succeeds},
+    command::{self, endpoints, succeeds},
     disk::{MIB, SmallDisk},
     wait::{GENEROUS, eventually, holds, same},
 };
@@ -65,6 +65,10 @@ async fn two_full_disks_refuse_values_without_effect_and_take_deletes() {
         disks[i].fill(3 * MIB);
         apis[i].becomes_read_only(true).await;
     }
+    let import = r#"echo '{"key": "new", "value": 1}' | ringmaster import -"#;
+    let plan = command::bash(&cluster, import).spawn().expect("a shell");
+    let plan = command::wait(plan).await;
+    assert_eq!(plan.code, Some(1), "the plan foresees it: {plan:?}");
     // the first write of each coordinator, which has had no refusal yet
     let body = json!({"value": 2});
     let create = [("if-none-match", "*")];

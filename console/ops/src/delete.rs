@@ -5,7 +5,7 @@
 
 use std::{pin::pin, time::Duration};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use futures_util::TryStreamExt;
 use ringmaster_client::{
     Claim, Client, Error as ClientError, ErrorCode,
@@ -13,7 +13,7 @@ use ringmaster_client::{
 };
 use ringmaster_shared::api::data::BatchDelete;
 
-use crate::backup::Observer;
+use crate::{backup::Observer, bulk::Cluster};
 
 /// Keys and locks that a [`Tally`] names.
 const EXAMPLES: usize = 10;
@@ -66,7 +66,7 @@ impl Tally {
     }
 }
 
-/// Only counts, unless `applies`. After an error, `tally` has the confirmed deletes; those in flight may take effect.
+/// Only counts and checks the token, unless `applies`. After an error, `tally` has the confirmed deletes; those in flight may take effect.
 pub async fn by_prefix(
     client: &Client,
     prefix: &Prefix,
@@ -87,14 +87,24 @@ pub async fn by_prefix(
             let Some(state) = state else { continue };
             match state.other(&[]) {
                 Some(lock) => tally.add_lock(key, lock),
-                None if applies => unlocked.push(BatchDelete {
+                None => unlocked.push(BatchDelete {
                     key,
                     context: Some(state.context),
                 }),
-                None => tally.add_key(key),
             }
         }
-        delete(client, retry, unlocked, tally).await?;
+        if applies {
+            delete(client, retry, unlocked, tally).await?;
+        } else {
+            let keys: Vec<String> = unlocked.into_iter().map(|entry| entry.key).collect();
+            let cluster = Cluster::new(client, observer.notice);
+            if let Some(why) = cluster.denied_write(&keys).await {
+                bail!("the delete would be refused: {why}");
+            }
+            for key in keys {
+                tally.add_key(key);
+            }
+        }
         meter(tally.keys, None);
     }
     Ok(())

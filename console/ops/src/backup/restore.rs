@@ -151,17 +151,12 @@ impl Restore {
 
     /// Changes nothing. `each` gets "missing", "differ", "new" or "lock", and the key.
     pub async fn preview(&self, each: impl Fn(&str, &str)) -> anyhow::Result<Difference> {
-        self.compare(&each, None).await
-    }
-
-    /// Fails if the token would not allow the run.
-    pub async fn ensure_allowed(&self, difference: &Difference) -> anyhow::Result<()> {
-        let access = self.status.access.as_ref();
-        let has_login = access.is_some_and(|access| access.login && access.enforced);
-        match &difference.first_change {
-            Some(key) if has_login => self.cluster.ensure_may_write(key).await,
-            _ => Ok(()),
+        let mut difference = self.compare(&each, None).await?;
+        let writes = difference.missing > 0 || (self.plan.overwrite && difference.differ > 0);
+        if writes && difference.obstacle.is_none() {
+            difference.obstacle = self.cluster.lost_write_quorum().await;
         }
+        Ok(difference)
     }
 
     /// Writes the undo backup into `undo_dir`, which a destructive plan needs.
@@ -171,7 +166,7 @@ impl Restore {
         };
         let mut recorder = Recorder::new(dir, self.id.clone());
         let difference = self.compare(&|_, _| {}, Some(&mut recorder)).await?;
-        self.ensure_allowed(&difference).await?;
+        difference.ensure_allowed()?;
         Ok(Prepared {
             undo: recorder.finish()?,
             // the writes find the refused and the due keys again

@@ -19,7 +19,7 @@ use ringmaster_client::{
     admin::{Content, Mutation, blank_context},
 };
 use ringmaster_shared::{
-    api::data::{BatchPut, BatchPutRequest},
+    api::data::{BATCH_MAX, BatchPut, BatchPutRequest},
     error::ErrorCode,
     id::ClusterId,
     json_text::JsonText,
@@ -31,6 +31,9 @@ use super::{Clock, Cluster, reading::Found};
 use crate::{
     archive::{Entry, Value},
     backup::is_lock,
+    diagnosis,
+    doctor::code::Code,
+    snapshot::{Snapshot, clusters},
 };
 
 /// The siblings of one key may be as large as a whole request.
@@ -287,23 +290,36 @@ impl Cluster {
         Ok(tally)
     }
 
-    /// Fails if the token must not write `key`. Stores nothing: a node checks the token, and then refuses the context.
-    pub async fn ensure_may_write(&self, key: &str) -> anyhow::Result<()> {
-        let entries = vec![BatchPut {
-            key: key.to_owned(),
+    /// Why the token must not write one of `keys`, if so. Stores nothing: a node checks the token, and then refuses
+    /// the context.
+    pub async fn denied_write(&self, keys: &[String]) -> Option<String> {
+        self.client.access().token_file.as_ref()?;
+        let probe = |key: &String| BatchPut {
+            key: key.clone(),
             value: JsonText::string(""),
             raw: false,
             context: Some("invalid".to_owned()),
             ttl: None,
             expires_at: None,
-        }];
-        let request = BatchPutRequest { entries };
-        let results = self.client.write(|node| node.put_batch(&request)).await;
-        let results = results.unwrap_or_else(|error| vec![Err(error)]);
-        match results.into_iter().find_map(Result::err) {
-            Some(error) if error.is(ErrorCode::NotAllowed) => Err(anyhow!(error.why().to_owned())),
-            _ => Ok(()),
+        };
+        for keys in keys.chunks(BATCH_MAX) {
+            let entries = keys.iter().map(probe).collect();
+            let request = BatchPutRequest { entries };
+            let results = self.client.write(|node| node.put_batch(&request)).await;
+            let results = results.unwrap_or_else(|error| vec![Err(error)]);
+            let mut errors = results.into_iter().filter_map(Result::err);
+            if let Some(denied) = errors.find(|error| error.is(ErrorCode::NotAllowed)) {
+                return Some(denied.why().to_owned());
+            }
         }
+        None
+    }
+
+    /// The doctor's finding, if full or failed disks make the cluster refuse writes.
+    pub async fn lost_write_quorum(&self) -> Option<String> {
+        let quick = self.client.with_timeout(clusters::TIMEOUT);
+        let mut findings = diagnosis::findings(&Snapshot::take(&quick).await.ok()?).into_iter();
+        Some(findings.find(|f| f.code == Code::WriteQuorumLost)?.title)
     }
 
     /// Deletes a key in exactly the version that was saved; returns whether it was.

@@ -53,7 +53,9 @@ pub async fn run(client: &Client, args: &RestoreArgs) -> Result<Exit> {
         apply(client, &restore, undo_dir.as_deref(), output).await?;
     } else if args.list {
         let each = |difference: &str, key: &str| print_key(difference, key, output);
-        fail_if_refused(&restore.preview(each).await?.left_alone, "would be")?;
+        let difference = restore.preview(each).await?;
+        difference.ensure_allowed()?;
+        fail_if_refused(&difference.left_alone, "would be")?;
     } else {
         preview(&restore, undo_dir.as_deref(), output).await?;
     }
@@ -147,7 +149,7 @@ pub(super) async fn preview(
         document["refused"] = json!(left_alone.refused);
     }
     output.print(&document, lines)?;
-    restore.ensure_allowed(&difference).await?;
+    difference.ensure_allowed()?;
     report_locks(left_alone, "it will leave");
     if output == Output::Json {
         return fail_if_refused(left_alone, "would be");

@@ -1,10 +1,13 @@
 //! Compares an input with the cluster. The plan and the run use this same pass; the run also records its undo backup.
 
-use std::{collections::HashSet, pin::pin};
+use std::{collections::HashSet, pin::pin, time::Duration};
 
 use anyhow::bail;
 use futures_util::{StreamExt, TryStreamExt};
-use ringmaster_shared::{api::data::BATCH_MAX, key::Key};
+use ringmaster_shared::{
+    api::{data::BATCH_MAX, expiry::TTL_MAX},
+    key::Key,
+};
 
 use super::{Restore, batches};
 use crate::{
@@ -14,7 +17,11 @@ use crate::{
         undo::{self, Recorder},
     },
     bulk::{AT_ONCE, Found, Tally},
+    format,
 };
+
+/// Nodes allow a day for the difference between clocks.
+const DEADLINE_AHEAD_MAX: Duration = TTL_MAX.saturating_add(Duration::from_secs(24 * 3600));
 
 /// The differences between an input and a cluster.
 #[derive(Debug, Default)]
@@ -26,8 +33,18 @@ pub struct Difference {
     pub new: Option<u64>,
     /// Locks, due keys, keys that the cluster refuses, and added keys that a client has changed since.
     pub left_alone: Tally,
-    /// A key that the run writes or deletes.
-    pub(super) first_change: Option<String>,
+    /// Why the run would stop.
+    pub(super) obstacle: Option<String>,
+}
+
+impl Difference {
+    /// Fails if the token or the disks would not allow the run.
+    pub fn ensure_allowed(&self) -> anyhow::Result<()> {
+        match &self.obstacle {
+            Some(why) => bail!("{why}"),
+            None => Ok(()),
+        }
+    }
 }
 
 struct Comparison<'a, 'dir> {
@@ -35,6 +52,8 @@ struct Comparison<'a, 'dir> {
     each: &'a dyn Fn(&str, &str),
     recorder: Option<&'a mut Recorder<'dir>>,
     difference: Difference,
+    /// Keys that the run writes or deletes, and whose permission is not checked yet.
+    changed: Vec<String>,
 }
 
 impl Restore {
@@ -49,6 +68,7 @@ impl Restore {
             each,
             recorder,
             difference: Difference::default(),
+            changed: Vec::new(),
         };
         let known = comparison.input(needs_new).await?;
         if needs_new {
@@ -65,7 +85,15 @@ impl Restore {
     }
 
     /// Why the cluster would refuse the values. Nodes of 0.2.0 do not report their limit.
-    fn too_large(&self, entry: &Entry) -> Option<String> {
+    fn refusal(&self, entry: &Entry) -> Option<String> {
+        let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
+        let ahead = |deadline| format::between(self.clock.now(), deadline);
+        if deadlines.any(|deadline| ahead(deadline) > DEADLINE_AHEAD_MAX) {
+            let key = &entry.key;
+            return Some(format!(
+                "{key:?}: expires_at may be at most ten years ahead"
+            ));
+        }
         let limit = self.status.node.uniform.get("limits.value_bytes")?;
         let limit: usize = limit.parse().ok()?;
         let sizes = entry.values.iter().map(|value| value.content.bytes());
@@ -108,9 +136,18 @@ impl Comparison<'_, '_> {
                 for (entry, found) in entries.into_iter().zip(found) {
                     self.entry(entry, found)?;
                 }
+                self.check_permission().await;
             }
         }
         Ok(known)
+    }
+
+    /// A token may write some prefixes and only read others, so every key counts.
+    async fn check_permission(&mut self) {
+        let keys = std::mem::take(&mut self.changed);
+        if self.difference.obstacle.is_none() {
+            self.difference.obstacle = self.restore.cluster.denied_write(&keys).await;
+        }
     }
 
     fn entry(&mut self, entry: Entry, found: Found) -> anyhow::Result<()> {
@@ -140,10 +177,9 @@ impl Comparison<'_, '_> {
                 None
             }
         };
-        let refused = self.restore.too_large(&entry);
+        let refused = self.restore.refusal(&entry);
         difference.left_alone.refused.extend(refused);
-        let first_change = &mut difference.first_change;
-        first_change.get_or_insert_with(|| entry.key.clone());
+        self.changed.push(entry.key.clone());
         match (&mut self.recorder, old) {
             (Some(recorder), Some((values, context))) => {
                 recorder.save(&Entry { values, ..entry }, &context)
@@ -163,6 +199,7 @@ impl Comparison<'_, '_> {
                 for (key, found) in batch.iter().zip(restore.cluster.get(batch).await?) {
                     self.new_key(key.clone(), found)?;
                 }
+                self.check_permission().await;
             }
         }
         Ok(())
@@ -185,6 +222,7 @@ impl Comparison<'_, '_> {
                     _ => self.new_key(line.key, found)?,
                 }
             }
+            self.check_permission().await;
         }
         Ok(())
     }
@@ -199,7 +237,7 @@ impl Comparison<'_, '_> {
                 return Ok(());
             }
             Found::Values(values, context) if deletes => {
-                difference.first_change.get_or_insert_with(|| key.clone());
+                self.changed.push(key.clone());
                 if let Some(recorder) = &mut self.recorder {
                     let key = key.clone();
                     recorder.save(&Entry { key, values }, &context)?;
