@@ -6,6 +6,10 @@ use test_support::{access::AccessFiles, client::Api, cluster::Cluster, node::Nod
 #[tokio::test]
 async fn the_console_operates_with_a_ca_and_a_token() {
     let files = AccessFiles::create(3);
+    // `check` passes while a short token is new
+    let soon = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(72);
+    let soon = soon.strftime("%F").to_string();
+    files.add_token("visitor", &["--expires", &soon]);
     let cluster = Cluster::start_secure(3, &files).await;
     let endpoints: Vec<String> = cluster.nodes.iter().map(Node::address).collect();
     let endpoints = format!("--endpoint={}", endpoints.join(","));

@@ -278,7 +278,9 @@ impl Watched<Vec<u8>> {
             return Err(self.error(&why));
         }
         let text = text::decode(bytes).map_err(|e| self.error(&e))?;
-        Tokens::parse(text).map_err(|e| self.error(&e))
+        let written = Timestamp::from_second(found.mtime()).unwrap_or_default();
+        // the file may come from a machine whose clock is ahead
+        Tokens::parse(text, written.min(Timestamp::now())).map_err(|e| self.error(&e))
     }
 }
 

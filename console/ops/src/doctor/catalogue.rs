@@ -221,7 +221,7 @@ impl Code {
                 "[Disk full](../operations/runbook.md#disk-full).",
             ),
             Self::TokenExpires => (
-                "A token expires within a week, or has expired and is still in use.",
+                "A token expires soon, or has expired and is still in use.",
                 "[Replace or remove it](../operations/access.md#replace-certificates-and-tokens).",
             ),
             Self::TombstonesBlocked => (

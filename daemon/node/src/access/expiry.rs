@@ -6,7 +6,7 @@ use ringmaster_shared::api::health::ChainCertificate;
 
 /// A certificate is reported this long before it expires, or in the last quarter of a shorter lifetime.
 const CERTIFICATE_WARNING: SignedDuration = SignedDuration::from_hours(30 * 24);
-/// A token has no start, so its warning cannot follow its lifetime.
+/// The same for a token.
 const TOKEN_WARNING: SignedDuration = SignedDuration::from_hours(7 * 24);
 /// An expired token is reported for this long after a client has sent it.
 const TOKEN_IN_USE: SignedDuration = SignedDuration::from_hours(1);
@@ -65,25 +65,30 @@ pub fn of_chain(chain: &Chain) -> Vec<ChainCertificate> {
             ca: n > 0,
             file: link.file.to_owned(),
             expires: certificate.expires,
-            warning_from: warning_from(certificate.valid_from, certificate.expires),
+            warning_from: warning_from(
+                certificate.valid_from,
+                certificate.expires,
+                CERTIFICATE_WARNING,
+            ),
         }
     });
     described.collect()
 }
 
-fn warning_from(valid_from: Timestamp, expires: Timestamp) -> Timestamp {
+fn warning_from(valid_from: Timestamp, expires: Timestamp, longest: SignedDuration) -> Timestamp {
     let quarter = SignedDuration::from_secs(valid_from.duration_until(expires).as_secs() / 4);
-    expires - quarter.clamp(SignedDuration::ZERO, CERTIFICATE_WARNING)
+    expires - quarter.clamp(SignedDuration::ZERO, longest)
 }
 
 /// `last_refused`: when a client last sent the token after its end.
 pub fn is_token_reported(
+    valid_from: Timestamp,
     expires: Timestamp,
     last_refused: Option<Timestamp>,
     now: Timestamp,
 ) -> bool {
     if now < expires {
-        now.duration_until(expires) <= TOKEN_WARNING
+        warning_from(valid_from, expires, TOKEN_WARNING) <= now
     } else {
         last_refused.is_some_and(|then| then.duration_until(now) < TOKEN_IN_USE)
     }
@@ -133,7 +138,8 @@ mod tests {
             (168, 126),
             (24, 18),
         ] {
-            assert_eq!(warning_from(hour(0), hour(lifetime)), hour(warning));
+            let from = warning_from(hour(0), hour(lifetime), CERTIFICATE_WARNING);
+            assert_eq!(from, hour(warning));
         }
     }
 }

@@ -63,6 +63,8 @@ pub enum Need<'a> {
 pub struct Token {
     pub name: String,
     rights: Rights,
+    /// The file has no such field, so this is when it was written, as of the first load that had this token.
+    valid_from: Timestamp,
     /// The first moment at which it is not valid.
     expires: Option<Timestamp>,
     /// When a client last sent it after that.
@@ -154,7 +156,7 @@ impl Token {
 }
 
 impl Tokens {
-    pub fn parse(text: &str) -> Result<Self, TokensError> {
+    pub fn parse(text: &str, written: Timestamp) -> Result<Self, TokensError> {
         let tables: Table = text.parse().map_err(|e: toml::de::Error| {
             let before = e.span().map_or(0, |span| span.start.min(text.len()));
             TokensError::Syntax(text[..before].matches('\n').count() + 1)
@@ -179,6 +181,7 @@ impl Tokens {
             let token = Token {
                 name: name.clone(),
                 rights: entry.rights,
+                valid_from: written,
                 expires: entry.expires,
                 last_refused: Mutex::default(),
                 revoked: CancellationToken::new(),
@@ -214,7 +217,7 @@ impl Tokens {
     pub fn expiring(&self, now: Timestamp) -> Vec<ExpiringToken> {
         let reported = self.by_hash.values().filter_map(|token| {
             let expires = token.expires?;
-            is_token_reported(expires, *token.last_refused.lock(), now)
+            is_token_reported(token.valid_from, expires, *token.last_refused.lock(), now)
                 .then_some((expires, &token.name))
         });
         let first = reported
@@ -326,8 +329,12 @@ mod tests {
     /// SHA-256 of "abc" (FIPS 180-2).
     const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 
+    fn parse(text: &str) -> Result<Tokens, TokensError> {
+        Tokens::parse(text, Timestamp::UNIX_EPOCH)
+    }
+
     fn token(rights: &str) -> Arc<Token> {
-        let tokens = Tokens::parse(&format!("[shop]\nsha256 = \"{ABC}\"\n{rights}"));
+        let tokens = parse(&format!("[shop]\nsha256 = \"{ABC}\"\n{rights}"));
         let found = tokens.expect("valid").find("abc", Timestamp::UNIX_EPOCH);
         found.expect("the hash is that of the token")
     }
@@ -363,7 +370,7 @@ mod tests {
     #[test]
     fn a_token_is_valid_through_its_last_day() {
         let text = format!("[a]\nsha256 = \"{ABC}\"\nexpires = 2027-06-30");
-        let tokens = Tokens::parse(&text).expect("valid");
+        let tokens = parse(&text).expect("valid");
         let found = |at: &str| tokens.find("abc", at.parse().expect("a time")).is_some();
         assert!(found("2027-06-30T23:59:59Z"));
         assert!(!found("2027-07-01T00:00:00Z"));
@@ -379,9 +386,21 @@ mod tests {
     }
 
     #[test]
+    fn a_short_token_is_reported_in_its_last_quarter_even_if_the_file_changes() {
+        let text = format!("[a]\nsha256 = \"{ABC}\"\nexpires = 2027-06-30");
+        let time = |text: &str| text.parse::<Timestamp>().expect("a time");
+        let first = Tokens::parse(&text, time("2027-06-28T00:00:00Z")).expect("valid");
+        let mut tokens = Tokens::parse(&text, time("2027-06-30T05:00:00Z")).expect("valid");
+        first.replace_by(&mut tokens);
+        for (at, reported) in [("2027-06-30T05:59:00Z", 0), ("2027-06-30T06:00:00Z", 1)] {
+            assert_eq!(tokens.expiring(time(at)).len(), reported, "{at}");
+        }
+    }
+
+    #[test]
     fn a_token_is_reported_in_its_last_week_and_then_only_while_it_is_sent() {
         let text = format!("[a]\nsha256 = \"{ABC}\"\nexpires = 2027-06-30");
-        let tokens = Tokens::parse(&text).expect("valid");
+        let tokens = parse(&text).expect("valid");
         for (at, is_sent, reported) in [
             ("2027-06-23T23:00:00Z", true, 0),
             ("2027-06-24T01:00:00Z", false, 1),
@@ -401,7 +420,7 @@ mod tests {
 
     #[test]
     fn invalid_files_are_refused_without_a_word_of_their_content() {
-        let refused = |text: &str| Tokens::parse(text).expect_err(text);
+        let refused = |text: &str| parse(text).expect_err(text);
         assert_eq!(refused("# none\n"), TokensError::Empty);
         let twice = format!(
             "[a]\nsha256 = \"{ABC}\"\n[b]\nsha256 = \"{}\"",
@@ -429,7 +448,7 @@ mod tests {
     }
 
     fn summary(text: &str) -> String {
-        Tokens::parse(text).expect(text).summary().to_owned()
+        parse(text).expect(text).summary().to_owned()
     }
 
     #[test]
@@ -479,7 +498,7 @@ mod tests {
         let parse = |rights: &str| {
             let other = ABC.replace('b', "c");
             let text = format!("[a]\nsha256 = \"{ABC}\"\n{rights}\n[b]\nsha256 = \"{other}\"");
-            Tokens::parse(&text).expect("valid")
+            parse(&text).expect("valid")
         };
         let find = |tokens: &Tokens| tokens.find("abc", Timestamp::UNIX_EPOCH).expect("found");
         let old = parse("read = [\"a\"]");
