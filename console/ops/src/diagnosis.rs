@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use crate::{
     cluster::{Arrival, Cluster, NodeReport, Report, paths::add_failed_paths},
     doctor::{Finding, code::Code, diagnose, verdict::Verdict},
-    link::LinkView,
+    link::{LinkView, same_address},
     snapshot::{
         Snapshot, members_of, probe_paths, probes_for_any_token, state_at, visibility::newest_of,
     },
@@ -73,7 +73,7 @@ impl Diagnosis {
     /// endpoint answers.
     pub async fn take(client: &Client) -> Result<Self, ClientError> {
         let (newest, nodes) = ask_all(client, Paths::Probe).await?;
-        let viewer = newest.status.node.address.clone();
+        let viewer = viewer_address(&newest, &nodes).to_owned();
         let mut diagnosis = Self {
             cluster: Cluster::default(),
             findings: Vec::new(),
@@ -121,7 +121,7 @@ impl Diagnosis {
         }
         self.client = self.client.with_endpoints(&endpoints);
         let events = join_all(nodes.iter().map(|node| events_of(&self.client, node)));
-        let viewer = self.client.node(&self.newest.status.node.address);
+        let viewer = self.client.node(viewer_address(&self.newest, &nodes));
         let (events, observations) = join(events, viewer.observations(ObservationScope::All)).await;
         let at = Arrival {
             now_ms: elapsed_ms(self.began),
@@ -157,6 +157,18 @@ impl Diagnosis {
         let states = states.collect::<Vec<_>>().join("; ");
         format!("no node that answers knows a cluster that serves: {states}")
     }
+}
+
+/// Where the node of `view` answers this console. Its advertised address may work only between the nodes.
+fn viewer_address<'a>(view: &'a ClusterResponse, nodes: &'a [NodeReport]) -> &'a str {
+    let own = &view.status.node;
+    let is_viewer = |node: &&NodeReport| {
+        let status = node.result.as_ref();
+        status.is_ok_and(|status| status.node.id == own.id && status.node.address == own.address)
+    };
+    let answered = nodes.iter().filter(is_viewer);
+    let answered = answered.max_by_key(|node| node.address == own.address);
+    answered.map_or(&own.address, |node| &node.address)
 }
 
 /// What the statuses say about the paths between the nodes.
@@ -255,12 +267,14 @@ fn addresses(snapshot: &Snapshot) -> Vec<String> {
     snapshot.targets.iter().map(|t| t.address.clone()).collect()
 }
 
-/// The members, then the other endpoints that answered.
+/// The members, then the other endpoints that answered. An endpoint replaces another spelling of its address, such as
+/// a `localhost` that does not resolve.
 pub(crate) fn addresses_to_probe(snapshot: &Snapshot) -> Vec<String> {
     let mut all = addresses(snapshot);
     for (address, _) in snapshot.views() {
-        if !all.iter().any(|known| known == address) {
-            all.push(address.to_owned());
+        match all.iter_mut().find(|known| same_address(known, address)) {
+            Some(known) => address.clone_into(known),
+            None => all.push(address.to_owned()),
         }
     }
     all

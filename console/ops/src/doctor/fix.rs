@@ -7,10 +7,7 @@ use ringmaster_shared::id::NodeId;
 use serde::{Serialize, Serializer};
 use strum::EnumCount;
 
-use crate::{
-    format,
-    link::{ENDPOINTS_DEFAULT, LinkView},
-};
+use crate::{format, link::LinkView};
 
 /// One step. In JSON it is a string, in which `$ ` marks a command to run as printed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -174,20 +171,16 @@ impl Operation {
 /// How a suggested command reaches the cluster of this console.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Connection {
-    /// `None` if the default endpoints lead to this cluster.
+    /// Also one of the built-in endpoints, because a config file or a variable may name another cluster.
     pub endpoint: Option<String>,
     pub access: Access,
 }
 
 impl Connection {
     pub(super) fn of(link: &LinkView) -> Self {
-        let named = link.endpoints.iter().filter(|e| !e.learned);
-        let mut named = named.map(|e| &e.address);
-        let is_default = |address: &String| ENDPOINTS_DEFAULT.split(',').any(|d| d == address);
-        let has_default = !link.access.https && named.clone().any(is_default);
-        let endpoint = link.endpoint.as_ref().or_else(|| named.next());
+        let first = link.endpoints.first().map(|first| &first.address);
         Self {
-            endpoint: endpoint.filter(|_| !has_default).cloned(),
+            endpoint: link.endpoint.as_ref().or(first).cloned(),
             access: link.access.clone(),
         }
     }

@@ -33,7 +33,10 @@ use crate::{
     fixture::{self, Scene, before, id, known},
 };
 
-/// A finding with its steps as they are in JSON.
+/// Ends most commands.
+const AT_FIRST_NODE: &str = " --endpoint localhost:8081";
+
+/// A finding with its steps as they are in JSON, but without [`AT_FIRST_NODE`].
 #[derive(Debug, PartialEq)]
 struct Printed {
     finding: Finding,
@@ -60,11 +63,14 @@ fn findings(scene: &Scene) -> Vec<Printed> {
         for (step, line) in finding.fix.iter().zip(&fix) {
             let is_own = line.starts_with("$ ringmaster");
             assert_eq!(is_own, matches!(step, Fix::Run(..)), "{line}");
+            assert!(!is_own || line.contains(" --endpoint"), "{line}");
             assert!(
                 !is_own || !line.split([' ', ',']).any(str::is_empty),
                 "{line}"
             );
         }
+        let fix = fix.iter().map(|line| line.trim_end_matches(AT_FIRST_NODE));
+        let fix = fix.map(str::to_owned).collect();
         Printed { finding, fix }
     };
     let found = diagnose(&scene.cluster, &scene.link, scene.now_ms, scene.utc);

@@ -224,7 +224,6 @@ fn commands_name_an_endpoint_of_this_cluster() {
         found[0].fix.last().expect("a command").clone()
     };
     let start = "$ ringmaster start node-2";
-    assert_eq!(fix(&scene), start, "the default endpoints are enough");
     for (n, endpoint) in scene.link.endpoints.iter_mut().enumerate() {
         endpoint.address = format!("ring-{n}:9000");
     }

@@ -54,7 +54,10 @@ fn every_command_can_be_copied() {
     assert_eq!(operator.copies(), "journalctl -u ringd -n 50");
     operator.types("\t\t\t");
     operator.sees(&["▸$ ringmaster remove node-3"]);
-    assert_eq!(operator.copies(), "ringmaster remove node-3");
+    assert_eq!(
+        operator.copies(),
+        "ringmaster remove node-3 --endpoint localhost:8081"
+    );
     operator.types("\t");
     assert_eq!(operator.copies(), "systemctl start ringd");
 }
