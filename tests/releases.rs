@@ -9,5 +9,6 @@ mod figures;
 mod folders;
 mod formats;
 mod lock;
+mod scripts;
 mod upgrade;
 mod watch;
