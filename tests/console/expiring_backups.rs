@@ -11,7 +11,7 @@ use test_support::{
 };
 
 const HOUR: Duration = Duration::from_secs(3_600);
-const PAST: &str = "2001-01-01T00:00:00Z";
+const PAST: &str = "2020-01-01T00:00:00Z";
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")

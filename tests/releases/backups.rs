@@ -34,7 +34,7 @@ async fn its_nodes_get_no_value_that_expires(_: Release, programs: &Binaries) {
     let done = succeeds(&all, &["import", &file, "--skip-expiring", "--yes"]).await;
     assert_eq!(done.out, "added     1\nequal     0\nskipped   1\n");
 
-    write(2001);
+    write(2021);
     let done = succeeds(&all, &["import", &file, "--yes"]).await;
     assert_eq!(done.out, "added     1\nequal     0\nexpired   1\n");
     assert_eq!(ringmaster(&all, &["get", "s"]).await.code, Some(1));

@@ -11,6 +11,8 @@ use crate::time;
 pub const TTL_MIN: Duration = Duration::from_secs(1);
 /// Ten years.
 pub const TTL_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
+/// 2020-01-01, in Unix milliseconds. An earlier deadline is the unset time of some language, such as year 1 or 1970.
+pub const DEADLINE_MIN_MS: u64 = 1_577_836_800_000;
 
 /// The seconds that the value has left: in raw and 304 responses, and in a write that repeats their headers.
 pub const HEADER_TTL: &str = "x-ring-ttl";

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use flate2::{Compression, write::GzEncoder};
-use ringmaster_shared::{key::Key, text::strip_bom};
+use ringmaster_shared::{api::expiry::DEADLINE_MIN_MS, key::Key, text::strip_bom};
 
 use super::{
     catalog::Backup,
@@ -20,8 +20,6 @@ use super::{
 
 /// Bytes from which the format is recognized.
 const HEAD_BYTES: u64 = 4096;
-/// Unix seconds. No export has an earlier deadline, but many languages write the year 1 or 1970 for no time.
-const YEAR_2000: i64 = 946_684_800;
 const FROM_ETCD: &str = "`etcdctl get \"\" --prefix -w json`";
 
 /// A sequence of entries that can be read several times.
@@ -112,7 +110,9 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         let is_new = Key::new(&entry.key).map_or(true, |key| known.insert(key.hash()));
         ensure!(is_new, "{:?} occurs twice", entry.key);
         let mut deadlines = entry.values.iter().filter_map(|value| value.expires_at);
-        if let Some(unset) = deadlines.find(|deadline| deadline.as_second() < YEAR_2000) {
+        if let Some(unset) =
+            deadlines.find(|deadline| deadline.as_millisecond() < DEADLINE_MIN_MS.cast_signed())
+        {
             bail!(
                 "{:?} has the expires_at {unset}, which looks like an unset time; omit the field for a value that \
                  never expires",

@@ -12,7 +12,7 @@ use ringd_replication::coordinator::Coordinator;
 use ringmaster_shared::{
     api::{
         data::Consistency,
-        expiry::{HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of},
+        expiry::{DEADLINE_MIN_MS, HEADER_EXPIRES_AT, HEADER_TTL, TTL_MAX, TTL_MIN, ttl_of},
     },
     time::{self, TimeError},
 };
@@ -23,10 +23,6 @@ use crate::api::error::{ApiError, ApiResult};
 
 /// The deadline of the longest `ttl` may seem so much later on another node.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(24 * 3600);
-
-/// 2020-01-01, in Unix milliseconds. An earlier deadline is the unset time of some language, such as year 1 or 1970,
-/// unless the cluster's clocks are there too.
-const EARLIEST_DEADLINE: u64 = 1_577_836_800_000;
 
 const TTL: HeaderName = HeaderName::from_static(HEADER_TTL);
 const EXPIRES_AT: HeaderName = HeaderName::from_static(HEADER_EXPIRES_AT);
@@ -151,8 +147,9 @@ impl<'a> Deadlines<'a> {
                     "expires_at may be at most ten years ahead",
                 ))
             }
+            // unless the cluster's clocks are that far back too
             Lifetime::Until(deadline)
-                if deadline < EARLIEST_DEADLINE && coordinator.time_left(deadline).is_zero() =>
+                if deadline < DEADLINE_MIN_MS && coordinator.time_left(deadline).is_zero() =>
             {
                 Err(ApiError::bad_request(
                     "expires_at is before 2020, like a time that was never set; leave it out for a value that never expires",
