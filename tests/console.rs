@@ -25,6 +25,7 @@ mod rolling;
 mod screens;
 mod sees;
 mod split;
+mod supervisor;
 mod suspend;
 mod ttl;
 mod values;

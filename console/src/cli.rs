@@ -7,6 +7,6 @@ pub mod error;
 pub mod long_work;
 mod many;
 mod one_cluster;
-mod relay;
+pub mod supervisor;
 mod table;
 pub mod verbs;

@@ -1,4 +1,6 @@
 //! What the exit codes mean. Scripts rely on them; they are listed in `--help`.
+use std::fmt;
+
 use ringmaster_client::{Error as ClientError, ErrorKind};
 
 /// An exit code.
@@ -41,10 +43,21 @@ impl Exit {
         Self(u8::try_from(code).unwrap_or(FAILED.0))
     }
 
+    /// That of a process that this signal has ended.
+    pub fn of_signal(number: i32) -> Self {
+        Self::of_command(128 + number)
+    }
+
     /// That of a process that has exited with `code` or was ended by `signal`, as shells count it.
     pub fn of_process(code: Option<i32>, signal: Option<i32>) -> Self {
-        let code = code.or(signal.map(|signal| 128 + signal));
-        code.map_or(FAILED, Self::of_command)
+        let exit = code.map(Self::of_command).or(signal.map(Self::of_signal));
+        exit.unwrap_or(FAILED)
+    }
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "exit status: {}", self.0)
     }
 }
 

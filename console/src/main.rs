@@ -18,9 +18,10 @@ use cli::{args, error::end, verbs};
 const BACKUP_NICENESS: i32 = 15;
 
 fn main() -> ExitCode {
-    if let Some(code) = verbs::lock::supervisor::run_if_started() {
+    if let Some(code) = cli::supervisor::run_if_started() {
         return code;
     }
+    signals::emulate_defaults_in_process_1();
     args::completion::answer_shell();
     let cli = args::Cli::read();
     let warnings = [config::unknown_variables(), cli.common.warnings.clone()].concat();
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
             let code = tokio.block_on(run(cli, warnings));
             // Blocking tasks, such as name resolution or reading a key, must not delay the exit.
             tokio.shutdown_background();
+            signals::die_if_ended_by_signal(code);
             code
         }
         Err(error) => {

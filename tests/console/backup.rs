@@ -337,7 +337,7 @@ async fn an_interrupted_run_leaves_nothing_that_counts() {
     let holder = format!("process {}", first.id().expect("it runs"));
     assert!(second.err.contains(&holder), "{second:?}");
     interrupt(&first);
-    assert_eq!(wait(first).await.code, Some(130));
+    assert_eq!(wait(first).await.signal, Some(2));
     assert_eq!(backups(dir.path()).len(), 0);
 
     let mut killed = spawn(&all, &slow);

@@ -77,7 +77,8 @@ async fn no_process_of_the_command_survives_kill_9() {
         }
         let ended = wait(holder.child).await;
         let has_released = victim == "supervisor";
-        assert_eq!(ended.code, has_released.then_some(137), "{victim}");
+        assert_eq!(ended.code, Some(137), "{victim}");
+        assert_eq!(ended.signal.is_none(), has_released, "{victim}");
         assert_eq!(is_locked(&cluster).await, !has_released, "{victim}");
         ringmaster(&endpoints(&cluster), &["del", "k"]).await;
     }

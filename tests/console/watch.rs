@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use test_support::{
     cluster::Cluster,
     command::{Ended, bash, endpoints, ringmaster, signal, spawn, wait},
+    holder::Holder,
     wait::GENEROUS,
 };
 use tokio::{
@@ -125,7 +126,11 @@ async fn a_command_gets_each_change_until_it_succeeds_and_is_awaited_after_a_sig
     watching.prints(&["run b"]).await;
     client.put("a", &1).await.expect("written");
     end_run("7");
-    watching.prints(&["run a b"]).await;
+    // the failed run may be repeated before the change arrives
+    while let Some(line) = watching.line().await.filter(|line| line != "run a b") {
+        assert_eq!(line, "run b");
+        end_run("7");
+    }
     client.delete("b").await.expect("deleted");
     end_run("0");
     watching.prints(&["run b"]).await;
@@ -135,6 +140,17 @@ async fn a_command_gets_each_change_until_it_succeeds_and_is_awaited_after_a_sig
         ended.err.contains("sh failed (exit status: 7)"),
         "{ended:?}"
     );
+}
+
+#[tokio::test]
+async fn a_key_with_keys_below_it_gets_a_hint() {
+    let cluster = Cluster::start(1).await;
+    cluster.write(0, "config%2Fapp", &json!(1), GENEROUS).await;
+    for key in ["config/", "config"] {
+        let mut watch = Holder::shell(&cluster, &format!("exec ringmaster watch {key} 2>&1"));
+        let hint = watch.line().await;
+        assert!(hint.ends_with("use --prefix config/"), "{hint}");
+    }
 }
 
 #[tokio::test]

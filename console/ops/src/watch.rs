@@ -2,7 +2,7 @@
 
 pub mod batches;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use ringmaster_client::{Error as ClientError, Watch, admin::ExactChanges};
@@ -27,6 +27,9 @@ pub fn news(watch: Watch) -> impl Stream<Item = Result<WatchEvent, ClientError>>
     })
 }
 
+/// The pause after a failed run doubles from a second up to this.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
 /// The latest event of each key. So a slow command costs no more memory than the keys have.
 type Changes = BTreeMap<String, WatchEvent>;
 
@@ -41,6 +44,8 @@ pub struct Runs {
     unconfirmed: Changes,
     has_state: bool,
     is_due: bool,
+    /// After the last run; zero if it succeeded.
+    pause: Duration,
 }
 
 impl Runs {
@@ -68,6 +73,17 @@ impl Runs {
 
     pub fn succeeded(&mut self) {
         self.unconfirmed.clear();
+        self.pause = Duration::ZERO;
+    }
+
+    /// Returns the pause before [`Self::retry`]. A change does not wait for it.
+    pub fn failed(&mut self) -> Duration {
+        self.pause = (self.pause * 2).clamp(Duration::from_secs(1), MAX_PAUSE);
+        self.pause
+    }
+
+    pub fn retry(&mut self) {
+        self.is_due = true;
     }
 }
 
@@ -94,6 +110,19 @@ mod tests {
             other => panic!("{other:?}"),
         };
         runs.begin().map(|events| events.map(key).collect())
+    }
+
+    #[test]
+    fn a_failed_run_is_repeated_with_growing_pauses() {
+        let mut runs = Runs::default();
+        take(&mut runs, "a.");
+        for seconds in [1, 2, 4, 8, 16, 32, 60, 60] {
+            assert_eq!(begin(&mut runs).as_deref(), Some("a"));
+            assert_eq!((runs.failed().as_secs(), begin(&mut runs)), (seconds, None));
+            runs.retry();
+        }
+        runs.succeeded();
+        assert_eq!(runs.failed().as_secs(), 1);
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub mod init;
 pub mod install;
 mod keyring;
 mod list;
-pub mod lock;
+mod lock;
 pub mod manual;
 mod members;
 mod orders;

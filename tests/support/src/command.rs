@@ -1,6 +1,7 @@
 //! Runs `ringmaster` as a command.
 
 use std::{
+    os::unix::process::ExitStatusExt,
     path::Path,
     process::{Output, Stdio},
     time::Duration,
@@ -20,7 +21,10 @@ pub const LONG: Duration = Duration::from_secs(150);
 
 #[derive(Debug)]
 pub struct Ended {
+    /// As in `$?`.
     pub code: Option<i32>,
+    /// The signal that it died by.
+    pub signal: Option<i32>,
     pub out: String,
     pub err: String,
 }
@@ -87,7 +91,8 @@ pub async fn wait(child: Child) -> Ended {
         .expect("it exits in time")
         .expect("it can be waited for");
     Ended {
-        code: status.code(),
+        code: status.code().or(status.signal().map(|number| 128 + number)),
+        signal: status.signal(),
         out: String::from_utf8_lossy(&stdout).into_owned(),
         err: String::from_utf8_lossy(&stderr).into_owned(),
     }

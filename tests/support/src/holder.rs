@@ -4,7 +4,7 @@ use std::{fs, process::Stdio};
 
 use rustix::process::Pid;
 use tokio::{
-    io::{AsyncBufReadExt, BufReader, Lines},
+    io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines},
     process::{Child, ChildStdout},
     time::timeout,
 };
@@ -31,9 +31,19 @@ impl Holder {
         Self::of(cluster, &format!("ringmaster lock k --ttl {ttl}"), script)
     }
 
-    fn of(cluster: &Cluster, lock: &str, script: &str) -> Self {
-        let lock = format!(r#"exec env --default-signal {lock} -- bash -c "$0""#);
-        let mut command = bash(cluster, &lock);
+    /// `wrapper` is a subcommand that runs the script.
+    pub fn of(cluster: &Cluster, wrapper: &str, script: &str) -> Self {
+        Self::run(cluster, &format!("{wrapper} --"), script)
+    }
+
+    /// The script alone.
+    pub fn shell(cluster: &Cluster, script: &str) -> Self {
+        Self::run(cluster, "", script)
+    }
+
+    fn run(cluster: &Cluster, before: &str, script: &str) -> Self {
+        let line = format!(r#"exec env --default-signal {before} bash -c "$0""#);
+        let mut command = bash(cluster, &line);
         let command = command.arg(script).stdin(Stdio::piped()).process_group(0);
         let mut child = command.spawn().expect("a shell");
         let lines = BufReader::new(child.stdout.take().expect("piped")).lines();
@@ -47,6 +57,14 @@ impl Holder {
     pub async fn line(&mut self) -> String {
         let line = timeout(GENEROUS, self.lines.next_line()).await;
         line.expect("in time").expect("readable").expect("a line")
+    }
+
+    /// All further output.
+    pub async fn rest(&mut self) -> String {
+        let mut rest = String::new();
+        let read = timeout(GENEROUS, self.lines.get_mut().read_to_string(&mut rest)).await;
+        read.expect("in time").expect("readable");
+        rest
     }
 
     pub async fn send(&self, cluster: &Cluster, signal: &str) {

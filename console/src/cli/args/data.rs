@@ -154,8 +154,8 @@ pub struct DelArgs {
 /// watch continues at another endpoint, and tries for as long as it runs.
 ///
 /// The command runs once the state is loaded, and again after changes. Its standard input has the changes as JSON
-/// lines. Changes during a run cause one more run. If the command fails, the watch continues, and the next run gets
-/// these changes too.
+/// lines. Changes during a run cause one more run. A failed run is repeated with the same changes and any new ones,
+/// after a pause that doubles from 1 s to 60 s, or at the next change.
 #[derive(Debug, Clone, Args)]
 pub struct WatchArgs {
     /// The key
@@ -194,8 +194,8 @@ pub struct WatchArgs {
 /// succeeded but another client released the lock while it ran. The lock is held until everything that the
 /// command has started has ended, too.
 ///
-/// Signals that would end this program are passed on to the command. Ctrl+Z stops both, and the lock stays held;
-/// with `--ttl`, the renewals stop too.
+/// Signals that would end this program reach the command once, also if sent to the process group.
+/// Ctrl+Z stops both, and the lock stays held; with `--ttl`, the renewals stop too.
 /// After `kill -9` of this program, the command and all that it has started are killed.
 ///
 /// An attempt that got no answer could take the lock later, so this program cancels it before it exits. Without `--ttl`

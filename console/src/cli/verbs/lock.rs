@@ -1,12 +1,16 @@
 //! `ringmaster lock NAME -- COMMAND`: runs a command while this process holds the lock.
 
-mod command;
-mod guard;
-pub mod supervisor;
+use std::{
+    io,
+    pin::pin,
+    time::{Duration, Instant},
+};
 
-use std::time::Instant;
-
-use ringmaster_client::Client;
+use futures_util::{
+    FutureExt,
+    future::{FusedFuture, OptionFuture},
+};
+use ringmaster_client::{Client, Lock};
 use ringmaster_ops::{
     format::shell_word,
     lock::{
@@ -19,9 +23,13 @@ use rustix::process::Signal;
 
 use crate::{
     cli::{
-        args::LockArgs,
+        args::{FENCE_VARIABLE, LOCK_VARIABLE, LockArgs},
         error::{CliError, Result},
-        relay::Catcher,
+        supervisor::{
+            Role,
+            guard::{self, Reporter},
+            relay::{Event, Relay},
+        },
     },
     exit::{self, Exit},
     output::{notice, report},
@@ -36,7 +44,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     }
     let clock = guard::since_boot;
     let expiring = args.ttl.map(|ttl| Expiring { ttl, clock });
-    let mut catcher = Catcher::start()?;
+    let mut relay = Relay::new()?;
     let words = args.command.iter().map(|word| word.to_string_lossy());
     let command = words.map(|word| shell_word(&word)).collect::<Vec<_>>();
     let mut key = lock::key(client, &args.name, command.join(" "), expiring).await;
@@ -44,9 +52,9 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     let mut signalled = None;
     let acquired = tokio::select! {
         biased;
-        caught = catcher.next() => {
+        number = relay.signal() => {
             signalled = Some(Instant::now());
-            Err(caught.exit())
+            Err(Exit::of_signal(number))
         }
         // reported at once, because the withdrawal may take long
         acquired = lock::acquire(&mut key, wait, notice) => acquired.map_err(|why| error_of(why).report()),
@@ -56,7 +64,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
         Err(exit) => {
             let is_withdrawn = tokio::select! {
                 is_withdrawn = lock::withdraw(&mut key, notice) => is_withdrawn,
-                () = further_request(&mut catcher, signalled) => false,
+                () = further_request(&mut relay, signalled) => false,
             };
             if !is_withdrawn {
                 let name = shell_word(&args.name);
@@ -65,7 +73,7 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
             return Ok(exit);
         }
     };
-    let ended = command::run(args, renewing.as_ref().zip(expiring), &mut catcher).await;
+    let ended = run_command(args, renewing.as_ref().zip(expiring), &mut relay).await;
     let is_released = match renewing {
         Some(lock) => expiring::release(lock, &args.name, notice).await,
         None => lock::release(&mut key, notice).await,
@@ -76,10 +84,44 @@ pub async fn run(client: &Client, args: &LockArgs) -> Result<Exit> {
     })
 }
 
-/// Skips repetitions of the signal that arrived at `first`.
-async fn further_request(catcher: &mut Catcher, first: Option<Instant>) {
+/// Runs the command, and what it leaves behind, to the end, whatever signals arrive.
+async fn run_command(
+    args: &LockArgs,
+    renewing: Option<(&Lock, Expiring)>,
+    relay: &mut Relay,
+) -> io::Result<Exit> {
+    let reporter = renewing.map(|(lock, expiring)| Reporter::new(lock, expiring));
+    let reporter = reporter.transpose()?;
+    let mut supervisor = reporter
+        .as_ref()
+        .map_or(Role::Lock, |_| Role::Guard)
+        .command();
+    if let Some(reporter) = &reporter {
+        supervisor.arg(reporter.pipe().to_string());
+        supervisor.env(FENCE_VARIABLE, reporter.fence().to_string());
+    }
+    supervisor
+        .args(&args.command)
+        .env(LOCK_VARIABLE, &args.name);
+    relay.start(supervisor)?;
+    let lost = reporter.as_ref().map(|r| r.until_lost().fuse());
+    let mut lost = pin!(OptionFuture::from(lost));
     loop {
-        let is_hangup = catcher.next().await.number == Signal::HUP.as_raw();
+        tokio::select! {
+            event = relay.next() => if let Event::Ended(exit) | Event::NotStarted(exit) = event {
+                return Ok(exit);
+            },
+            Some(lost) = &mut lost, if !lost.is_terminated() => {
+                report!("{}: {lost}; stopping the command", shell_word(&args.name));
+            }
+        }
+    }
+}
+
+/// Skips repetitions of the signal that arrived at `first`.
+async fn further_request(relay: &mut Relay, first: Option<Instant>) {
+    loop {
+        let is_hangup = relay.signal().await == Signal::HUP.as_raw();
         if first.is_none_or(|first| is_new_request(is_hangup, first.elapsed())) {
             return;
         }

@@ -3,8 +3,12 @@
 mod command;
 
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use ringmaster_client::{Client, Error as ClientError};
-use ringmaster_ops::{format::printable, key_lines, watch::news};
+use ringmaster_client::{Client, Error as ClientError, admin::ListQuery};
+use ringmaster_ops::{
+    format::{printable, shell_word},
+    key_lines,
+    watch::news,
+};
 use ringmaster_shared::api::watch::WatchEvent;
 use tokio::task::spawn_blocking;
 
@@ -12,7 +16,7 @@ use crate::{
     cli::{
         args::WatchArgs,
         error::{CliError, Result},
-        relay::Catcher,
+        supervisor::relay::Relay,
     },
     exit::{self, Exit},
     output::{self, Output, report},
@@ -26,23 +30,50 @@ trait Events: Stream<Item = Result<WatchEvent, ClientError>> + Unpin {}
 impl<S: Stream<Item = Result<WatchEvent, ClientError>> + Unpin> Events for S {}
 
 pub async fn run(client: &Client, args: &WatchArgs) -> Result<Exit> {
-    let mut catcher = Catcher::start()?;
+    let mut relay = Relay::new()?;
     let request = match &args.key {
         Some(key) => client.watch_key(key),
         None => client.watch_prefix(args.prefix.as_deref().unwrap_or_default()),
     };
     let watch = tokio::select! {
         watch = request.values(!args.keys_only) => watch?,
-        caught = catcher.next() => return Ok(caught.exit()),
+        number = relay.signal() => return Ok(Exit::of_signal(number)),
     };
-    let events = news(watch).inspect_ok(report_outages());
-    if let [program, arguments @ ..] = args.command.as_slice() {
-        return command::run(events, program, arguments, &mut catcher).await;
+    let mut key = args.key.clone();
+    let check_first = |event: &WatchEvent| {
+        if let (Some(key), WatchEvent::Synced { .. }) = (key.take(), event) {
+            tokio::spawn(suggest_prefix(client.clone(), key));
+        }
+    };
+    let events = news(watch)
+        .inspect_ok(report_outages())
+        .inspect_ok(check_first);
+    if !args.command.is_empty() {
+        return command::run(events, &args.command, &mut relay).await;
     }
     tokio::select! {
-        caught = catcher.next() => Ok(caught.exit()),
+        number = relay.signal() => Ok(Exit::of_signal(number)),
         printed = print(events, args.output.output) => printed,
         _ = spawn_blocking(output::wait_until_closed) => Ok(exit::OK),
+    }
+}
+
+/// For a key without a value, such as `config/` or `config`, if there are keys below it.
+async fn suggest_prefix(client: Client, key: String) {
+    let prefix = if key.ends_with(char::is_alphanumeric) {
+        format!("{key}/")
+    } else {
+        key.clone()
+    };
+    let query = ListQuery {
+        prefix: &prefix,
+        limit: 1,
+        ..ListQuery::default()
+    };
+    let page = client.read(|node| node.list(query)).await;
+    if page.is_ok_and(|page| page.keys.iter().any(|found| *found != key)) {
+        let (key, prefix) = (shell_word(&key), shell_word(&prefix));
+        report!("{key} has no value; to watch the keys below it, use --prefix {prefix}");
     }
 }
 

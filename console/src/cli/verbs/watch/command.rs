@@ -1,9 +1,8 @@
 //! Runs the command of a watch, one run at a time. The watch ends only after the run that is under way.
-//!
-//! The command shares the process group of this process, so the terminal's signals reach it directly.
 
 use std::{
-    ffi::{OsStr, OsString},
+    ffi::OsString,
+    fmt::Display,
     fs::File,
     io::{BufWriter, Seek, Write},
 };
@@ -11,60 +10,53 @@ use std::{
 use futures_util::StreamExt;
 use ringmaster_ops::{format::shell_word, watch::Runs};
 use ringmaster_shared::api::watch::WatchEvent;
-use rustix::{
-    fs::{MemfdFlags, memfd_create},
-    process::{Pid, Signal},
-};
-use tokio::process::{Child, Command};
+use rustix::fs::{MemfdFlags, memfd_create};
+use tokio::time::{Instant, sleep_until};
 
 use super::{Events, json_line};
 use crate::{
     cli::{
         error::Result,
-        relay::{Catcher, Caught, descendants, not_started, send},
+        supervisor::{
+            Role,
+            relay::{Event, Relay},
+        },
     },
     exit::{self, Exit},
     output::report,
-    signals::Signals,
 };
 
-pub async fn run(
-    mut events: impl Events,
-    program: &OsStr,
-    arguments: &[OsString],
-    catcher: &mut Catcher,
-) -> Result<Exit> {
-    // if the parent has left it ignored, the system would discard the exit code
-    let _caught = Signals::of(&[Signal::CHILD])?;
+pub async fn run(mut events: impl Events, command: &[OsString], relay: &mut Relay) -> Result<Exit> {
+    let name = shell_word(&command[0].to_string_lossy());
     let mut runs = Runs::default();
-    let mut running = None;
+    let (mut is_first, mut retry_at) = (true, None);
     let ended = loop {
-        if running.is_none()
-            && let Some(changes) = runs.begin()
+        if !relay.is_running()
+            && let Some(changes) = runs.begin().map(input)
         {
-            let mut command = Command::new(program);
-            match command.args(arguments).stdin(input(changes)?).spawn() {
-                Ok(child) => running = Some(child),
-                Err(error) => return Ok(not_started(command.as_std(), &error)),
+            let mut supervisor = Role::Watch.command();
+            supervisor.args(command).stdin(changes?);
+            retry_at = None;
+            match relay.start(supervisor) {
+                Ok(()) => {}
+                Err(error) if is_first => break Err(error.into()),
+                Err(error) => retry_at = Some(failed(&mut runs, &name, error)),
             }
         }
         tokio::select! {
-            // after Ctrl+C the command ends too, which must not begin another run
             biased;
-            caught = catcher.next() => {
-                pass_on(running.as_ref(), caught);
-                break Ok(caught.exit());
-            }
-            Some(status) = async { Some(running.as_mut()?.wait().await) } => {
-                running = None;
-                let status = status?;
-                if status.success() {
-                    runs.succeeded();
-                } else {
-                    let name = shell_word(&program.to_string_lossy());
-                    report!("{name} failed ({status}); it runs again after the next change");
+            event = relay.next() => {
+                match event {
+                    Event::Signal(number) => break Ok(Exit::of_signal(number)),
+                    Event::NotStarted(exit) if is_first => break Ok(exit),
+                    Event::Ended(exit::OK) => runs.succeeded(),
+                    Event::Ended(exit) | Event::NotStarted(exit) => {
+                        retry_at = Some(failed(&mut runs, &name, exit));
+                    }
                 }
+                is_first = false;
             }
+            () = sleep_until(retry_at.unwrap_or_else(Instant::now)), if retry_at.is_some() => runs.retry(),
             event = events.next() => match event {
                 Some(Ok(event)) => runs.take(event),
                 Some(Err(error)) => break Err(error.into()),
@@ -73,13 +65,17 @@ pub async fn run(
         }
     };
     drop(events);
-    while let Some(child) = &mut running {
-        tokio::select! {
-            _ = child.wait() => break,
-            caught = catcher.next() => pass_on(running.as_ref(), caught),
-        }
+    while relay.is_running() {
+        relay.next().await;
     }
     ended
+}
+
+/// Reports the failure, and returns the time of the next attempt.
+fn failed(runs: &mut Runs, name: &str, why: impl Display) -> Instant {
+    let pause = runs.failed();
+    report!("{name} failed ({why}); retrying in {} s", pause.as_secs());
+    Instant::now() + pause
 }
 
 /// A file in memory. Unlike a pipe, it lets the command read late, a part, or nothing.
@@ -92,14 +88,4 @@ fn input<'a>(changes: impl Iterator<Item = &'a WatchEvent>) -> Result<File> {
     let mut file = writer.into_inner().map_err(std::io::Error::from)?;
     file.rewind()?;
     Ok(file)
-}
-
-/// Also to what the command has started: a shell that a signal ends does not end what it runs.
-fn pass_on(command: Option<&Child>, caught: Caught) {
-    let id = command.and_then(|child| Pid::from_raw(child.id()?.try_into().ok()?));
-    if let Some(id) = id.filter(|_| !caught.is_typed) {
-        for process in [id].into_iter().chain(descendants(id)) {
-            send(process, caught.number);
-        }
-    }
 }

@@ -11,7 +11,10 @@ use std::{
     os::fd::{AsRawFd, RawFd},
     path::Path,
     process,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicI32, Ordering},
+    },
     thread,
     time::Duration,
 };
@@ -21,13 +24,11 @@ use ringmaster_ops::lock::expiring::{Expiring, StopTimes};
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::ioctl_fionbio,
-    process::{Pid, Signal, getpid},
+    process::{Pid, Signal},
 };
 
-use crate::{
-    cli::relay::{descendants, send},
-    output::report,
-};
+use super::processes::{descendants, send};
+use crate::output::report;
 
 /// Timeouts stand still while the machine is suspended, so the guard reads the clock this often.
 const TICK: Duration = Duration::from_millis(100);
@@ -122,7 +123,12 @@ pub enum Stop {
 }
 
 /// The supervisor's side. It signals all descendants of its process.
-pub struct Guard(Arc<OnceLock<Stop>>);
+#[derive(Clone, Default)]
+pub struct Guard {
+    stop: Arc<OnceLock<Stop>>,
+    /// 0 unless it runs.
+    command: Arc<AtomicI32>,
+}
 
 impl Guard {
     /// `pipe` is [`Reporter::pipe`] of the holder. Start no command if [`Self::stop`] returns a reason.
@@ -132,13 +138,13 @@ impl Guard {
             let why = format!("cannot open {}, which --ttl needs: {error}", path.display());
             io::Error::new(error.kind(), why)
         })?;
-        let stop = Arc::new(OnceLock::new());
+        let guard = Self::default();
         if let Some(why) = reports.reason_to_stop() {
-            stop.get_or_init(|| why);
-            return Ok(Self(stop));
+            guard.stop.get_or_init(|| why);
+            return Ok(guard);
         }
-        let guard = Self(Arc::clone(&stop));
-        let keep = move || keep_times(reports, &stop);
+        let shared = guard.clone();
+        let keep = move || keep_times(reports, &shared);
         thread::Builder::new()
             .name("guard".to_owned())
             .spawn(keep)?;
@@ -146,38 +152,42 @@ impl Guard {
     }
 
     pub fn stop(&self) -> Option<Stop> {
-        self.0.get().copied()
+        self.stop.get().copied()
+    }
+
+    pub fn set_command(&self, command: Option<Pid>) {
+        self.command.store(Pid::as_raw(command), Ordering::SeqCst);
+    }
+
+    fn signal_all(&self, signals: &[Signal]) {
+        for process in descendants(Pid::from_raw(self.command.load(Ordering::SeqCst))) {
+            for signal in signals {
+                send(process, signal.as_raw());
+            }
+        }
     }
 }
 
 /// Runs until the process ends, which it does when no descendant is left.
-fn keep_times(mut reports: Reports, stop: &OnceLock<Stop>) {
+fn keep_times(mut reports: Reports, guard: &Guard) {
     let why = loop {
         match reports.reason_to_stop() {
             Some(why) => break why,
             None => reports.wait(reports.times.terminate),
         }
     };
-    stop.get_or_init(|| why);
+    guard.stop.get_or_init(|| why);
     if why == Stop::LockLost {
         // a stopped process handles no signal
-        signal_all(&[Signal::TERM, Signal::CONT]);
+        guard.signal_all(&[Signal::TERM, Signal::CONT]);
         let kill = reports.times.kill;
         while since_boot() < kill && reports.read() {
             reports.wait(kill);
         }
     }
     loop {
-        signal_all(&[Signal::KILL]);
+        guard.signal_all(&[Signal::KILL]);
         thread::sleep(KILL_INTERVAL);
-    }
-}
-
-fn signal_all(signals: &[Signal]) {
-    for process in descendants(getpid()) {
-        for signal in signals {
-            send(process, signal.as_raw());
-        }
     }
 }
 
