@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 use test_support::{
     cluster::Cluster,
     command::{bash, wait},
@@ -13,8 +12,9 @@ use test_support::{
 };
 
 const PAGE: &str = include_str!("../../docs/using/recipes.md");
+const LOCKS: &str = include_str!("../../docs/using/locks.md");
 /// Logs its configuration at each SIGHUP.
-const SERVICE: &str = "trap 'jq -c . app.json >> loaded' HUP
+const SERVICE: &str = "trap 'cat app.json - <<<\"\" >> loaded' HUP
     echo $$ > app.pid
     while :; do sleep 600 & wait $!; done";
 
@@ -27,21 +27,15 @@ async fn a_service_is_reloaded_at_each_change() {
         let mut shell = bash(&cluster, script);
         Program::start_group(shell.current_dir(&dir).as_std_mut(), &path(log))
     };
-    let has_loaded = async |configurations: &[Value]| {
-        let lines: Vec<String> = configurations.iter().map(|c| format!("{c}\n")).collect();
+    let has_loaded = async |configurations: &[&str]| {
         eventually("a reload", GENEROUS, async || {
-            same(
-                "loaded",
-                &fs::read_to_string(path("loaded"))?,
-                &lines.concat(),
-            )
+            let loaded = fs::read_to_string(path("loaded"))?;
+            same("loaded", &loaded, &(configurations.join("\n") + "\n"))
         })
         .await;
     };
-    let versions = [1, 2, 3].map(|workers| json!({"workers": workers}));
-    cluster
-        .write(0, "config%2Fapp", &versions[0], GENEROUS)
-        .await;
+    let versions = ["true", "false", "null", "1234567890123456789", "a = 1\n"];
+    run(&cluster, "ringmaster put config/app true").await;
     let _service = start(SERVICE, "service.log");
     eventually("the service runs", GENEROUS, async || {
         holds(!fs::read(path("app.pid"))?.is_empty(), "no process ID")
@@ -51,24 +45,45 @@ async fn a_service_is_reloaded_at_each_change() {
     has_loaded(&versions[..1]).await;
 
     let failed = cluster.node_with_watcher().await;
-    let other = (failed + 1) % 3;
     cluster.nodes[failed].kill9();
-    cluster
-        .write(other, "config%2Fapp", &versions[1], GENEROUS)
-        .await;
-    has_loaded(&versions[..2]).await;
+    for (i, version) in versions.iter().enumerate().skip(1) {
+        let raw = if version.ends_with('\n') { "--raw" } else { "" };
+        let put = format!("until ringmaster put {raw} config/app '{version}'; do sleep 0.1; done");
+        run(&cluster, &put).await;
+        has_loaded(&versions[..=i]).await;
+        // keeps the file, and reloads nothing
+        run(&cluster, "ringmaster del config/app").await;
+    }
+}
 
-    let api = cluster.api(other);
-    let deleted = api.send(Method::DELETE, "/api/v1/data/config%2Fapp", None);
-    assert_eq!(deleted.await.expect("a response").status, 200);
-    eventually("the command runs for the delete", GENEROUS, async || {
-        Ok(fs::metadata(path("app.json.new"))?)
-    })
+async fn run(cluster: &Cluster, script: &str) -> String {
+    let node = format!("http://{}", cluster.nodes[0].address());
+    let ended = wait(
+        bash(cluster, script)
+            .env("N", node)
+            .spawn()
+            .expect("bash starts"),
+    )
     .await;
-    cluster
-        .write(other, "config%2Fapp", &versions[2], GENEROUS)
-        .await;
-    has_loaded(&versions).await;
+    assert_eq!(ended.code, Some(0), "{script}: {ended:?}");
+    ended.out
+}
+
+#[tokio::test]
+async fn functions_return_the_stored_value() {
+    let cluster = Cluster::start(1).await;
+    let counters = blocks_in(LOCKS, "Counters, locks and sequences in bash")[0];
+    let functions = [blocks_in(PAGE, "Wait for a key")[0], counters].concat();
+    for (value, call, printed) in [
+        ("false", "wait_for k", "false\n"),
+        ("--raw bytes", "wait_for k", "bytes"),
+        ("1234567890123456789", "wait_for k", "1234567890123456789\n"),
+        ("1234567890123456789", "count k", "1234567890123456790\n"),
+        ("false", "count k; echo $?; count new", "2\n1\n"),
+    ] {
+        let script = format!("{functions}\nringmaster put k {value} >&2; {call}");
+        assert_eq!(run(&cluster, &script).await, printed);
+    }
 }
 
 #[tokio::test]

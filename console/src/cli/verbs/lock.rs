@@ -1,10 +1,6 @@
 //! `ringmaster lock NAME -- COMMAND`: runs a command while this process holds the lock.
 
-use std::{
-    io,
-    pin::pin,
-    time::{Duration, Instant},
-};
+use std::{io, pin::pin, time::Instant};
 
 use futures_util::{
     FutureExt,
