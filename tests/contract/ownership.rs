@@ -1,4 +1,4 @@
-//! Root and the data directory of a service: it writes nothing there, and checks as the service's user.
+//! Root and the data directory of a service: its files there belong to the service's user, and it checks as that user.
 
 use std::{
     fs::{self, Permissions},
@@ -42,18 +42,50 @@ fn listing(dir: &Path) -> Vec<u8> {
     find.output().expect("it runs").stdout
 }
 
-#[test]
+/// As in a container that runs as root on a new volume. Only root may read the secrets.
+#[tokio::test]
 #[ignore = "needs root"]
-fn root_refuses_the_new_data_directory_of_another_user() {
+async fn root_starts_in_the_new_directory_of_another_user_and_creates_files_as_that_user() {
     require_root();
+    let files = AccessFiles::create(1);
+    let mut cluster = Cluster::start_secure(1, &files).await;
+    assert!(cluster.nodes[0].stop().await.success());
+    let (data, config) = (cluster.data_dir(0), files.path("ringd.toml"));
+    fs::remove_dir_all(&data).expect("removed");
+    fs::create_dir(&data).expect("created");
+    give_to_service(&data);
+    fs::write(&config, files.settings(1)).expect("written");
+    let flag = format!("--config={}", config.display());
+    let keyring = format!("--gossip-keyring-file={}", files.path("keyring").display());
+    let check_passes = || {
+        let (code, text) = ringd(&data, &["--check", &flag, &keyring]);
+        let warns = text.contains("warning: a start as user 61235 would fail");
+        assert!(code == Some(0) && warns, "{text}");
+    };
+    for _ in 0..2 {
+        check_passes();
+        cluster.run(0, &[]).await;
+        check_passes();
+        cluster.api(0).restart().await;
+        assert!(cluster.nodes[0].stop().await.success());
+        let mut find = process::command("find");
+        find.arg(&data).args(["!", "-uid", &SERVICE.to_string()]);
+        let of_others = find.output().expect("it runs").stdout;
+        assert_eq!(String::from_utf8_lossy(&of_others), "");
+    }
+}
+
+#[test]
+fn the_check_refuses_what_the_start_refuses() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    give_to_service(dir.path());
-    let before = listing(dir.path());
-    let (code, text) = ringd(dir.path(), &[]);
-    assert_eq!(code, Some(2), "{text}");
-    let owner = format!("{} belongs to user {SERVICE}", dir.path().display());
-    assert!(text.contains(&owner) && text.contains("setpriv"), "{text}");
-    assert_eq!(listing(dir.path()), before);
+    let link = dir.path().join("link");
+    std::os::unix::fs::symlink("missing/disk", &link).expect("linked");
+    for (data, flag) in [(&link, "--zone=a"), (&dir.path().join("data"), "--adopt")] {
+        for flags in [&["--check", flag][..], &[flag]] {
+            let (code, text) = ringd(data, flags);
+            assert_eq!(code, Some(2), "{flags:?}: {text}");
+        }
+    }
 }
 
 #[tokio::test]
@@ -79,7 +111,6 @@ async fn root_checks_every_file_as_the_user_of_the_data_directory() {
         code == Some(0) && text.contains("can start as user 61235"),
         "{text}"
     );
-    assert_eq!(ringd(&data, &[&flag]).0, Some(2));
     assert_eq!(listing(&data), before);
 
     let own = [
@@ -127,7 +158,7 @@ async fn a_node_that_ran_as_root_goes_on_in_a_directory_of_another_user() {
     chown(&data, Some(SERVICE), Some(SERVICE)).expect("given");
     let (code, text) = ringd(&data, &["--check"]);
     assert!(
-        code == Some(2) && text.contains("chown -R 61235:61235"),
+        code == Some(0) && text.contains("warning: a start as user 61235 would fail"),
         "{text}"
     );
     cluster.run(0, &[]).await;

@@ -45,10 +45,11 @@ fn run() -> Result<ExitCode, Failure> {
         Invocation::Check(flags) => {
             signals::unblock();
             let settings = Settings::load(flags)?;
-            Ok(print(&check::check(
-                &settings.node,
-                settings.file.as_deref(),
-            )?))
+            let text = check::check(&settings.node, settings.file.as_deref())?;
+            // a misspelt variable is the same mistake as at a start
+            let _log = logging::start(&settings.log)?;
+            settings.environment.log_remarks();
+            Ok(print(&text))
         }
         Invocation::Run(flags) => {
             let signals = Signals::listen().map_err(|e| cannot_listen(&e))?;
@@ -57,7 +58,6 @@ fn run() -> Result<ExitCode, Failure> {
                     .map_err(|e| Failure::Failed(format!("cannot watch standard input: {e}")))?;
             }
             let settings = Settings::load(flags)?;
-            user::refuse_root(&settings.node.data_dir)?;
             let _log = logging::start(&settings.log)?;
             settings.environment.log_remarks();
             keep_running(&settings.node, &program, signals)
@@ -103,8 +103,8 @@ fn keep_running(
 ) -> Result<ExitCode, Failure> {
     let mut ticket = StandbyTicket::from_environment();
     loop {
-        let End::Replace { standby, adopts } = run::run(config, program, ticket.take(), &signals)?
-        else {
+        let node = || run::run(config, program, ticket.take(), &signals);
+        let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
         let checked = program.check_blocking(&config.data_dir);
@@ -114,7 +114,10 @@ fn keep_running(
         if let Some(why) = signals.asked() {
             tracing::info!("does not start again: {why}");
             if adopts {
-                merge::cancel_after_exit(&config.data_dir, &config.node_id);
+                user::for_owner(&config.data_dir, || {
+                    merge::cancel_after_exit(&config.data_dir, &config.node_id);
+                    Ok(())
+                })?;
             }
             return Ok(ExitCode::SUCCESS);
         }

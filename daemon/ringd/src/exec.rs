@@ -19,7 +19,10 @@ use ringd_base::identity;
 use ringd_node::restart::ticket::{self, StandbyTicket};
 use tokio::{io::AsyncReadExt, time::timeout};
 
-use crate::signals::{self, HANDOVER, Signals};
+use crate::{
+    signals::{self, HANDOVER, Signals},
+    user,
+};
 
 /// The flag by which a running node tests the program on disk.
 pub const CHECK: &str = "check";
@@ -67,6 +70,7 @@ impl Program {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.path);
         command.arg0(&self.arg0).env_remove(ticket::VARIABLE);
+        user::restore_in(&mut command);
         command
     }
 

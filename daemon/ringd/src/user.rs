@@ -1,55 +1,118 @@
-//! What root may do with the data directory of another user: check it as that user, and never write to it.
+//! Root and the data directory of another user: the node keeps root's permissions, and its files belong to that user.
 //!
-//! Files of root would keep the service from starting. A directory in which root has run a node is its own,
-//! whichever user the volume belongs to.
+//! Files of root would keep the service from starting. Dropping root's permissions instead would break a container
+//! whose secrets, binary or port only root may use.
+//!
+//! Linux keeps the user of each thread, and new threads inherit it. The main thread stays root, so a restart runs
+//! the next binary as root.
 
-use std::{io, os::unix::process::parent_id, path::Path};
+use std::{
+    io,
+    os::unix::process::{CommandExt, parent_id},
+    panic::resume_unwind,
+    path::Path,
+    process::Command,
+    thread,
+};
 
 use ringd_base::{
     failure::Failure,
     identity::{Owner, last_process},
     permissions,
 };
+use ringd_node::data_dir::STORE_DIR;
 use rustix::{
-    process::{Gid, Uid, geteuid},
-    thread::{set_thread_gid, set_thread_groups, set_thread_uid},
+    process::{Gid, Uid, getegid, geteuid, getuid},
+    thread::{
+        capabilities, set_capabilities, set_thread_gid, set_thread_groups, set_thread_res_uid,
+        set_thread_uid,
+    },
 };
 
-/// Fails if this process is root, and the node in `dir` is another user's.
-pub fn refuse_root(dir: &Path) -> Result<(), Failure> {
-    let owner = Owner::of_node(dir).filter(|owner| !owner.is_root());
-    let Some(Owner { uid, gid }) = owner.filter(|_| geteuid().is_root()) else {
-        return Ok(());
+/// As much as the main thread has.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs `work` so that the files which it creates belong to the owner of the node in `dir`.
+pub fn for_owner<T: Send>(
+    dir: &Path,
+    work: impl FnOnce() -> Result<T, Failure> + Send,
+) -> Result<T, Failure> {
+    let Some(owner) = other(Owner::of_node(dir)) else {
+        return work();
     };
-    let as_owner = match uzers::get_user_by_uid(uid) {
-        Some(user) => format!("runuser -u {} --", user.name().display()),
-        None => format!("setpriv --reuid={uid} --regid={gid} --clear-groups"),
-    };
-    let (dir, owner) = (dir.display(), permissions::user(uid));
-    Err(Failure::Usage(format!(
-        "the data directory {dir} belongs to {owner}, which could not use files of root; start the service \
-         (systemctl start ringd), or run as that user: {as_owner} ringd ...; to run this node as root from now on: \
-         chown -R 0 {dir}"
-    )))
+    on_thread(|| {
+        if let Err(why) = create_files_as(owner) {
+            let (uid, gid, shown) = (owner.uid, owner.gid, dir.display());
+            let text = format!(
+                "the data directory {shown} belongs to {}, and root cannot create files as that user: {why}",
+                permissions::user(uid)
+            );
+            if dir.join(STORE_DIR).exists() {
+                return Err(Failure::Usage(format!(
+                    "{text}; run ringd as that user (in a container: --user {uid}:{gid}), or run chown -R 0 {shown}"
+                )));
+            }
+            tracing::warn!("{text}; only root can run this node");
+        }
+        work()
+    })
 }
 
-/// For `--check` as root: makes the calling thread the user that the node in `dir` runs as, if that is another one.
-pub fn become_owner(dir: &Path) -> Result<Option<Owner>, Failure> {
-    // a node that checks its next start goes on as the user that it is
-    if !geteuid().is_root() || last_process(dir) == Some(parent_id()) {
-        return refuse_root(dir).map(|()| None);
+/// A child of [`for_owner`] runs as plain root, like this process at its start.
+pub fn restore_in(child: &mut Command) {
+    if getuid().is_root() && !geteuid().is_root() {
+        child.uid(0);
     }
-    let owners = [Owner::of_node(dir), Owner::of_directory(dir)];
-    let Some(owner) = owners.into_iter().flatten().find(|owner| !owner.is_root()) else {
-        return Ok(None);
-    };
-    switch_to(owner).map_err(|why| {
-        let (dir, owner) = (dir.display(), permissions::user(owner.uid));
-        Failure::Failed(format!(
-            "cannot check as {owner}, the owner of {dir}: {why}; run the check as that user"
-        ))
-    })?;
-    Ok(Some(owner))
+}
+
+/// Another user than root that may start the node in `dir`, if this process is root.
+pub fn service_user(dir: &Path) -> Option<Owner> {
+    other(Owner::of_node(dir)).or_else(|| other(Owner::of_directory(dir)))
+}
+
+/// Whether the node in `dir` is that of a service. A store that root has created has root's group.
+pub fn runs_as_service(dir: &Path) -> bool {
+    let is_service = |owner: Owner| !owner.is_root() && owner.gid != getegid().as_raw();
+    // a node that checks its next start continues as the user that it is
+    Owner::of_directory(&dir.join(STORE_DIR)).is_some_and(is_service)
+        && last_process(dir) != Some(parent_id())
+}
+
+/// Runs `work` with only the permissions of this user.
+pub fn as_user<T: Send>(
+    owner: Owner,
+    work: impl FnOnce() -> Result<T, Failure> + Send,
+) -> Result<T, Failure> {
+    on_thread(|| {
+        switch_to(owner).map_err(|why| {
+            let owner = permissions::user(owner.uid);
+            Failure::Failed(format!(
+                "cannot check as {owner}, the owner of the data directory: {why}; run the check as that user"
+            ))
+        })?;
+        work()
+    })
+}
+
+/// `owner`, if this process is root and that user is not.
+fn other(owner: Option<Owner>) -> Option<Owner> {
+    owner.filter(|owner| geteuid().is_root() && !owner.is_root())
+}
+
+fn on_thread<T: Send>(work: impl FnOnce() -> Result<T, Failure> + Send) -> Result<T, Failure> {
+    thread::scope(|scope| {
+        let thread = thread::Builder::new().name("ringd".to_owned());
+        let thread = thread.stack_size(STACK_BYTES).spawn_scoped(scope, work);
+        let thread = thread.map_err(|e| Failure::Failed(format!("cannot create threads: {e}")))?;
+        thread.join().unwrap_or_else(|panic| resume_unwind(panic))
+    })
+}
+
+fn create_files_as(owner: Owner) -> io::Result<()> {
+    let of_root = capabilities(None)?;
+    // this suspends the capabilities; they can be restored because the real user stays root
+    set_thread_res_uid(None, Uid::from_raw(owner.uid), None)?;
+    Ok(set_capabilities(None, of_root)?)
 }
 
 /// With the groups that a login of this user has, or else the group of its files.

@@ -112,7 +112,7 @@ fn command() -> Command {
             Arg::new(CHECK)
                 .long(CHECK)
                 .action(ArgAction::SetTrue)
-                .help("Test the flags, variables, file, keyring and data directory, change nothing, and exit with 0 if a node can start with them. Root tests them as the owner of the data directory"),
+                .help("Test the flags, variables, file, keyring and data directory, change nothing, and exit with 0 if a node can start with them. Root also tests them as the owner of the data directory"),
         )
         .arg(
             Arg::new(COMPLETIONS)

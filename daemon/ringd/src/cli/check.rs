@@ -1,7 +1,8 @@
 //! `--check`: everything that a start needs and that shows without changing anything.
 //!
 //! A running node asks the program on disk this way before it restarts. So the port may be taken, and the
-//! data directory in use. Root checks as the user of the data directory.
+//! data directory in use. Root checks the node of a service as that service's user. It checks any other node as
+//! root, and warns if the directory's owner could not start it.
 
 use std::{net::TcpListener, path::Path};
 
@@ -29,18 +30,19 @@ use crate::{
 /// Returns a sentence about the success. `file`: the config file.
 pub fn check(config: &Config, file: Option<&Path>) -> Result<String, Failure> {
     let dir = &config.data_dir;
-    let ran_as_root = Owner::of_node(dir).is_some_and(Owner::is_root);
-    let owner = user::become_owner(dir)?;
-    let mut text = check_as(owner, config, file).map_err(|failure| match owner {
-        Some(Owner { uid, gid }) if ran_as_root => {
-            let dir = dir.display();
-            Failure::Usage(format!(
-                "{failure}. Root has run a node in {dir}: to return its files, run chown -R {uid}:{gid} {dir}; \
-                 if the node is meant to run as root, run chown 0 {dir}"
-            ))
+    let check_as_user = |owner| user::as_user(owner, || check_as(Some(owner), config, file));
+    let mut text = match user::service_user(dir) {
+        None => check_as(None, config, file)?,
+        Some(owner) if user::runs_as_service(dir) => check_as_user(owner)?,
+        Some(owner) => {
+            let mut text = user::for_owner(dir, || check_as(None, config, file))?;
+            if let Err(why) = check_as_user(owner) {
+                let owner = permissions::user(owner.uid);
+                text.extend([format!("warning: a start as {owner} would fail: {why}\n")]);
+            }
+            text
         }
-        _ => failure,
-    })?;
+    };
     if std::env::var_os(HANDOVER).is_some() {
         text.extend([UNBLOCKS_SIGNALS, "\n"]);
     }
@@ -60,6 +62,19 @@ fn check_as(owner: Option<Owner>, config: &Config, file: Option<&Path>) -> Resul
             config.bind
         ))
     })?;
+    let dir = &config.data_dir;
+    let is_broken_link = |path: &&Path| path.is_symlink() && !path.exists();
+    if let Some(link) = dir.ancestors().find(is_broken_link) {
+        return Err(Failure::Usage(format!(
+            "cannot use the data directory {}: {} is a link to a missing directory",
+            dir.display(),
+            link.display()
+        )));
+    }
+    if config.adopt && config.other_seeds().is_empty() {
+        let why = "--adopt needs a node of the cluster to join: name it with --seed-node HOST:PORT";
+        return Err(Failure::Usage(why.into()));
+    }
     let recorded = IdentityStore::check(&config.data_dir, &config.node_id)?;
     let successor = recorded.successor;
     if let Some(successor) = successor.filter(|s| s.address != config.advertise && !config.adopt) {
