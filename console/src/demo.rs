@@ -4,7 +4,7 @@
 //! They are interrupted at the end, and killed if they ignore that. If this process is killed, they
 //! stop as well, because their standard input is a pipe that closes with it.
 
-mod daemon;
+pub mod daemon;
 mod examples;
 mod restarted;
 mod traffic;

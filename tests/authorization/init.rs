@@ -154,3 +154,46 @@ async fn a_cluster_of_init_survives_a_replaced_machine_and_the_loss_of_all_disks
         .await;
     assert_eq!(site.succeeds_on("node-2", "get greeting").await, "hello\n");
 }
+
+#[tokio::test]
+async fn init_and_install_refuse_settings_with_which_the_node_could_not_start() {
+    let site = Site {
+        dir: tempfile::tempdir().expect("a directory"),
+    };
+    site.init(&["node-1", "node-2"]).await;
+    site.install("node-1").await;
+    let (ring, source, root) = (
+        site.path("ring"),
+        site.path("ring/nodes/node-1"),
+        site.path("node-1"),
+    );
+    let install = ["install", &source, "--root", &root];
+    let read = |path: &str| fs::read_to_string(path).expect("readable");
+    let edited = format!("{source}/ringd/ringd.toml");
+    let installed = format!("{root}/etc/ringd/ringd.toml");
+    let (settings, before) = (read(&edited), read(&installed));
+    for (first, last, why) in [
+        ("", "log_level = 'debug'", "gossip.log_level"),
+        ("log_level = 'loud'", "", "a log level is"),
+        ("", "verify_incoming = false", "both verify settings"),
+    ] {
+        fs::write(&edited, format!("{first}\n{settings}{last}")).expect("written");
+        for command in [&install[..], &["init", "--dir", &ring]] {
+            let ended = ringmaster_with(&[], command, &[]).await;
+            assert!(
+                ended.code != Some(0) && ended.err.contains(why),
+                "{ended:?}"
+            );
+        }
+        assert_eq!(read(&installed), before);
+    }
+    fs::write(&edited, format!("log_level = 'debug'\n{settings}")).expect("written");
+    succeeds(&[], &install).await;
+
+    let misspelt = read(&installed)
+        .replace(&root, "")
+        .replace("/keyring", "/keys");
+    fs::write(&installed, misspelt).expect("written");
+    let ended = ringmaster_with(&[], &install, &[]).await;
+    assert!(ended.err.contains("keys cannot be read"), "{ended:?}");
+}

@@ -11,6 +11,7 @@ mod settings;
 #[cfg(test)]
 mod tests;
 pub mod tokens;
+mod trial;
 pub mod update;
 
 use std::{

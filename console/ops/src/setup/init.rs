@@ -29,6 +29,7 @@ use super::{
     },
     read, refuse,
     settings::Values,
+    trial::Trial,
     unused_name,
     update::{self, Outcome, Update},
 };
@@ -55,6 +56,8 @@ pub struct Request {
     pub renew: bool,
     /// Lifetime of the certificates that are issued.
     pub days: u32,
+    /// The daemon's binary, which tests the planned files.
+    pub ringd: Option<PathBuf>,
 }
 
 #[derive(Debug, Serialize)]
@@ -141,6 +144,17 @@ pub fn run(request: &Request, now: Timestamp) -> anyhow::Result<Report> {
             dir.display()
         ));
     }
+    if let Some(ringd) = &request.ringd {
+        for node in &nodes {
+            let trial = Trial {
+                ringd,
+                scratch: dir,
+                dir: &node.report.directory.join(RINGD),
+                is_on_machine: false,
+            };
+            trial.ensure_starts(|name| node.planned(name))?;
+        }
+    }
     let mut new = new.clone();
     if console.writes()
         || nodes
@@ -210,6 +224,12 @@ fn cluster_before_and_after(request: &Request) -> anyhow::Result<(ClusterFile, C
             return refuse(format!(
                 "{} is missing; copy it back from your copy of {dir}",
                 path.display()
+            ));
+        }
+        // a shell leaves the tilde in `--dir=~/ring`
+        if request.dir.starts_with("~") && !Path::new("~").exists() {
+            return refuse(format!(
+                "{dir} would be in a new directory named ~; write the path in full"
             ));
         }
         let absolute = std::path::absolute(&request.dir)?;
@@ -368,6 +388,15 @@ impl Run<'_> {
 }
 
 impl NodePlan {
+    /// The content of a file of the daemon after this run.
+    fn planned(&self, name: &str) -> anyhow::Result<Vec<u8>> {
+        match (&self.certificate, name.split_once('/')) {
+            (Some(issued), Some((TLS, CERTIFICATE))) => Ok(issued.certificate.as_bytes().to_vec()),
+            (Some(issued), Some((TLS, KEY))) => Ok(issued.key.as_bytes().to_vec()),
+            _ => self.updates[0].planned(name),
+        }
+    }
+
     fn apply(self, ca: &[u8], kept: &mut Vec<Outcome>) -> anyhow::Result<NodeReport> {
         for update in self.updates {
             apply(update, kept)?;

@@ -3,6 +3,7 @@
 //! - Only root can change the new files, and only the node can read its secrets.
 //! - Files and settings that were changed on the machine stay.
 //! - The directory of another node or cluster, an outdated one, and a change on both sides are refused before any write.
+//!   So are files with which the node could not start.
 
 use std::path::{Path, PathBuf};
 
@@ -19,6 +20,7 @@ use super::{
     },
     read, refuse,
     settings::{Settings, Values, key},
+    trial::Trial,
     update::{self, Outcome, Update},
 };
 use crate::staged::{self, Rights, cannot};
@@ -33,6 +35,8 @@ pub struct Request {
     pub root: PathBuf,
     /// Replace what would be refused, and copies that would be kept. Each replaced file is saved.
     pub overwrite: bool,
+    /// The daemon's binary, which tests the planned files.
+    pub ringd: Option<PathBuf>,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,6 +74,15 @@ pub fn run(request: &Request) -> anyhow::Result<Report> {
              where you run `ringmaster init`, and copy the directory again. Then {OVERWRITE}",
             request.source.display()
         ));
+    }
+    if let (Some(_), Some(ringd)) = (&node_id, &request.ringd) {
+        let trial = Trial {
+            ringd,
+            scratch: &install.etc,
+            dir: &install.etc.join(RINGD),
+            is_on_machine: true,
+        };
+        trial.ensure_starts(|name| updates[0].planned(name))?;
     }
     let mut files = Vec::new();
     for update in updates {
@@ -124,6 +137,17 @@ impl Install<'_> {
                 "this machine has the settings of {other}, and {} is for {id}. Check the directory and the machine; \
                  or {OVERWRITE}",
                 self.request.source.display()
+            ));
+        }
+        let path = self.request.source.join(RINGD).join(SETTINGS);
+        let source = update::read_settings(&path)?;
+        let source_id = source.as_ref().and_then(Settings::node_id);
+        // a file that was copied from another node's directory would start that node twice
+        if let Some(other) = source_id.filter(|other| *other != id.as_str()) {
+            return refuse(format!(
+                "{} has the settings of {other}, and its directory is for {id}. Delete that file where you run \
+                 `ringmaster init`, run it again, and copy the directory again",
+                path.display()
             ));
         }
         self.ensure_same_cluster(RINGD, TLS_CA)?;

@@ -119,6 +119,7 @@ impl Site {
             single: false,
             renew: false,
             days: 30,
+            ringd: None,
         }
     }
 
@@ -131,6 +132,7 @@ impl Site {
             source: self.path(source),
             root: self.path("root"),
             overwrite,
+            ringd: None,
         })
     }
 

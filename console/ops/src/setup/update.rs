@@ -186,6 +186,16 @@ impl Update {
         Ok(())
     }
 
+    /// The content of a file after this update; empty if there is none.
+    pub fn planned(&self, name: &str) -> anyhow::Result<Vec<u8>> {
+        let path = self.dir.join(name);
+        let mut written = self.steps.iter().filter(|(file, ..)| file.is_written());
+        match written.find(|(file, ..)| file.path == path) {
+            Some((_, content, _)) => Ok(content.clone()),
+            None => Ok(read(&path)?.unwrap_or_default()),
+        }
+    }
+
     pub fn writes(&self) -> bool {
         self.steps.iter().any(|(outcome, ..)| outcome.is_written())
     }

@@ -18,6 +18,7 @@ use crate::{
         error::{CliError, Result},
         table::{Align, Table},
     },
+    demo::daemon,
     exit::{self, Exit},
     output::report,
     signals::Signals,
@@ -35,6 +36,7 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
         single: args.single,
         renew: args.renew,
         days: args.days,
+        ringd: daemon::find().ok(),
     };
     // a run takes a moment; ended halfway and followed by another command, it could leave a wrong address behind
     let _uninterrupted = Signals::stops()?;

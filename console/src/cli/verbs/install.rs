@@ -12,6 +12,7 @@ use crate::{
         args::InstallArgs,
         error::{CliError, Result},
     },
+    demo::daemon,
     exit::{self, Exit},
 };
 
@@ -20,6 +21,7 @@ pub fn run(args: &InstallArgs) -> Result<Exit> {
         source: args.source.clone(),
         root: args.root.clone(),
         overwrite: args.overwrite,
+        ringd: daemon::find().ok(),
     };
     let done = install::run(&request).map_err(|error| {
         let cause = error.root_cause().downcast_ref::<io::Error>();

@@ -15,6 +15,7 @@ data_dir = "/var/lib/ringd"
 tls_dir = "/etc/ringd/tls"
 tokens_file = "/etc/ringd/tokens.toml"
 
+# Settings without a section, such as log_level, belong above this line.
 [gossip]
 keyring_file = "/etc/ringd/keyring"
 "#;

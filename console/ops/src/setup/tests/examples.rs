@@ -246,6 +246,9 @@ fn init_refuses_what_would_make_a_second_cluster_or_a_broken_one() {
         ..site.request(&[(1, 1), (2, 2)], &[])
     };
     site.refuses("inside another", || init::run(&inside, Timestamp::now()));
+    let dir = "~/ring".into();
+    let unexpanded = init::Request { dir, ..inside };
+    site.refuses("named ~", || init::run(&unexpanded, Timestamp::now()));
     for (secret, added, why) in [
         ("ring/keyring", "oops\n", "line 2"),
         ("ring/tokens.toml", "wirte = ['']\n", "does not belong"),
@@ -396,4 +399,12 @@ fn a_replaced_file_keeps_its_access_control_list_and_a_link_to_it() {
         length.map(|length| &after[..length]),
         has_acl.then_some(&acl[..])
     );
+}
+
+#[test]
+fn settings_that_were_copied_from_another_node_are_refused() {
+    let site = Site::new();
+    let other = site.read("ring/nodes/node-2/ringd/ringd.toml");
+    site.write("ring/nodes/node-1/ringd/ringd.toml", &other);
+    site.refuses("has the settings of node-2", || site.install(NODE_1, false));
 }
