@@ -42,7 +42,7 @@ pub use watch::{Event, LiveMap, Put, Snapshot, Watch, WatchRequest};
 /// This module and the hidden methods follow the console. They are not part of the crate's promise of compatibility.
 #[doc(hidden)]
 pub mod admin {
-    pub use ringmaster_pki::{NODE_NAME, provider};
+    pub use ringmaster_pki::NODE_NAME;
 
     pub use crate::{
         batch::KeyAnswer,

@@ -4,6 +4,9 @@
 //!   CA issued its certificate itself. So forwarded ports and new addresses work.
 //! - Without a CA file, the CAs of the system are trusted, and a node is accepted by its address only.
 
+mod provider;
+mod records;
+
 use std::{
     error::Error as StdError,
     fmt,
@@ -13,9 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use ringmaster_pki::{
-    Certificate, NODE_NAME, describe, is_unsupported, node_name, pem, provider, timestamp,
-};
+use ringmaster_pki::{Certificate, NODE_NAME, describe, is_unsupported, node_name, pem, timestamp};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -30,6 +31,8 @@ use tokio_rustls::{
         pki_types::{CertificateDer, ServerName, UnixTime},
     },
 };
+
+use self::provider::provider;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]

@@ -4,8 +4,12 @@
 //! - A refusal names the file at fault and the remedy, and never quotes a private key.
 //! - rustls decides what is trusted. The code here selects its trust anchors, and explains its refusals.
 
+// without the feature, the helpers of what is left out are unused
+#![cfg_attr(not(feature = "ring"), allow(dead_code, unused_imports))]
+
 mod certificate;
 mod chain;
+#[cfg(feature = "ring")]
 mod credentials;
 #[cfg(test)]
 mod openssl_tests;
@@ -16,12 +20,13 @@ use std::sync::Arc;
 
 use tokio_rustls::rustls::{
     CipherSuite, SupportedCipherSuite,
-    crypto::{CryptoProvider, ring},
+    crypto::{self, CryptoProvider},
 };
 
 use certificate::SUPPORTED_SIGNATURES;
 pub use certificate::{Certificate, timestamp};
 pub use chain::{Chain, Link};
+#[cfg(feature = "ring")]
 pub use credentials::{Credentials, Refusal};
 pub use verifier::{NodeVerifier, describe, is_unsupported, node_name};
 
@@ -33,12 +38,13 @@ pub const CERTIFICATE: &str = "tls.crt";
 pub const KEY: &str = "tls.key";
 pub const CA: &str = "ca.crt";
 
+#[cfg(feature = "ring")]
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(
         deprecated,
         reason = "only for its lack of post-quantum algorithms; the alternative is a large C library to build"
     )]
-    let mut provider = ring::default_provider();
+    let mut provider = crypto::ring::default_provider();
     // as safe as the longer key, and faster
     let is_long =
         |suite: &SupportedCipherSuite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256;

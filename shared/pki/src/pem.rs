@@ -14,7 +14,7 @@ use tokio_rustls::rustls::{
 };
 use zeroize::Zeroizing;
 
-use crate::{Certificate, provider};
+use crate::Certificate;
 
 /// No message has the library's reason, which quotes the file, and so perhaps a private key.
 #[derive(Debug, Error)]
@@ -84,6 +84,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<Certificate>, PemError> {
 }
 
 /// In PKCS#8, PKCS#1 or SEC1.
+#[cfg(feature = "ring")]
 pub fn private_key(pem: &[u8]) -> Result<PrivateKey, PemError> {
     let format = |format, command| PemError::Format { format, command };
     let der = PrivateKeyDer::from_pem_slice(text::strip_bom(pem)).map_err(|error| match error {
@@ -94,7 +95,9 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKey, PemError> {
         pem::Error::NoItemsFound => other_encoding(pem).unwrap_or(PemError::NoKey),
         _ => PemError::Damaged,
     })?;
-    let signer = provider().key_provider.load_private_key(der.clone_key());
+    let signer = crate::provider()
+        .key_provider
+        .load_private_key(der.clone_key());
     let signer = signer.map_err(|_| PemError::UnsupportedKey)?;
     Ok(PrivateKey { der, signer })
 }

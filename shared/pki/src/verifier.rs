@@ -20,7 +20,9 @@ use tokio_rustls::rustls::{
     },
 };
 
-use crate::{NODE_NAME, SUPPORTED_SIGNATURES, provider, timestamp};
+#[cfg(feature = "ring")]
+use crate::provider;
+use crate::{NODE_NAME, SUPPORTED_SIGNATURES, timestamp};
 
 #[derive(Debug)]
 pub struct NodeVerifier {
@@ -29,6 +31,7 @@ pub struct NodeVerifier {
 }
 
 impl NodeVerifier {
+    #[cfg(feature = "ring")]
     pub(crate) fn new(roots: RootCertStore) -> Result<Self, VerifierBuilderError> {
         let roots = Arc::new(roots);
         Ok(Self {

@@ -12,7 +12,6 @@ use std::{ops::ControlFlow, time::Duration};
 use jiff::Timestamp;
 use ringmaster_shared::{api::health::StatusResponse, id::ClusterId, json_text::JsonText};
 use serde::Serialize;
-use serde_json::json;
 use tokio::time::timeout;
 
 use super::{
@@ -318,5 +317,8 @@ impl LockKey {
 }
 
 fn put(value: &impl Serialize) -> Mutation {
-    Mutation::put(JsonText::from(json!(value)))
+    // a `Value` would sort the fields
+    let text =
+        serde_json::to_string(value).and_then(|text| serde_json::from_str::<JsonText>(&text));
+    Mutation::put(text.expect("a struct of strings and numbers"))
 }
