@@ -2,6 +2,7 @@
 
 mod abandoned_lock;
 mod backup;
+mod blocked_output;
 mod bundle;
 mod changes;
 mod connection;
@@ -27,6 +28,7 @@ mod sees;
 mod split;
 mod supervisor;
 mod suspend;
+mod terminal;
 mod ttl;
 mod values;
 mod vanish;

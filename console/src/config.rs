@@ -15,7 +15,6 @@ use crate::cli::args::{Cli, Common, FENCE_VARIABLE, LOCK_VARIABLE};
 pub use background::Background;
 use background::ThemeChoice;
 use clusters::{Clusters, NameColor, NamedCluster};
-use color::ColorChoice;
 pub use color::ColorTier;
 
 /// Leads back from a named cluster to the endpoints of the command line.
@@ -47,9 +46,6 @@ pub struct Settings {
     pub name: Option<(String, NameColor)>,
     /// `--read-only`, which holds for every cluster.
     always_read_only: bool,
-    color: ColorChoice,
-    /// The colours that the terminal has.
-    tier: ColorTier,
     theme: ThemeChoice,
 }
 
@@ -65,26 +61,26 @@ impl Settings {
                 ..NamedCluster::default()
             });
         }
-        let tier = common.color.resolve(lookup);
-        let mut settings = Self {
+        // a broken file has its own warning, where it matters
+        let configured = || clusters::load(common.config.as_deref()).ok()?.theme;
+        let theme = common.theme.or_else(configured).unwrap_or_default();
+        let background = Background::of(theme, lookup("COLORFGBG").as_deref());
+        let settings = Self {
             endpoints: common.endpoints.clone(),
             access: common.access.clone(),
             read_only: common.refuses_changes(),
             display: Display {
-                tier,
+                tier: common.color.resolve(lookup),
                 ascii: common.ascii || !uses_utf8(lookup),
-                background: Background::default(),
+                background: background.unwrap_or_default(),
             },
             mouse: !common.no_mouse,
-            color: common.color,
-            tier,
-            theme: common.theme,
+            theme,
             warnings,
             clusters,
             name: None,
             always_read_only: common.read_only,
         };
-        settings.set_background(Background::of(common.theme, lookup("COLORFGBG").as_deref()));
         let chosen = common.cluster.as_deref();
         chosen
             .and_then(|name| settings.of(name))
@@ -93,16 +89,7 @@ impl Settings {
 
     /// Whether the dashboard asks the terminal for its background.
     pub fn asks_for_background(&self) -> bool {
-        self.theme == ThemeChoice::Auto && self.tier > ColorTier::Ansi16
-    }
-
-    /// Chooses the palette. On an unknown background, only the terminal's own sixteen colours are sure to be readable.
-    pub fn set_background(&mut self, background: Option<Background>) {
-        self.display.background = background.unwrap_or_default();
-        self.display.tier = match (background, self.color) {
-            (None, ColorChoice::Auto) => self.tier.min(ColorTier::Ansi16),
-            _ => self.tier,
-        };
+        self.theme == ThemeChoice::Auto && self.display.tier > ColorTier::Ansi16
     }
 
     /// The settings for another named cluster.
@@ -189,6 +176,23 @@ mod tests {
         assert!(settings.read_only && settings.endpoints == ["b:1"] && settings.access.https);
         let back = settings.of(START).expect("named");
         assert!(!back.read_only && back.endpoints == ["a:1"] && !back.access.https);
+    }
+
+    #[test]
+    fn the_flag_overrides_the_theme_of_the_config_file() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), "theme = 'light'").expect("written");
+        let config = format!("--config={}", file.path().display());
+        for (flag, want) in [
+            (None, ThemeChoice::Light),
+            (Some("--theme=DARK"), ThemeChoice::Dark),
+            (Some("--theme=auto"), ThemeChoice::Auto),
+            (Some("--theme="), ThemeChoice::Auto),
+        ] {
+            let words = ["ringmaster", &config].into_iter().chain(flag);
+            let common = Cli::try_parse_from(words).expect("valid").common;
+            assert_eq!(Settings::new(&common, vec![]).theme, want, "{flag:?}");
+        }
     }
 
     #[test]

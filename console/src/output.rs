@@ -4,6 +4,8 @@
 //! write never ends a procedure: a closed pipe (`| head`) is ignored, and any other error is reported
 //! after the verb.
 
+pub mod queue;
+
 use std::{
     fmt::Arguments,
     io::{ErrorKind, IsTerminal, Write},
@@ -78,6 +80,10 @@ pub fn cut_off() -> Option<&'static str> {
 }
 
 fn write(text: &[u8]) {
+    queue::submit(text, write_now);
+}
+
+fn write_now(text: &[u8]) {
     let mut out = std::io::stdout().lock();
     match out.write_all(text).and_then(|()| out.flush()) {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => {
@@ -112,8 +118,7 @@ pub fn print_bytes(bytes: &[u8]) {
 /// Replaces the last line of the terminal, which must not end; empty text removes it.
 pub fn show_progress(text: &str) {
     let line = format!("\r{}\x1b[K", printable(text));
-    // an error here cannot be reported anywhere
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    write_stderr(&line);
 }
 
 /// Prints a message on standard error.
@@ -131,6 +136,12 @@ pub fn notice(text: &str) {
 
 pub fn to_stderr(message: Arguments) {
     let line = printable(&message.to_string()) + "\n";
+    write_stderr(&line);
+}
+
+fn write_stderr(text: &str) {
     // an error here cannot be reported anywhere
-    let _ = std::io::stderr().write_all(line.as_bytes());
+    queue::submit(text.as_bytes(), |text| {
+        let _ = std::io::stderr().write_all(text);
+    });
 }

@@ -143,28 +143,31 @@ impl Signals {
 
 /// The signals that end the dashboard. SIGHUP counts also under `nohup`, because the terminal is gone.
 pub struct DashboardSignals {
-    interrupt: Signals,
+    typed: Signals,
     others: Signals,
 }
 
 impl DashboardSignals {
+    /// Ctrl+C and Ctrl+\.
+    const TYPED: [Signal; 2] = [Signal::INT, Signal::QUIT];
+
     pub fn new() -> io::Result<Self> {
-        let others: Vec<Signal> = STOPS.into_iter().filter(|s| *s != Signal::INT).collect();
+        let others = STOPS.into_iter().filter(|s| !Self::TYPED.contains(s));
         Ok(Self {
-            interrupt: Signals::of(&[Signal::INT])?,
-            others: Signals::of(&others)?,
+            typed: Signals::of(&Self::TYPED)?,
+            others: Signals::of(&others.collect::<Vec<_>>())?,
         })
     }
 
-    /// Drops a SIGINT that has already arrived.
-    pub fn ignore_interrupt(&mut self) -> io::Result<()> {
-        self.interrupt = Signals::of(&[Signal::INT])?;
+    /// Drops the signals that were typed for another program.
+    pub fn ignore_typed(&mut self) -> io::Result<()> {
+        self.typed = Signals::of(&Self::TYPED)?;
         Ok(())
     }
 
     pub async fn next(&mut self) -> Exit {
         tokio::select! {
-            _ = self.interrupt.next() => exit::INTERRUPTED,
+            signal = self.typed.next() => if signal == Signal::INT { exit::INTERRUPTED } else { exit::OK },
             _ = self.others.next() => exit::OK,
         }
     }

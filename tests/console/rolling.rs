@@ -4,10 +4,11 @@ use ringmaster_shared::member::Lifecycle;
 use rustix::process::Signal;
 use test_support::{
     cluster::Cluster,
-    command::{endpoints, ringmaster, signal, wait},
+    command::{bash, endpoints, ringmaster, signal, spawn, wait},
     load::{Load, STRICT},
     restarts::{paused_when, restarted_with_data, start_with_keys},
 };
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 /// Clients that retry a request once must see no failure.
 async fn restart_under_load(cluster: &mut Cluster) {
@@ -31,12 +32,31 @@ async fn restart_under_load(cluster: &mut Cluster) {
 async fn a_rolling_restart_loses_no_request() {
     let mut cluster = start_with_keys().await;
     restart_under_load(&mut cluster).await;
-    let plan = ringmaster(&endpoints(&cluster), &["restart", "--rolling"]).await;
+    let plan = bash(&cluster, "ringmaster restart --rolling").spawn();
+    let plan = wait(plan.expect("a shell")).await;
     assert_eq!(plan.code, Some(0), "{plan:?}");
+    assert!(plan.out.contains("a pause of 3 s between"), "{plan:?}");
     assert!(
         plan.out.contains("restart node-2; continue when"),
         "{plan:?}"
     );
+}
+
+#[tokio::test]
+async fn the_next_node_waits_for_the_pause() {
+    let cluster = start_with_keys().await;
+    let before = cluster.statuses().await;
+    let args = ["restart", "--rolling", "--yes", "--pause", "1h"];
+    let mut console = spawn(&endpoints(&cluster), &args);
+    let mut lines = BufReader::new(console.stdout.take().expect("a pipe")).lines();
+    let pauses = "a pause of 3600 s after node-1";
+    let mut next = async || lines.next_line().await.expect("text").expect("it pauses");
+    while !next().await.ends_with(pauses) {}
+    signal(&console, Signal::INT);
+    assert_eq!(wait(console).await.code, Some(130));
+    let statuses = before.iter().zip(cluster.statuses().await);
+    let restarted = statuses.map(|(old, new)| old.node.generation < new.node.generation);
+    assert_eq!(restarted.collect::<Vec<_>>(), [true, false, false]);
 }
 
 #[tokio::test]

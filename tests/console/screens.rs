@@ -205,7 +205,11 @@ async fn the_palette_follows_the_background_that_the_terminal_reports_late() {
     console.wait_for("the help, without an answer", GENEROUS, |s| {
         s.contains("Everywhere")
     });
-    assert!(has_written(&console, "\x1b]11;?") && !has_written(&console, "38;2;"));
+    assert!(has_written(&console, "\x1b]11;?"));
+    assert!(
+        has_written(&console, "38;2;143;176;255"),
+        "the focus colour of a dark terminal"
+    );
     console.press("\x1b]11;rgb:ffff/ffff/ffff\x1b\\1");
     console.wait_for("the overview", GENEROUS, |s| is_well(s, 1));
     assert!(

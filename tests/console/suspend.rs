@@ -1,8 +1,9 @@
-//! Ctrl+Z and `fg` with the dashboard, in a shell with job control.
+//! The dashboard under job control: Ctrl+Z, signals, `fg`, `bg` and `kill`.
 
+use rustix::process::{Pid, Signal, kill_process};
 use test_support::{
     binaries::binaries,
-    dashboard::{COLUMNS, ROWS},
+    dashboard::{COLUMNS, ROWS, open, quits},
     port::free_port,
     pty::Terminal,
     wait::GENEROUS,
@@ -20,18 +21,77 @@ fn ctrl_z_stops_the_whole_job() {
         format!("true | {console}"),
     ] {
         shell.press(&format!("{job}\r"));
-        let drawn = |screen: &str| screen.contains("Disconnected");
-        shell.wait_for("the dashboard", GENEROUS, drawn);
+        shell.wait_for("the dashboard", GENEROUS, is_drawn);
         shell.press("\x1a");
         shell.wait_restored(GENEROUS);
         // the shell computes 42, so the echoed command line does not contain it
         shell.press("clear; echo prompt $((6 * 7))\r");
         shell.wait_for("the shell", GENEROUS, |s| s.contains("prompt 42"));
         shell.press("fg\r");
-        shell.wait_for("the dashboard again", GENEROUS, drawn);
+        shell.wait_for("the dashboard again", GENEROUS, is_drawn);
         shell.press("Q");
         shell.wait_restored(GENEROUS);
         shell.press("clear; echo prompt $((7 * 7))\r");
         shell.wait_for("the shell", GENEROUS, |s| s.contains("prompt 49"));
     }
+}
+
+fn is_drawn(screen: &str) -> bool {
+    screen.contains("Disconnected")
+}
+
+/// Starts the dashboard as a job of an interactive shell, and returns its process ID.
+fn start_job() -> (Terminal, Pid) {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let file = dir.path().join("pid");
+    let console = binaries().ringmaster.display();
+    let console = format!("exec \"{console}\" -e localhost:{}", free_port());
+    let mut shell = Terminal::spawn("sh".as_ref(), &["-i", "-m"], ROWS, COLUMNS);
+    let job = format!("sh -c 'echo $$ > {}; {console}'\r", file.display());
+    shell.press(&job);
+    shell.wait_for("the dashboard", GENEROUS, is_drawn);
+    let pid = std::fs::read_to_string(file).expect("written");
+    let pid = Pid::from_raw(pid.trim().parse().expect("a number"));
+    (shell, pid.expect("positive"))
+}
+
+fn waits_for_prompt(shell: &mut Terminal) {
+    shell.wait_restored(GENEROUS);
+    shell.wait_for("the shell", GENEROUS, |s| s.contains("Stopped"));
+}
+
+#[test]
+fn a_stopped_dashboard_ends_on_sigterm() {
+    let (mut shell, pid) = start_job();
+    shell.press("\x1a");
+    waits_for_prompt(&mut shell);
+    let pid = pid.as_raw_nonzero();
+    shell.press(&format!(
+        "kill %1; bg; while kill -0 {pid}; do sleep 0.1; done; echo ended $((6 * 7))\r"
+    ));
+    shell.wait_for("its end", GENEROUS, |s| s.contains("ended 42"));
+}
+
+#[test]
+fn sigtstp_restores_the_terminal_and_fg_takes_it_in_its_new_size() {
+    let (mut shell, pid) = start_job();
+    kill_process(pid, Signal::TSTP).expect("the signal is sent");
+    waits_for_prompt(&mut shell);
+    assert!(!shell.reports_mouse());
+    shell.resize(10, 50);
+    shell.press("bg; fg\r");
+    shell.wait_for("the new size", GENEROUS, |s| s.contains("have 50x10"));
+    // without raw mode, the key would wait for Enter
+    shell.press("Q");
+    shell.wait_restored(GENEROUS);
+}
+
+/// As under `ssh -t`, where nothing would continue it.
+#[test]
+fn without_a_shell_ctrl_z_does_not_stop_the_dashboard() {
+    let mut console = open(&[format!("localhost:{}", free_port())]);
+    console.wait_for("the dashboard", GENEROUS, is_drawn);
+    console.press("\x1a");
+    console.press_until("?", "the help", GENEROUS, |s| s.contains("Everywhere"));
+    quits(&mut console);
 }

@@ -52,8 +52,8 @@ use crate::{
         error::{CliError, Result, end, exit_of},
         one_cluster,
     },
-    exit::Exit,
-    output::report,
+    exit::{self, Exit},
+    output::{queue, report},
     signals,
 };
 
@@ -70,7 +70,31 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
     };
     let call = call(&client, common, verb);
     let changes = call.changes;
-    end(call.run(&client, common).await, changes)
+    if !is_procedure(verb) {
+        return end(call.run(&client, common).await, changes);
+    }
+    let exit = exit_of(match queue::start() {
+        Ok(()) => call.run(&client, common).await,
+        Err(error) => Err(error.into()),
+    });
+    queue::finish(exit == exit::INTERRUPTED).await;
+    end(Ok(exit), changes)
+}
+
+/// Whether the subcommand prints between its steps, which must not wait for the reader.
+fn is_procedure(verb: &BatchVerb) -> bool {
+    use BatchVerb as V;
+    match verb {
+        V::Restart(_)
+        | V::Adopt(_)
+        | V::Change(_)
+        | V::Ring(_)
+        | V::Backup(_)
+        | V::Restore(_)
+        | V::Import(_) => true,
+        V::Del(args) => args.prefix.is_some(),
+        _ => false,
+    }
 }
 
 /// Each verb with its function, and with what has to hold while it runs.

@@ -1,15 +1,18 @@
 //! Whether the terminal is dark or light.
 
 /// The value of `--theme`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum ThemeChoice {
     #[default]
+    // an empty variable
+    #[value(alias = "")]
     Auto,
     Dark,
     Light,
 }
 
-/// The colour behind the text.
+/// The colour behind the text; dark, unless the terminal or the operator reports another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Background(pub [u8; 3]);
 

@@ -10,7 +10,10 @@ use anyhow::{Context, anyhow, ensure};
 use ringmaster_client::admin::Access;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::endpoint::{endpoint, take_https};
+use super::{
+    background::ThemeChoice,
+    endpoint::{endpoint, take_https},
+};
 use crate::source;
 
 /// Largest accepted file, bytes.
@@ -22,6 +25,7 @@ const SYSTEM_PATH: &str = "/etc/ringmaster/config.toml";
 #[serde(deny_unknown_fields)]
 struct File {
     default: Option<String>,
+    theme: Option<ThemeChoice>,
     #[serde(default)]
     clusters: BTreeMap<String, Written>,
 }
@@ -31,6 +35,7 @@ pub struct Config {
     pub clusters: Clusters,
     /// The cluster for a command that names neither a cluster nor endpoints.
     pub default: Option<String>,
+    pub theme: Option<ThemeChoice>,
 }
 
 /// By name.
@@ -164,6 +169,7 @@ impl Config {
             ensure!(is_word, "the name of a cluster is one word, not {name:?}");
             self.clusters.insert(name, cluster.read(dir));
         }
+        self.theme = file.theme.or(self.theme);
         match file.default {
             Some(name) if name.is_empty() => self.default = None,
             Some(name) => {

@@ -57,7 +57,7 @@ impl ColorChoice {
             ColorTier::None
         } else if deep == "truecolor" || deep == "24bit" {
             ColorTier::True
-        } else if term.contains("256color") {
+        } else if term.contains("256color") || env("TMUX").is_some() {
             ColorTier::Ansi256
         } else {
             ColorTier::Ansi16

@@ -1,10 +1,10 @@
-//! Edits a text in the operator's own editor.
+//! Edits a text in the operator's own editor. Text that was saved is returned, or its file is kept.
 
 use std::{
     env, fs, io::Write, os::unix::fs::MetadataExt, path::Path, process::Command, time::SystemTime,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow};
 
 use crate::source::{self, INPUT_BYTES_MAX};
 
@@ -23,19 +23,27 @@ pub fn edit(text: &str) -> anyhow::Result<Option<String>> {
     let path = file.path();
     let before = version(path)?;
     let editor = editor(|name| env::var(name).ok());
-    // through a shell, because the variable may have arguments: `code --wait`
+    // Through a shell, because the variable may have arguments: `code --wait`. It must survive a Ctrl+C for the editor.
     let ended = Command::new("sh")
-        .args(["-c", &format!("{editor} \"$1\""), &editor])
+        .args(["-c", &format!("trap : INT QUIT; {editor} \"$1\""), &editor])
         .arg(path)
         .status()
         .with_context(|| format!("cannot start {editor}"))?;
-    ensure!(ended.success(), "{editor} ended with {ended}");
     let is_touched = version(path)? != before;
     // editors may replace the file, so the open one can be outdated
-    let path = path.to_str().context("the path is not UTF-8")?;
-    let edited = source::text(path, INPUT_BYTES_MAX)?;
-    // the clock of a file system may be too coarse for a quick program
-    Ok((is_touched || edited != text).then_some(edited))
+    let path = path.to_str().context("the path is not UTF-8")?.to_owned();
+    let edited = source::text(&path, INPUT_BYTES_MAX);
+    let is_changed = !edited.as_ref().is_ok_and(|edited| edited == text);
+    let failure = match edited {
+        // the clock of a file system may be too coarse for a quick program
+        Ok(edited) if ended.success() => return Ok((is_touched || is_changed).then_some(edited)),
+        Ok(_) => anyhow!("{editor} ended with {ended}"),
+        Err(error) => error,
+    };
+    if is_changed && file.keep().is_ok() {
+        return Err(failure.context(format!("your text is in {path}")));
+    }
+    Err(failure)
 }
 
 /// Changes when an editor saves the file, also without a change of the text.

@@ -1,6 +1,6 @@
 //! The event loop: handles keys, network messages, the clock and signals, and runs effects.
 //!
-//! It never awaits the network, so keys never wait for a node. It draws only after changes: at once after a key, but at
+//! It never waits for the network or the terminal, so keys and signals always work. It draws only after changes: at once after a key, but at
 //! most four times a second for what the nodes report.
 
 mod data;
@@ -11,8 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crossterm::event::{Event, EventStream};
-use futures_util::{StreamExt, future::join_all};
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use ringmaster_client::Client;
 use ringmaster_ops::{
@@ -28,21 +27,20 @@ use ringmaster_ops::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    task::{JoinHandle, JoinSet, block_in_place},
+    task::{JoinHandle, JoinSet},
     time::{MissedTickBehavior, interval, sleep_until, timeout},
 };
 
 use crate::{
     config::Settings,
     exit,
-    output::report,
-    signals::DashboardSignals,
+    output::{queue, report},
     tui::{
         app::{App, update},
         context::{Context, Tone},
         editor, frame,
         message::{ChangeAnswer, ChangeOutcome, ChangeRequest, Effect, Msg},
-        terminal::Screen,
+        terminal::{self, Input, Screen},
     },
 };
 
@@ -71,35 +69,40 @@ pub async fn run(settings: Settings) -> ExitCode {
         }
     };
 
-    let mut screen = match Screen::enter(&settings) {
+    let mut screen = match enter(&settings).await {
         Ok(screen) => screen,
-        Err(error) => {
-            report!(
-                "the dashboard needs a terminal: {error}. \
-                 These verbs work without one: ringmaster status, members, check, …"
-            );
-            return exit::FAILED.into();
-        }
+        Err(exit) => return exit.into(),
     };
-    let ended = match Loop::new(settings, client, &screen) {
-        Ok(mut it) => {
-            let ended = it.run(&mut screen).await;
-            drop(screen);
-            it.end_procedure().await;
-            ended
-        }
-        Err(error) => {
-            drop(screen);
-            Err(error)
-        }
+    let (ended, it) = match Loop::new(settings, client, &screen) {
+        Ok(mut it) => (it.run(&mut screen).await, Some(it)),
+        Err(error) => (Err(error), None),
     };
-    match ended {
-        Ok(exit) => exit.into(),
-        Err(error) => {
-            report!("{error:#}");
-            exit::FAILED.into()
-        }
+    let is_interrupted = screen.has_ended;
+    drop(screen);
+    if let Some(mut it) = it {
+        it.end_procedure().await;
     }
+    finish(ended, is_interrupted).await
+}
+
+/// Sets up the terminal, or reports why it cannot.
+pub async fn enter(settings: &Settings) -> Result<Screen, exit::Exit> {
+    let entered = Screen::enter(settings);
+    if let Err(error) = &entered {
+        report!("the dashboard needs a terminal: {error}. In scripts, use `ringmaster status`");
+        queue::finish(false).await;
+    }
+    entered.map_err(|_| exit::FAILED)
+}
+
+/// Reports an error, and waits until the terminal is restored. The screen must be dropped before.
+pub async fn finish(ended: anyhow::Result<exit::Exit>, is_interrupted: bool) -> ExitCode {
+    let exit = ended.unwrap_or_else(|error| {
+        report!("{error:#}");
+        exit::FAILED
+    });
+    queue::finish(is_interrupted).await;
+    exit.into()
 }
 
 struct Loop {
@@ -111,9 +114,6 @@ struct Loop {
     link: LinkHandle,
     messages: mpsc::Receiver<Msg>,
     sender: mpsc::Sender<Msg>,
-    /// `None` while another program has the terminal.
-    keys: Option<EventStream>,
-    signals: DashboardSignals,
     /// Running requests; aborted when the console ends.
     tasks: JoinSet<()>,
     /// Among them the page of keys, and the read that follows the cursor.
@@ -161,8 +161,6 @@ impl Loop {
             link,
             messages,
             sender,
-            keys: Some(EventStream::new()),
-            signals: DashboardSignals::new()?,
             tasks: JoinSet::new(),
             listing: data::Latest::default(),
             following: data::Latest::default(),
@@ -182,11 +180,10 @@ impl Loop {
             }
             let draw_at = self.draw_at.unwrap_or(self.drawn);
             let step = tokio::select! {
-                key = next_event(&mut self.keys) => self.terminal_event(key, screen)?,
+                input = screen.next(&mut self.settings) => self.input(input?, screen)?,
                 Some(msg) = self.messages.recv() => self.messages(msg, screen)?,
                 _ = seconds.tick() => self.take(Msg::Second, screen)?,
                 () = sleep_until(draw_at.into()), if self.draw_at.is_some() => None,
-                end = self.signals.next() => Some(end),
                 // Tasks send their results themselves.
                 Some(_) = self.tasks.join_next() => None,
             };
@@ -232,18 +229,18 @@ impl Loop {
         (self.epoch.elapsed().as_millis() as u64, Timestamp::now())
     }
 
-    fn terminal_event(
-        &mut self,
-        event: Option<io::Result<Event>>,
-        screen: &mut Screen,
-    ) -> anyhow::Result<Step> {
-        match event {
-            Some(Ok(event)) => {
-                let msg = screen.input(event, &mut self.settings);
-                msg.map_or(Ok(None), |msg| self.take(msg, screen))
+    fn input(&mut self, input: Input, screen: &mut Screen) -> anyhow::Result<Step> {
+        match input {
+            Input::Msg(msg) => self.take(msg, screen),
+            Input::Suspend => {
+                // as for Ctrl+Z: a stopped console could not continue its procedure
+                match self.app.ctx.check_idle() {
+                    Ok(()) => screen.suspend()?,
+                    Err(why) => self.app.ctx.notify(Tone::Warning, why),
+                }
+                Ok(None)
             }
-            // The terminal is gone.
-            Some(Err(_)) | None => Ok(Some(exit::FAILED)),
+            Input::End(exit) => Ok(Some(exit)),
         }
     }
 
@@ -345,14 +342,9 @@ impl Loop {
             Effect::PlanMerge(sides) => {
                 self.tasks.spawn(plan_merge(client, sides, sender));
             }
-            Effect::Yank(text) => yank(&mut self.app, screen, &text)?,
+            Effect::Yank(text) => yank(&mut self.app, &text),
             Effect::Editor(text) => {
-                // the stream would take the keys that are meant for the editor
-                self.keys = None;
-                let edited = screen.lend(|| block_in_place(|| editor::edit(&text)))?;
-                self.keys = Some(EventStream::new());
-                // Ctrl+C was meant for the editor
-                self.signals.ignore_interrupt()?;
+                let edited = screen.lend(|| editor::edit(&text))?;
                 let edited = edited.map_err(|why| format!("{why:#}"));
                 return self.take(Msg::Edited(edited), screen);
             }
@@ -400,20 +392,9 @@ impl Loop {
     }
 }
 
-pub fn yank(app: &mut App, screen: &mut Screen, text: &str) -> io::Result<()> {
-    screen.yank(text)?;
-    // tmux drops the text by default, without a word
-    if std::env::var_os("TMUX").is_some() {
-        let text = "sent to tmux; if nothing arrives: tmux set -g set-clipboard on, then y again";
-        app.ctx.notify(Tone::Info, text);
-    }
-    Ok(())
-}
-
-async fn next_event(keys: &mut Option<EventStream>) -> Option<io::Result<Event>> {
-    match keys {
-        Some(keys) => keys.next().await,
-        None => std::future::pending().await,
+pub fn yank(app: &mut App, text: &str) {
+    if let Some(advice) = terminal::yank(text) {
+        app.ctx.notify(Tone::Info, advice);
     }
 }
 

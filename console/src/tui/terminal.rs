@@ -3,21 +3,27 @@
 //! Restoring undoes the setup steps exactly once, in reverse order: on a normal exit, an error, a
 //! panic (before its message is printed) and a suspend. Draws use synchronized output, so that slow
 //! connections show no partial frames. A frame that equals the one before sends nothing.
+//!
+//! Drawing never waits for the terminal: while that has not taken one frame, the next ones are skipped.
 
 mod background;
+mod clipboard;
+mod job;
+mod keys;
 
 use std::{
-    io::{self, Stdout, Write, stdout},
-    mem::ManuallyDrop,
+    env,
+    io::{self, IsTerminal, Write},
+    mem::{self, ManuallyDrop},
     panic,
     sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
 };
 
-use base64::{Engine, prelude::BASE64_STANDARD};
 use crossterm::{
     cursor::Show,
     event::{DisableBracketedPaste, EnableBracketedPaste, Event},
-    execute, queue,
+    execute,
     style::{Print, ResetColor},
     terminal::{
         BeginSynchronizedUpdate, EndSynchronizedUpdate, EnterAlternateScreen, LeaveAlternateScreen,
@@ -25,10 +31,22 @@ use crossterm::{
     },
 };
 use ratatui::{Terminal, backend::CrosstermBackend, buffer::Buffer, layout::Rect};
+use tokio::{task::block_in_place, time::sleep};
 
-use crate::{config::Settings, tui::message::Msg};
-use background::{Answer, Input};
+use crate::{
+    config::Settings,
+    exit::{self, Exit},
+    output::{self, queue},
+    signals::DashboardSignals,
+    tui::message::Msg,
+};
+use background::Answer;
+use clipboard::Multiplexer;
+use job::{Change, Job};
+use keys::Keys;
 
+/// How often the console checks whether it can draw again. Shells send no signal for `fg` on a job that runs.
+const RETRY: Duration = Duration::from_millis(50);
 /// Reports of buttons and the wheel. The library's own command also asks for every movement of the pointer.
 const MOUSE_ON: &str = "\x1b[?1000h\x1b[?1006h";
 const MOUSE_OFF: &str = "\x1b[?1006l\x1b[?1000l";
@@ -36,47 +54,126 @@ const MOUSE_OFF: &str = "\x1b[?1006l\x1b[?1000l";
 /// Whether the console controls the terminal. Only the caller that clears it restores the terminal.
 static ACTIVE: AtomicBool = AtomicBool::new(false);
 
-/// Restores the terminal when dropped.
+/// Bytes for the terminal, which a flush adds to the output queue.
+#[derive(Default)]
+struct Queued(Vec<u8>);
+
+impl Write for Queued {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        output::print_bytes(&mem::take(&mut self.0));
+        Ok(())
+    }
+}
+
+pub enum Input {
+    Msg(Msg),
+    /// SIGTSTP has arrived.
+    Suspend,
+    /// A signal has arrived, or the terminal is gone.
+    End(Exit),
+}
+
+/// Restores the terminal when dropped. [`queue::finish`] waits until that is written.
 pub struct Screen {
-    /// Never dropped: its destructor shows the cursor again, and panics if the terminal is closed.
-    terminal: ManuallyDrop<Terminal<CrosstermBackend<Stdout>>>,
+    /// Never dropped: its destructor shows the cursor again.
+    terminal: ManuallyDrop<Terminal<CrosstermBackend<Queued>>>,
+    /// `None` while another program has the terminal.
+    keys: Option<Keys>,
+    signals: DashboardSignals,
+    job: Job,
     mouse: bool,
     background: Answer,
     /// What the terminal shows, and its cursor.
     shown: (Buffer, Option<(u16, u16)>),
+    /// A frame was skipped.
+    is_behind: bool,
+    /// Whether [`Input::End`] was returned.
+    pub has_ended: bool,
 }
 
 impl Screen {
     /// Sets up the terminal. If a step fails, the earlier ones are undone.
     pub fn enter(settings: &Settings) -> io::Result<Self> {
+        // the library would take the keys of /dev/tty, for a dashboard that the operator cannot see
+        if !io::stdout().is_terminal() {
+            return Err(io::Error::other("standard output is a file or a pipe"));
+        }
         // The theme handles NO_COLOR. The library's own handling writes resets that also clear bold
         // and reverse.
         crossterm::style::force_color_output(true);
         hook_panics();
-        let (mouse, asks) = (settings.mouse, settings.asks_for_background());
-        let entered = take(mouse)
-            .and_then(|()| execute!(stdout(), Print(if asks { background::QUERY } else { "" })))
-            .and_then(|()| Terminal::new(CrosstermBackend::new(stdout())));
+        queue::start()?;
+        Self::set_up(settings).inspect_err(|_| leave())
+    }
+
+    fn set_up(settings: &Settings) -> io::Result<Self> {
+        take(settings.mouse)?;
+        let mut background = Answer::NotExpected;
+        if settings.asks_for_background() {
+            output::print_bytes(background::QUERY.as_bytes());
+            background = Answer::Expected;
+        }
         Ok(Self {
-            terminal: ManuallyDrop::new(entered.inspect_err(|_| leave())?),
-            mouse,
-            background: if asks {
-                Answer::Expected
-            } else {
-                Answer::NotExpected
-            },
+            terminal: new_terminal()?,
+            keys: Some(Keys::default()),
+            signals: DashboardSignals::new()?,
+            job: Job::new()?,
+            mouse: settings.mouse,
+            background,
             shown: Default::default(),
+            is_behind: false,
+            has_ended: false,
         })
     }
 
-    /// The message for an event of the terminal. The answer about its background also changes `settings`.
-    pub fn input(&mut self, event: Event, settings: &mut Settings) -> Option<Msg> {
+    /// Waits for the operator, or until a frame is due that could not be drawn. The terminal's answer about its
+    /// background also changes `settings`.
+    pub async fn next(&mut self, settings: &mut Settings) -> io::Result<Input> {
+        loop {
+            if self.keys.is_none() && !job::is_in_background() {
+                self.take_back()?;
+            }
+            if self.is_behind && self.can_draw() {
+                self.is_behind = false;
+                // a job in the background gets no signal for a resize
+                let (columns, rows) = self.size()?;
+                return Ok(Input::Msg(Msg::Size(columns, rows)));
+            }
+            let (keys, waits) = (self.keys.as_mut(), self.is_behind);
+            let input = tokio::select! {
+                exit = self.signals.next() => Some(Input::End(exit)),
+                change = self.job.next() => match change {
+                    Change::StopRequested => Some(Input::Suspend),
+                    // after SIGSTOP, the shell has changed the modes and the screen
+                    Change::Continued => {
+                        self.release();
+                        None
+                    }
+                },
+                Some(event) = async { Some(keys?.next().await) } => match event {
+                    Some(event) => self.message(event, settings).map(Input::Msg),
+                    None => Some(Input::End(exit::FAILED)),
+                },
+                () = sleep(RETRY), if waits => None,
+            };
+            if let Some(input) = input {
+                self.has_ended = matches!(input, Input::End(_));
+                return Ok(input);
+            }
+        }
+    }
+
+    fn message(&mut self, event: Event, settings: &mut Settings) -> Option<Msg> {
         match event {
             Event::Key(key) => match self.background.read(&key) {
-                Input::Key => Some(Msg::Key(key)),
-                Input::Part => None,
-                Input::Complete(background) => {
-                    settings.set_background(Some(background));
+                background::Input::Key => Some(Msg::Key(key)),
+                background::Input::Part => None,
+                background::Input::Complete(background) => {
+                    settings.display.background = background;
                     Some(Msg::Display(settings.display))
                 }
             },
@@ -87,11 +184,22 @@ impl Screen {
         }
     }
 
+    fn can_draw(&self) -> bool {
+        self.keys.is_some() && queue::is_empty()
+    }
+
     /// `render` returns the position of the cursor, if it is visible.
     pub fn draw(
         &mut self,
         render: impl FnOnce(&mut Buffer, Rect) -> Option<(u16, u16)>,
     ) -> io::Result<()> {
+        if let Some(why) = output::cut_off() {
+            return Err(io::Error::other(why));
+        }
+        self.is_behind = !self.can_draw();
+        if self.is_behind {
+            return Ok(());
+        }
         if !ACTIVE.load(Ordering::SeqCst) {
             // A task panicked and restored the terminal; drawing would hide the panic message.
             return Err(io::Error::other(
@@ -105,7 +213,7 @@ impl Screen {
         if (&buf, cursor) == (&self.shown.0, self.shown.1) {
             return Ok(());
         }
-        queue!(stdout(), BeginSynchronizedUpdate)?;
+        crossterm::queue!(self.terminal.backend_mut(), BeginSynchronizedUpdate)?;
         let drawn = self.terminal.draw(|frame| {
             // after another resize, its event draws again
             if frame.area() == area {
@@ -121,7 +229,7 @@ impl Screen {
             _ => Default::default(),
         };
         // Also after a failure: otherwise the terminal would show no further updates.
-        execute!(stdout(), EndSynchronizedUpdate)?;
+        execute!(self.terminal.backend_mut(), EndSynchronizedUpdate)?;
         drawn.map(drop)
     }
 
@@ -130,29 +238,37 @@ impl Screen {
         Ok((size.width, size.height))
     }
 
-    /// Copies text to the terminal's clipboard (OSC 52), which also works over ssh.
-    pub fn yank(&mut self, text: &str) -> io::Result<()> {
-        let encoded = BASE64_STANDARD.encode(text);
-        let out = self.terminal.backend_mut();
-        write!(out, "\x1b]52;c;{encoded}\x07")?;
-        Write::flush(out)
-    }
-
     /// Restores the terminal and stops this job until the shell continues it.
     pub fn suspend(&mut self) -> io::Result<()> {
-        self.lend(stop_self)?
+        self.release();
+        queue::flush(Duration::MAX);
+        self.job.stoppable(job::stop)
     }
 
-    /// Restores the terminal while `job` uses it.
-    pub fn lend<T>(&mut self, job: impl FnOnce() -> T) -> io::Result<T> {
+    /// Restores the terminal while `program` uses it.
+    pub fn lend<T>(&mut self, program: impl FnOnce() -> T) -> io::Result<T> {
+        self.release();
+        queue::flush(Duration::MAX);
+        let done = self.job.stoppable(|| block_in_place(program));
+        self.signals.ignore_typed()?;
+        Ok(done)
+    }
+
+    /// Leaves the terminal to others, until [`Self::next`] finds the console in the foreground.
+    fn release(&mut self) {
+        self.keys = None;
+        self.is_behind = true;
         leave();
-        let done = job();
+    }
+
+    fn take_back(&mut self) -> io::Result<()> {
         take(self.mouse)?;
+        self.keys = Some(Keys::default());
         self.shown = Default::default();
         // A new one redraws everything. Clearing the old one would query the cursor position, and the
         // reply would arrive as key input.
-        self.terminal = ManuallyDrop::new(Terminal::new(CrosstermBackend::new(stdout()))?);
-        Ok(done)
+        self.terminal = new_terminal()?;
+        Ok(())
     }
 }
 
@@ -162,20 +278,37 @@ impl Drop for Screen {
     }
 }
 
+/// Copies text to the terminal's clipboard. Returns advice if that may need a setting.
+pub fn yank(text: &str) -> Option<&'static str> {
+    let through = Multiplexer::of(|name| env::var(name).ok());
+    output::print_bytes(&clipboard::sequence(text, through));
+    // tmux drops the text by default, without a word
+    (through == Some(Multiplexer::Tmux))
+        .then_some("sent to tmux; if nothing arrives: tmux set -g set-clipboard on, then y again")
+}
+
+fn new_terminal() -> io::Result<ManuallyDrop<Terminal<CrosstermBackend<Queued>>>> {
+    Terminal::new(CrosstermBackend::new(Queued::default())).map(ManuallyDrop::new)
+}
+
 fn take(mouse: bool) -> io::Result<()> {
     ACTIVE.store(true, Ordering::SeqCst);
+    // after `leave` in the background, the library would consider raw mode still set
+    disable_raw_mode()?;
     enable_raw_mode()?;
     let mouse = Print(if mouse { MOUSE_ON } else { "" });
-    execute!(stdout(), EnterAlternateScreen, EnableBracketedPaste, mouse)
+    let mut out = Queued::default();
+    execute!(out, EnterAlternateScreen, EnableBracketedPaste, mouse)
 }
 
 /// Restores the terminal, once. Errors are ignored, because there is no place left to show them.
-pub fn leave() {
+fn leave() {
     if !ACTIVE.swap(false, Ordering::SeqCst) {
         return;
     }
+    let mut out = Queued::default();
     let _ = execute!(
-        stdout(),
+        out,
         EndSynchronizedUpdate,
         Print(MOUSE_OFF),
         DisableBracketedPaste,
@@ -183,7 +316,9 @@ pub fn leave() {
         LeaveAlternateScreen,
         Show
     );
-    let _ = disable_raw_mode();
+    if !job::is_in_background() {
+        let _ = disable_raw_mode();
+    }
 }
 
 /// Restores the terminal before a panic message is printed, so that it can be read and copied.
@@ -191,13 +326,7 @@ fn hook_panics() {
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         leave();
+        queue::flush(queue::LAST_WAIT);
         before(info);
     }));
-}
-
-fn stop_self() -> io::Result<()> {
-    use rustix::process::{Signal, kill_current_process_group};
-    // Signals the whole process group, as the terminal does for Ctrl+Z outside raw mode: the shell
-    // waits until every process of the job has stopped, including other parts of a pipeline.
-    kill_current_process_group(Signal::TSTP).map_err(io::Error::from)
 }

@@ -237,7 +237,7 @@ impl Theme {
 
     pub fn node(&self, color: NodeColor) -> Style {
         let (index, plain) = (color.index(), Style::new());
-        let basic = [Color::LightBlue, Color::Magenta][index % 2];
+        let basic = [Color::LightBlue, Color::Cyan, Color::Magenta][index % 3];
         self.paint(self.palette().nodes[index], plain.fg(basic), plain)
     }
 
@@ -354,7 +354,8 @@ mod tests {
     fn the_tier_follows_choice_then_no_color_then_the_terminal() {
         type Env<'a> = &'a [(&'a str, &'a str)];
         let deep = ("COLORTERM", "truecolor");
-        let cases: [(&str, Env, Tier); 8] = [
+        let cases: [(&str, Env, Tier); 9] = [
+            ("auto", &[("TERM", "screen"), ("TMUX", "a")], Tier::Ansi256),
             ("auto", &[], Tier::Ansi16),
             ("auto", &[("TERM", "xterm-256color")], Tier::Ansi256),
             ("auto", &[("TERM", "xterm-256color"), deep], Tier::True),
@@ -368,6 +369,12 @@ mod tests {
             assert_eq!(tier(choice, env), want, "{choice} {env:?}");
         }
         assert!("pink".parse::<ColorChoice>().is_err());
+    }
+
+    #[test]
+    fn three_nodes_differ_in_sixteen_colours() {
+        let [a, b, c] = [0, 1, 2].map(|n| Theme::default().node(NodeColor::spread(n)));
+        assert!(a != b && b != c && a != c);
     }
 
     #[test]

@@ -3,8 +3,6 @@
 use std::{fs::File, path::Path, process::ExitCode, time::Duration};
 
 use anyhow::Context as _;
-use crossterm::event::EventStream;
-use futures_util::StreamExt;
 use ringmaster_ops::{bundle::Bundle, cluster::log::NodeLog, link::IS_FILE};
 use tokio::{
     task::block_in_place,
@@ -16,14 +14,13 @@ use crate::{
     config::{Display, Settings},
     exit::{self, Exit},
     output::report,
-    signals::DashboardSignals,
     tui::{
         app::{App, update},
         context::{Context, Tone},
         frame,
         message::Effect,
-        runtime::yank,
-        terminal::Screen,
+        runtime::{enter, finish, yank},
+        terminal::{Input, Screen},
     },
 };
 
@@ -32,19 +29,23 @@ const SECOND_MS: u64 = 1_000;
 pub async fn open(path: &Path, common: &Common) -> ExitCode {
     let read = || Bundle::decode(File::open(path)?);
     let bundle = block_in_place(read).with_context(|| format!("cannot open {}", path.display()));
-    let shown = match bundle {
-        Ok(bundle) => {
-            let settings = Settings::new(common, Vec::new());
-
-            Box::pin(show(dashboard(&bundle, settings.display), settings)).await
+    let bundle = match bundle {
+        Ok(bundle) => bundle,
+        Err(error) => {
+            report!("{error:#}");
+            return exit::FAILED.into();
         }
-        Err(error) => Err(error),
     };
-    let exit = shown.unwrap_or_else(|error| {
-        report!("{error:#}");
-        exit::FAILED
-    });
-    exit.into()
+    let settings = Settings::new(common, Vec::new());
+    let app = dashboard(&bundle, settings.display);
+    let mut screen = match enter(&settings).await {
+        Ok(screen) => screen,
+        Err(exit) => return exit.into(),
+    };
+    let shown = show(app, settings, &mut screen).await;
+    let is_interrupted = screen.has_ended;
+    drop(screen);
+    finish(shown, is_interrupted).await
 }
 
 /// A dashboard that shows the bundle. Its clock stands still.
@@ -57,35 +58,29 @@ fn dashboard(bundle: &Bundle, display: Display) -> App {
     app
 }
 
-async fn show(mut app: App, mut settings: Settings) -> anyhow::Result<Exit> {
-    let mut screen = Screen::enter(&settings).context("the dashboard needs a terminal")?;
+async fn show(mut app: App, mut settings: Settings, screen: &mut Screen) -> anyhow::Result<Exit> {
     app.ctx.size = screen.size()?;
-    let mut keys = EventStream::new();
-    let mut signals = DashboardSignals::new()?;
     let mut seconds = interval(Duration::from_millis(SECOND_MS));
     seconds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         screen.draw(|buf, area| frame::draw(buf, area, &app))?;
-        let event = tokio::select! {
-            event = keys.next() => event,
-            end = signals.next() => return Ok(end),
+        let input = tokio::select! {
+            input = screen.next(&mut settings) => input?,
             _ = seconds.tick(), if app.ctx.toast.is_some() => {
                 age_notification(&mut app);
                 continue;
             }
         };
-        let Some(Ok(event)) = event else {
-            // the terminal is gone
-            return Ok(exit::FAILED);
+        let effects = match input {
+            Input::Msg(msg) => update(&mut app, msg),
+            Input::Suspend => vec![Effect::Suspend],
+            Input::End(exit) => return Ok(exit),
         };
-        let effects = screen
-            .input(event, &mut settings)
-            .map(|msg| update(&mut app, msg));
-        for effect in effects.into_iter().flatten() {
+        for effect in effects {
             match effect {
                 Effect::Quit => return Ok(exit::OK),
                 Effect::Suspend => screen.suspend()?,
-                Effect::Yank(text) => yank(&mut app, &mut screen, &text)?,
+                Effect::Yank(text) => yank(&mut app, &text),
                 Effect::Log { node, .. } => {
                     let logs = &mut app.ctx.cluster.logs;
                     logs.entry(node).or_insert_with(|| NodeLog {

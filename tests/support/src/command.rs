@@ -41,7 +41,8 @@ pub fn spawn(endpoints: &[String], args: &[&str]) -> Child {
     spawn_with(&binaries().ringmaster, endpoints, args, &[])
 }
 
-/// Like [`spawn`], with this console and additional environment variables.
+/// Like [`spawn`], with this console and additional environment variables. A rolling restart does not pause between
+/// nodes, unless `args` has `--pause`.
 pub fn spawn_with(
     program: &Path,
     endpoints: &[String],
@@ -52,8 +53,11 @@ pub fn spawn_with(
     // what follows is a command that the verb runs
     let end = args.iter().position(|arg| *arg == "--");
     let (own, rest) = args.split_at(end.unwrap_or(args.len()));
+    let is_rolling = own.contains(&"--rolling") || own.contains(&"--finish");
+    let skips_pause = is_rolling && !own.contains(&"--pause") && program == binaries().ringmaster;
     command
         .args(own)
+        .args(skips_pause.then_some("--pause=1ms"))
         .args(flags(endpoints))
         .args(rest)
         .envs(env.iter().copied())

@@ -14,8 +14,10 @@ use pty_process::{
     blocking::{Command, Pty, open},
 };
 use rustix::{
+    fs::{Mode, OFlags},
     process::{Pid, Signal, kill_process},
     pty::ptsname,
+    termios::{Action, tcflow},
 };
 
 const POLL: Duration = Duration::from_millis(30);
@@ -169,6 +171,20 @@ impl Terminal {
         self.pty
             .resize(Size::new(rows, cols))
             .expect("the terminal accepts the size");
+    }
+
+    /// Makes the program's writes block, as Ctrl+S does outside raw mode.
+    pub fn block_output(&self, blocks: bool) {
+        let name = ptsname(&*self.pty, Vec::new()).expect("the terminal has a name");
+        let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+        let program_side = rustix::fs::open(name, flags, Mode::empty()).expect("it opens");
+        let action = if blocks { Action::OOff } else { Action::OOn };
+        tcflow(program_side, action).expect("the terminal has flow control");
+    }
+
+    /// Whether the program has asked for mouse events.
+    pub fn reports_mouse(&self) -> bool {
+        lock(&self.output).parser.screen().mouse_protocol_mode() != vt100::MouseProtocolMode::None
     }
 
     /// Presses `keys` repeatedly until the screen satisfies `seen`. For keys that have no effect

@@ -1,7 +1,7 @@
 //! The lease that this console holds on every node while its procedure runs.
 //!
-//! A task renews it, whatever the procedure waits for. If this console dies, the lease expires, and the
-//! nodes serve again by themselves. `daemon/node/src/restart/procedure.rs` has the rules by which a node
+//! The procedure's own task renews it, whatever the procedure waits for. If that task hangs or this console dies, the
+//! lease expires, and the nodes serve again automatically. `daemon/node/src/restart/procedure.rs` has the rules by which a node
 //! grants and refuses it. A node of an older release does not know leases; it is asked again each time,
 //! because the restart may have given it a newer binary.
 
@@ -11,14 +11,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{AbortHandle, Abortable, BoxFuture, abortable, join_all};
 use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
     api::procedure::{LeaseAction, LeaseOrder, LeaseResponse, Procedure},
     error::ErrorCode,
     id::NodeId,
 };
-use tokio::{task::JoinHandle, time::sleep};
+use tokio::time::sleep;
 
 pub use crate::cluster::restart::LEASE_SECONDS;
 use crate::snapshot::Target;
@@ -61,10 +61,12 @@ fn verdict_of(answer: Result<LeaseResponse, ClientError>) -> Verdict {
     }
 }
 
-/// Renewed until it is ended or dropped.
+/// Renews a lease while it is polled, until the lease is ended or dropped.
+pub type Renewals = Abortable<BoxFuture<'static, ()>>;
+
 pub struct Lease {
     holder: Arc<Holder>,
-    renewals: JoinHandle<()>,
+    renewals: AbortHandle,
 }
 
 struct Holder {
@@ -92,7 +94,7 @@ impl Lease {
         procedure: Procedure,
         mut nodes: Vec<Target>,
         replaces: Option<String>,
-    ) -> Result<Self, String> {
+    ) -> Result<(Self, Renewals), String> {
         nodes.sort();
         let holder = Arc::new(Holder {
             client: client.clone(),
@@ -118,13 +120,14 @@ impl Lease {
             return Err(refused);
         }
         let renewing = holder.clone();
-        let renewals = tokio::spawn(async move {
+        let renew: BoxFuture<()> = Box::pin(async move {
             loop {
                 sleep(RENEW_EVERY).await;
                 renewing.renew().await;
             }
         });
-        Ok(Self { holder, renewals })
+        let (renew, renewals) = abortable(renew);
+        Ok((Self { holder, renewals }, renew))
     }
 
     /// Sends orders with the ID of the procedure.

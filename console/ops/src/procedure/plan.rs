@@ -1,5 +1,7 @@
 //! What a restart would do, for the operator to confirm. Pure.
 
+use std::time::Duration;
+
 use super::{Refusal, clean, lease::LEASE_SECONDS, reported, rolling, takeover};
 use crate::{
     cluster::Cluster,
@@ -22,17 +24,21 @@ pub enum RestartAction {
     Abort,
 }
 
-/// The title and the plan.
-pub fn plan(snapshot: &Snapshot, action: RestartAction) -> Result<(String, Preview), Refusal> {
+/// The title and the plan. `pause` is that of a rolling restart.
+pub fn plan(
+    snapshot: &Snapshot,
+    action: RestartAction,
+    pause: Duration,
+) -> Result<(String, Preview), Refusal> {
     let (title, job) = match action {
         RestartAction::Begin(kind) => (kind.title(), Job::Begin(kind)),
         RestartAction::Upgrade => (UPGRADE_TITLE, Job::Upgrade),
         RestartAction::Finish | RestartAction::Abort => return plan_takeover(snapshot, action),
     };
-    Ok((title.to_owned(), plan_begin(snapshot, job)?))
+    Ok((title.to_owned(), plan_begin(snapshot, job, pause)?))
 }
 
-fn plan_begin(snapshot: &Snapshot, job: Job) -> Result<Preview, Refusal> {
+fn plan_begin(snapshot: &Snapshot, job: Job, pause: Duration) -> Result<Preview, Refusal> {
     let (steps, effects, order) = match job.kind() {
         ProcedureKind::CleanRestart => {
             let plan = clean::plan(snapshot, None)?;
@@ -40,7 +46,7 @@ fn plan_begin(snapshot: &Snapshot, job: Job) -> Result<Preview, Refusal> {
         }
         ProcedureKind::RollingRestart => {
             let plan = rolling::plan(snapshot, job == Job::Upgrade)?;
-            (plan.steps(), rolling::Plan::effects(), plan.order)
+            (plan.steps(), rolling::Plan::effects(pause), plan.order)
         }
     };
     Ok(Preview {
@@ -94,7 +100,7 @@ pub fn preview(job: &Job, cluster: &Cluster, asked: &[EndpointView], now_ms: u64
     if let Some(why) = unpolled_message(job.kind(), &snapshot.targets, asked) {
         return blocked(why);
     }
-    plan_begin(&snapshot, job.clone()).unwrap_or_else(|refusal| blocked(refusal.0))
+    plan_begin(&snapshot, job.clone(), rolling::PAUSE).unwrap_or_else(|refusal| blocked(refusal.0))
 }
 
 /// Why the dashboard cannot decide, if so: it polls only a limited number of nodes.

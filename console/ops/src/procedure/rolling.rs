@@ -4,7 +4,7 @@
 //! A node is back when every *peer* sees its new process serving and has no hints pending for it
 //! (`scylla-operator#1077`: the next node was stopped too early).
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use ringmaster_shared::{
     id::{Generation, NodeId},
@@ -19,6 +19,9 @@ use crate::{
     progress::lanes::Stage,
     snapshot::{Snapshot, Target, describe_state},
 };
+
+/// The default time from one node's return to the next one's stop.
+pub const PAUSE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -40,12 +43,19 @@ impl Plan {
     }
 
     /// What clients will notice.
-    pub fn effects() -> Vec<String> {
+    pub fn effects(pause: Duration) -> Vec<String> {
         vec![
             "one node at a time, only while every partition keeps its quorum without it".to_owned(),
-            "a client that retries once sees no failed request".to_owned(),
+            format!(
+                "{} between nodes; a client that retries once within it sees no failed request",
+                describe_pause(pause)
+            ),
         ]
     }
+}
+
+pub(super) fn describe_pause(pause: Duration) -> String {
+    format!("a pause of {} s", pause.as_secs_f64())
 }
 
 /// Makes the plan, or returns why there is none. `only_outdated`: for nodes that [await a

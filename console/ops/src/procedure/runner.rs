@@ -18,12 +18,13 @@ use std::{
 
 use ringmaster_client::{Client, Error as ClientError, admin::Order};
 use ringmaster_shared::id::NodeId;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{
     Gate,
     gate_timeout::{GateTimeout, StandbyRenewal},
-    lease::{Lease, Lost, operator},
+    lease::{Lease, Lost, Renewals, operator},
+    rolling::PAUSE,
 };
 use crate::{
     format::with_node_id,
@@ -80,6 +81,10 @@ pub struct Runner {
     job: Job,
     /// On all nodes, once the plan is made.
     lease: Option<Lease>,
+    /// Hands the renewals of the lease to [`Self::run`].
+    renewals: Option<oneshot::Sender<Renewals>>,
+    /// Between two nodes of a rolling restart.
+    pause: Duration,
     /// Becomes true to cancel.
     cancel: watch::Receiver<bool>,
     record: Record,
@@ -106,11 +111,19 @@ impl Runner {
             record: Record::new(job.kind().title(), progress),
             job,
             lease: None,
+            renewals: None,
+            pause: PAUSE,
             began: Instant::now(),
             holds: StandbyRenewal::new(Duration::ZERO, HOLD),
             sent: BTreeSet::new(),
             canary: Canary::default(),
         }
+    }
+
+    #[must_use]
+    pub fn with_pause(mut self, pause: Duration) -> Self {
+        self.pause = pause;
+        self
     }
 
     pub fn progress(&self) -> &Progress {
@@ -119,6 +132,21 @@ impl Runner {
 
     /// Runs to the end; the returned progress has the outcome.
     pub async fn run(mut self) -> Progress {
+        let (sender, renewals) = oneshot::channel();
+        self.renewals = Some(sender);
+        let renew = async {
+            if let Ok(renewals) = renewals.await {
+                let _ = renewals.await;
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            end = Box::pin(self.run_steps()) => end,
+            never = renew => never,
+        }
+    }
+
+    async fn run_steps(mut self) -> Progress {
         let result = match (self.job.clone(), self.job.kind()) {
             (Job::Abort(taken), _) => self.abort(&taken).await,
             (_, ProcedureKind::CleanRestart) => self.clean().await,
@@ -157,7 +185,11 @@ impl Runner {
         };
         self.record.set_procedure(procedure.id.clone());
         let lease = Lease::begin(&self.client, procedure, nodes.to_vec(), taken).await;
-        self.lease = Some(lease.map_err(Stop::Failed)?);
+        let (lease, renewals) = lease.map_err(Stop::Failed)?;
+        self.lease = Some(lease);
+        if let Some(run) = self.renewals.take() {
+            let _ = run.send(renewals);
+        }
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! Verbs that act on all nodes: restarts, merges, recovery after a loss, the keyring.
 
 use clap::{ArgGroup, Args, Subcommand};
+use jiff::SignedDuration;
 use ringmaster_client::admin::Access;
 use ringmaster_ops::progress::WAIT_SECONDS;
 use ringmaster_shared::id::NodeId;
@@ -112,6 +113,9 @@ pub struct RestartArgs {
     /// With --rolling: only the nodes whose program file was replaced since they started
     #[arg(long, requires = "rolling")]
     pub outdated: bool,
+    /// In a rolling restart, wait this long before each further node [default: 3s]
+    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with_all = ["clean", "abort"])]
+    pub pause: Option<SignedDuration>,
     /// Take over the restart that another console began, and continue it
     #[arg(long)]
     pub finish: bool,

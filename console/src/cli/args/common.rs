@@ -72,9 +72,15 @@ pub struct Common {
     /// Draw with ASCII characters only
     #[arg(long, global = true)]
     pub ascii: bool,
-    /// The palette for a dark or a light terminal; auto asks the terminal
-    #[arg(long, global = true, value_name = "THEME", default_value = "auto")]
-    pub theme: ThemeChoice,
+    /// The palette for a dark or a light terminal; auto asks the terminal, and assumes dark without an answer
+    #[arg(
+        long,
+        global = true,
+        value_name = "THEME",
+        env = "RINGMASTER_THEME",
+        ignore_case = true
+    )]
+    pub theme: Option<ThemeChoice>,
     /// Leave the mouse to the terminal
     #[arg(long, global = true)]
     pub no_mouse: bool,

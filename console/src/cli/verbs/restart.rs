@@ -3,12 +3,16 @@
 //! SIGINT, SIGTERM and SIGHUP cancel it. After SIGHUP, standard output and standard error are closed, but
 //! the nodes still have to be started: lines that cannot be written are dropped.
 
+use std::time::Duration;
+
 use futures_util::{Stream, StreamExt};
+use jiff::SignedDuration;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     procedure::{
         lease::LEASE_SECONDS,
         plan::{RestartAction, plan},
+        rolling::PAUSE,
         runner::Runner,
     },
     progress::{Job, Preview, ProcedureKind, Progress, StepState, StepView},
@@ -56,7 +60,8 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     };
     let output = args.output.output;
     let snapshot = Snapshot::take_with_paths(client).await?;
-    let (title, plan) = plan(&snapshot, what)?;
+    let pause = args.pause.map_or(PAUSE, SignedDuration::unsigned_abs);
+    let (title, plan) = plan(&snapshot, what, pause)?;
     if output == Output::Table {
         print_plan(title, &plan);
     }
@@ -69,7 +74,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     if args.yes {
         let (kind, begins) = (job.kind(), matches!(job, Job::Begin(_) | Job::Upgrade));
         let interrupts = signals::interrupts()?;
-        let run = carry_out(client, job, output, interrupts);
+        let run = carry_out(client, job, pause, output, interrupts);
         let (progress, interrupted) = run.await;
         let exit = print_end(kind, &progress, output)?;
         // no order was given: the cluster changed since the plan, or another operator was faster
@@ -96,13 +101,14 @@ fn print_plan(title: String, plan: &Preview) {
 async fn carry_out(
     client: &Client,
     job: Job,
+    pause: Duration,
     output: Output,
     interrupts: impl Stream<Item = ()>,
 ) -> (Progress, bool) {
     let (progress, mut reports) = mpsc::channel(16);
     let (cancel, cancelled) = watch::channel(false);
     let kind = job.kind();
-    let runner = Runner::new(client.clone(), job, progress, cancelled);
+    let runner = Runner::new(client.clone(), job, progress, cancelled).with_pause(pause);
     let mut last = runner.progress().clone();
     let mut run = std::pin::pin!(runner.run());
     let mut interrupts = std::pin::pin!(interrupts);

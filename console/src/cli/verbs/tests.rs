@@ -6,10 +6,7 @@ use ringmaster_ops::fixture::client;
 use serde_json::json;
 
 use super::*;
-use crate::{
-    cli::args::{Cli, Verb},
-    exit,
-};
+use crate::cli::args::{Cli, Verb};
 
 const READ: &str = "get k";
 const WRITE: &str = "put k v --if-absent";

@@ -24,15 +24,24 @@ pub enum Answer {
     #[default]
     NotExpected,
     Expected,
+    /// After Esc, which may be the first byte of the answer.
+    Escaped,
     Begun(String),
 }
 
 impl Answer {
-    /// The key parser reports `ESC ]` and `ESC \` with Alt, and BEL as Ctrl-G.
+    /// The key parser reports `ESC ]` and `ESC \` with Alt, and BEL as Ctrl-G. If the answer is split after an `ESC`,
+    /// that arrives as a key of its own. The first one is passed on, because the operator's Esc must not wait.
     pub fn read(&mut self, key: &KeyEvent) -> Input {
         match (&mut *self, key.code, key.modifiers) {
-            (Self::Expected, KeyCode::Char(']'), KeyModifiers::ALT) => {
+            (Self::Expected | Self::Escaped, KeyCode::Char(']'), KeyModifiers::ALT)
+            | (Self::Escaped, KeyCode::Char(']'), KeyModifiers::NONE) => {
                 *self = Self::Begun(String::new());
+            }
+            (Self::Begun(text), KeyCode::Esc, _) if parse(text).is_some() => {}
+            (Self::Expected | Self::Escaped, KeyCode::Esc, _) => {
+                *self = Self::Escaped;
+                return Input::Key;
             }
             (Self::Begun(text), KeyCode::Char('\\'), KeyModifiers::ALT | KeyModifiers::NONE)
             | (Self::Begun(text), KeyCode::Char('g'), KeyModifiers::CONTROL) => {
@@ -45,7 +54,7 @@ impl Answer {
             {
                 text.push(next);
             }
-            (Self::Begun(_), ..) => {
+            (Self::Begun(_) | Self::Escaped, ..) => {
                 *self = Self::Expected;
                 return Input::Key;
             }
@@ -80,7 +89,7 @@ fn parse(answer: &str) -> Option<Background> {
 mod tests {
     use super::*;
 
-    /// The keys that remain of `bytes`, and the background.
+    /// The keys that remain of `bytes`, and the background. `⎋` is an `ESC` that arrives alone.
     fn read(bytes: &str) -> (String, Option<[u8; 3]>) {
         let (mut answer, mut keys, mut found) = (Answer::Expected, String::new(), None);
         let mut characters = bytes.chars();
@@ -90,7 +99,11 @@ mod tests {
                 '\x07' => ('g', KeyModifiers::CONTROL),
                 other => (other, KeyModifiers::NONE),
             };
-            match answer.read(&KeyEvent::new(KeyCode::Char(character), modifiers)) {
+            let code = match character {
+                '⎋' => KeyCode::Esc,
+                other => KeyCode::Char(other),
+            };
+            match answer.read(&KeyEvent::new(code, modifiers)) {
                 Input::Key => keys.push(character),
                 Input::Part => {}
                 Input::Complete(background) => found = Some(background.0),
@@ -113,6 +126,14 @@ mod tests {
             read("\x1b]11;rgba:f/0/f/f\x07"),
             (String::new(), Some([255, 0, 255]))
         );
+    }
+
+    #[test]
+    fn an_answer_may_be_split_after_each_escape() {
+        let white = Some([255; 3]);
+        assert_eq!(read("⎋]11;rgb:ff/ff/ff⎋\\2"), ("⎋2".to_owned(), white));
+        assert_eq!(read("⎋\x1b]11;rgb:f/f/f\x07"), ("⎋".to_owned(), white));
+        assert_eq!(read("⎋1]1"), ("⎋1]1".to_owned(), None));
     }
 
     #[test]

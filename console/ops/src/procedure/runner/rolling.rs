@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use ringmaster_client::{Client, admin::Order};
-use ringmaster_shared::api::admin::RestartOrder;
+use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
-use super::{Runner, Stop};
+use super::{POLL_MAX, Runner, Stop};
 use crate::{
     format,
     procedure::{Gate, rolling},
@@ -58,6 +58,11 @@ impl Runner {
                 continue;
             }
             self.open(n + 1).await?;
+            self.record
+                .advance([&target.id], Move::Begins(Stage::Check));
+            if let Some(previous) = order[..n].last() {
+                self.pause_after(&previous.id).await?;
+            }
             self.roll(target, &everyone, &snapshot.targets).await?;
         }
         self.remove_canary().await;
@@ -66,6 +71,19 @@ impl Runner {
             format::plural(order.len().saturating_sub(done), "node"),
             began.elapsed().as_secs_f64()
         ))
+    }
+
+    /// Without it, a client that failed at one node could retry at the next just as that stops.
+    pub(super) async fn pause_after(&mut self, node: &NodeId) -> Result<(), Stop> {
+        let began = Instant::now();
+        let pause = rolling::describe_pause(self.pause);
+        self.record.waits_for(format!("{pause} after {node}"));
+        while let Some(left) = self.pause.checked_sub(began.elapsed()) {
+            self.check()?;
+            tokio::time::sleep(left.min(POLL_MAX)).await;
+        }
+        self.record.met();
+        Ok(())
     }
 
     /// Fails if a node could not start again, before any node restarts.
@@ -96,8 +114,6 @@ impl Runner {
         everyone: &Client,
         members: &[Target],
     ) -> Result<(), Stop> {
-        self.record
-            .advance([&target.id], Move::Begins(Stage::Check));
         self.snapshot_gate(everyone, |now| rolling::may_restart(now, &target.id))
             .await?;
         let before = self.client.node(&target.address).status().await?;

@@ -265,3 +265,33 @@ async fn an_expired_lease_ends_the_run_and_the_nodes_are_started() {
     assert!(end.outcome.is_some_and(|o| o.is_err()));
     assert_eq!(starts, 1);
 }
+
+#[tokio::test]
+async fn a_lease_is_renewed_only_while_its_runner_is_polled() {
+    let nodes = Fakes::start(&["a"], |name, request, _| {
+        let is_lease = request == "POST /api/v1/admin/procedure";
+        is_lease.then(|| ok(&serde_json::json!({"node_id": name})))
+    })
+    .await;
+    let (mut runner, _reports, _cancel) = runner(ProcedureKind::CleanRestart, nodes.client());
+    let (sender, renewals) = oneshot::channel();
+    runner.renewals = Some(sender);
+    assert!(runner.take_lease(&[nodes.target(0, "a")]).await.is_ok());
+    let renewals = renewals.await.expect("no other task has them");
+    drop(runner);
+    assert!(renewals.await.is_err(), "they end with the lease");
+}
+
+#[tokio::test]
+async fn a_cancel_ends_the_pause_between_two_nodes() {
+    let (runner, mut reports, cancel) = runner(ProcedureKind::RollingRestart, client(&[]));
+    let mut runner = runner.with_pause(Duration::MAX);
+    let operator = async {
+        let waits = reports.recv().await.and_then(|now| now.waiting_for);
+        assert!(waits.is_some_and(|why| why.contains("pause")));
+        cancel.send_replace(true);
+    };
+    let previous = id("a");
+    let (paused, ()) = tokio::join!(runner.pause_after(&previous), operator);
+    assert!(matches!(paused, Err(Stop::Cancelled)));
+}

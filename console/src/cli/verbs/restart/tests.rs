@@ -1,9 +1,6 @@
-use std::{
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering},
 };
 
 use fake_node::{FakeNode, ok};
@@ -64,7 +61,7 @@ async fn a_second_interrupt_does_not_wait_for_the_nodes() {
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
     let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
-    let run = carry_out(&client, job, Output::Json, heard);
+    let run = carry_out(&client, job, PAUSE, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");
     assert!(interrupted);
