@@ -108,6 +108,32 @@ fn the_log_is_coloured_unless_no_color_is_set() {
 }
 
 #[test]
+fn in_a_terminal_the_lines_fit_and_name_the_next_step() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let port = free_port();
+    let flags = flags(port, &dir.path().join("data"));
+    let flags = flags.each_ref().map(String::as_str);
+    let mut terminal =
+        Terminal::spawn_with(&binaries().ringd, &flags, &[("NO_COLOR", "1")], 40, 80);
+    let log = terminal.wait_for("the next step", GENEROUS, |log| {
+        log.contains("to add a node")
+    });
+    assert!(
+        log.contains(&format!("ringmaster -e localhost:{port}")),
+        "{log}"
+    );
+    let raw = String::from_utf8_lossy(&terminal.raw()).into_owned();
+    // a path is not broken
+    let routine = raw
+        .lines()
+        .filter(|line| line.contains(" INFO ") && !line.contains('/'));
+    assert!(
+        routine.map(str::trim_end).all(|line| line.len() <= 80),
+        "{raw}"
+    );
+}
+
+#[test]
 fn errors_name_the_used_port_and_the_invalid_data_directory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let taken = free_port();

@@ -6,6 +6,7 @@
 mod journal;
 mod latest;
 mod queue;
+mod terminal;
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
@@ -90,10 +91,15 @@ pub fn start(log: &LogConfig) -> Result<LogGuard, Failure> {
     if log.json {
         let layer = tracing_subscriber::fmt::layer().json().flatten_event(true);
         let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
+    } else if io::stdout().is_terminal() {
+        let layer = tracing_subscriber::fmt::layer()
+            .with_ansi(takes_colours())
+            .event_format(terminal::ForTerminal);
+        let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
     } else {
         let layer = tracing_subscriber::fmt::layer()
             .event_format(journal::WithPriority::new(text_format()))
-            .with_ansi(io::stdout().is_terminal() && takes_colours());
+            .with_ansi(false);
         let _ = registry.with(layer.with_writer(|| QueuedLine)).try_init();
     }
     panic::set_hook(Box::new(log_panic));

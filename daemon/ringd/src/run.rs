@@ -26,6 +26,7 @@ use ringd_node::{
 };
 use ringd_rpc::accept::limit_connections;
 use ringd_storage::Store;
+use ringmaster_shared::member::Lifecycle;
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
 
@@ -171,9 +172,23 @@ async fn start_and_wait(
         cause = next_cause(received) => return cause,
     };
     match started {
-        Ok(Started::Runs) => next_cause(received).await,
+        Ok(Started::Runs) => tokio::select! {
+            cause = next_cause(received) => cause,
+            () = log_next_step(node) => next_cause(received).await,
+        },
         Ok(Started::Again { why }) => Cause::Replace(NextProcess::restart(why)),
         Err(failure) => Cause::Fail(failure),
+    }
+}
+
+/// For the operator who has started this node by hand.
+async fn log_next_step(node: &SharedNode) {
+    let mut lifecycle = node.lifecycle.watch();
+    let serves = lifecycle.wait_for(|now| now.lifecycle == Lifecycle::Serving);
+    if serves.await.is_ok() {
+        let address = &node.facts.address;
+        tracing::info!("to open the console: ringmaster -e {address}");
+        tracing::info!("to add a node, start it with --seed-node={address}");
     }
 }
 

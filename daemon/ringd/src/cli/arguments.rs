@@ -47,6 +47,8 @@ const COMPLETIONS: &str = "completions";
 /// Not in the help.
 const EXIT_WITH_PARENT: &str = "exit-with-parent";
 
+const HELP_WIDTH: usize = 100;
+
 const ABOUT: &str = "\
 One node of a leaderless, replicated key-value cluster.
 
@@ -61,20 +63,24 @@ EXAMPLES
     ringd --node-id=node-2 --port=8082 --data-dir=./data/node-2 --seed-node=localhost:8081
     ringd --node-id=node-3 --port=8083 --data-dir=./data/node-3 --seed-node=localhost:8081
   Restart after a crash, through any node that runs:
-    ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1 --seed-nodes=localhost:8082,localhost:8083
+    ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1 \\
+      --seed-nodes=localhost:8082,localhost:8083
   Find the other nodes through Consul, etcd or DNS (docs/operations/discovery.md):
-    ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1 --discovery-service=consul://localhost:8500/ring
+    ringd --node-id=node-1 --port=8081 --data-dir=./data/node-1 \\
+      --discovery-service=consul://localhost:8500/ring
   Leave the cluster of this node for another one, and copy all data there:
     ringd --node-id=node-2 --port=8082 --data-dir=./data/node-2 --seed-node=localhost:8081 --adopt
   Test a changed configuration file before a restart, also while the node runs:
     ringd --check --node-id=node-1 --config=/etc/ringd.toml
   Show the status, write, read:
     curl http://localhost:8081/api/v1/status
-    curl -X PUT http://localhost:8081/api/v1/data/greeting -H 'Content-Type: application/json' -d '{\"value\": \"hello\"}'
+    curl -X PUT http://localhost:8081/api/v1/data/greeting \\
+      -H 'Content-Type: application/json' -d '{\"value\": \"hello\"}'
     curl http://localhost:8082/api/v1/data/greeting
 
 STOPPING
-  Ctrl+C, SIGTERM or a closed terminal: requests in flight are finished, the other nodes are notified, data is flushed.
+  Ctrl+C, SIGTERM or a closed terminal: requests in flight are finished, the other nodes are
+  notified, data is flushed.
   Another Ctrl+C or SIGTERM ends it at once; data that was acknowledged is safe either way.
 
 FILES
@@ -91,7 +97,7 @@ ENVIRONMENT
 EXIT CODES
   0    stopped on request
   1    failed: the message says what happened
-  2    misuse, which no restart can cure: a flag, the data directory or a seed cannot be used as given
+  2    restarting cannot help: a flag, the data directory or a seed cannot be used as given
   130  stopped at once by a second Ctrl+C; 143 by a second SIGTERM";
 
 fn command() -> Command {
@@ -106,7 +112,7 @@ fn command() -> Command {
         .after_help("`ringd --help` has examples, files, variables and exit codes.")
         .after_long_help(MANUAL)
         .version(LONG_VERSION)
-        .max_term_width(100)
+        .max_term_width(HELP_WIDTH)
         .arg(config)
         .arg(
             Arg::new(CHECK)
@@ -266,6 +272,14 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         command().debug_assert();
+    }
+
+    /// clap would wrap a longer one, and the copied command would not run.
+    #[test]
+    fn the_lines_of_the_manual_fit() {
+        for line in MANUAL.lines() {
+            assert!(line.len() <= HELP_WIDTH, "{line}");
+        }
     }
 
     #[test]
