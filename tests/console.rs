@@ -17,6 +17,7 @@ mod keys;
 mod lock;
 mod lock_signals;
 mod lock_ttl;
+mod one_node;
 mod pipes;
 mod refilled;
 mod remedies;

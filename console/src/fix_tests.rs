@@ -104,6 +104,7 @@ fn dashboard_command(cli: Cli) -> Option<Command> {
             Command::Order(NodeOrder::Resume { reason }, args.nodes)
         }
         BatchVerb::Start(args) => Command::Order(NodeOrder::Start, args.nodes),
+        BatchVerb::Repair(_) => Command::Order(NodeOrder::Repair, Vec::new()),
         BatchVerb::Adopt(args) => {
             let (mut losing, mut into) = (args.losing, args.into);
             assert_eq!(take_https(&mut losing), take_https(&mut into));

@@ -133,6 +133,12 @@ async fn data(cluster: &Cluster, all: &[String]) {
     .await;
     let gone = succeeds(all, &["del", "dir/a key"]).await;
     assert!(gone.out.contains("dir/a key: synced on"), "{gone:?}");
+    let again = succeeds(all, &["del", "dir/a key"]).await;
+    assert_eq!(again.out, "dir/a key: did not exist\n");
+    succeeds(all, &["put", "present", "1"]).await;
+    let both = succeeds(all, &["del", "absent", "present"]).await.out;
+    let results = |text| both.matches(text).count();
+    assert_eq!([results("did not exist"), results("synced on")], [1, 1]);
     fails(all, &["get", "dir/a key"], 1, "not found").await;
 
     succeeds(all, &["put", "dir/1", "1"]).await;

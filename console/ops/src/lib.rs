@@ -23,6 +23,7 @@ pub mod keyring;
 pub mod lifetime;
 pub mod link;
 pub mod lock;
+pub mod logs;
 pub mod merge;
 pub mod order;
 pub mod procedure;

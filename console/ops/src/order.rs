@@ -1,7 +1,10 @@
-//! Orders to single nodes: drain, resume, restart, standby, start.
+//! Orders to single nodes: drain, resume, restart, standby, start, repair.
 
 use futures_util::future::join_all;
-use ringmaster_client::{Client, Outcome, admin::Order};
+use ringmaster_client::{
+    Client, Error as ClientError, Outcome,
+    admin::{Node, Order},
+};
 use ringmaster_shared::{
     api::{
         admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
@@ -30,6 +33,7 @@ pub enum NodeOrder {
     Restart,
     Standby { hold_s: u64, reason: Option<String> },
     Start,
+    Repair,
 }
 
 impl NodeOrder {
@@ -40,6 +44,7 @@ impl NodeOrder {
             Self::Restart => "restart",
             Self::Standby { .. } => "standby",
             Self::Start => "start",
+            Self::Repair => "repair",
         }
     }
 
@@ -57,6 +62,7 @@ impl NodeOrder {
                 format!("restarts and serves nothing for {hold_s} s, or until an order to start")
             }
             Self::Start => "ends its standby and serves with the data on its disk".to_owned(),
+            Self::Repair => "compares its replicas with the others, and repairs differences".to_owned(),
         }
     }
 
@@ -65,8 +71,9 @@ impl NodeOrder {
         matches!(self, Self::Restart | Self::Standby { .. })
     }
 
-    fn request(&self) -> Order {
-        match self.clone() {
+    /// Returns the node's message.
+    async fn send(&self, node: Node<'_>) -> Result<String, ClientError> {
+        let order = match self.clone() {
             Self::Drain { reason } => Order::Drain(DrainOrder { reason }),
             Self::Resume { reason } => Order::Resume(DrainOrder { reason }),
             Self::Restart => Order::Restart(RestartOrder::default()),
@@ -75,7 +82,9 @@ impl NodeOrder {
                 reason,
             }),
             Self::Start => Order::Start(StartOrder::default()),
-        }
+            Self::Repair => return Ok(node.repair().await?.message),
+        };
+        Ok(node.order(&order).await?.message)
     }
 
     /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
@@ -106,18 +115,31 @@ impl NodeOrder {
         effect.map_or(Ok(()), refusal)
     }
 
+    /// [`Self::check`], and also refuses a restart that costs a quorum: only the dashboard shows that before it asks.
+    pub fn check_for_script(&self, snapshot: &Snapshot, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let standby = Self::Standby {
+            hold_s: 0,
+            reason: None,
+        };
+        let checked = if *self == Self::Restart {
+            &standby
+        } else {
+            self
+        };
+        checked.check(snapshot, nodes)
+    }
+
     /// Sends it to all nodes at once. Each comes with its address, or with the reason why it gets no order.
     pub async fn send_to(
         &self,
         client: &Client,
         nodes: impl Iterator<Item = (NodeId, Result<String, String>)>,
     ) -> Vec<NodeResult> {
-        let order = &self.request();
         let send = |(node_id, address): (NodeId, Result<String, String>)| async move {
             let (ok, had_no_effect, message) = match address {
                 Err(why) => (false, true, why),
-                Ok(address) => match client.node(&address).order(order).await {
-                    Ok(done) => (true, false, done.message),
+                Ok(address) => match self.send(client.node(&address)).await {
+                    Ok(message) => (true, false, message),
                     Err(e) if e.outcome() == Outcome::NotStored => {
                         (false, true, format!("refused: {}", e.why()))
                     }

@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 pub mod completion;
 mod data;
+mod groups;
 mod operate;
 mod paths;
 #[cfg(test)]
@@ -19,7 +20,7 @@ mod values;
 use std::{ffi::OsString, path::PathBuf};
 
 use clap::{
-    Args, CommandFactory, FromArgMatches, Parser, Subcommand,
+    ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand,
     error::{ContextKind, ContextValue, ErrorKind},
     parser::ValueSource,
 };
@@ -34,7 +35,7 @@ use common::Purpose;
 pub use data::{
     DelArgs, FENCE_VARIABLE, GetArgs, LOCK_VARIABLE, LockArgs, PutArgs, RenewArgs, WatchArgs,
 };
-pub use operate::{DrainArgs, EventsArgs, ListArgs, StandbyArgs, StartArgs};
+pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartArgs};
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
@@ -78,7 +79,7 @@ impl Cli {
 
     fn parsed() -> Result<Self, clap::Error> {
         let words = with_format_after_verb(std::env::args_os().collect());
-        let matches = Self::command().try_get_matches_from(words)?;
+        let matches = matches_of(&words)?;
         let mut cli = Self::from_arg_matches(&matches)?;
         let is_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
         let refused = |why: String| Self::command().error(ErrorKind::ValueValidation, why);
@@ -116,7 +117,7 @@ impl Cli {
     /// Checks what a single argument cannot tell.
     fn checked(self) -> Result<Self, clap::Error> {
         if let Some(Verb::Batch(BatchVerb::Restart(args))) = &self.verb
-            && !(args.clean || args.rolling || args.finish || args.abort)
+            && !(args.clean || args.rolling || args.finish || args.abort || args.node.is_some())
         {
             return Err(Self::command().error(ErrorKind::MissingRequiredArgument, HOW_TO_RESTART));
         }
@@ -134,14 +135,37 @@ impl Cli {
     }
 }
 
+fn matches_of(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    let parsed = Cli::command().try_get_matches_from(words);
+    match parsed.as_ref().map_err(clap::Error::kind) {
+        // only now, because grouping takes time
+        Err(ErrorKind::DisplayHelp) => {
+            groups::with_groups(Cli::command()).try_get_matches_from(words)
+        }
+        Err(
+            ErrorKind::InvalidSubcommand
+            | ErrorKind::MissingSubcommand
+            | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+        ) if words.iter().any(|word| word == "keys") => {
+            Err(Cli::command().error(ErrorKind::InvalidSubcommand, WHICH_KEYS))
+        }
+        _ => parsed,
+    }
+}
+
+const WHICH_KEYS: &str = "say which keys:\n  \
+    ringmaster list [PREFIX]  the keys that the cluster stores\n  \
+    ringmaster keyring        the keys that encrypt gossip";
+
 /// Options with a value that may stand before the verb.
-const BEFORE_VERB: [&str; 7] = [
+const BEFORE_VERB: [&str; 8] = [
     "-e",
     "--endpoint",
     "--ca-file",
     "--cluster",
     "--config",
     "--color",
+    "--theme",
     "--token-file",
 ];
 
@@ -174,13 +198,15 @@ fn with_format_after_verb(mut words: Vec<OsString>) -> Vec<OsString> {
 }
 
 const HOW_TO_RESTART: &str = "say how to restart:\n  \
+    NODE       only this node\n  \
     --rolling  one node after the other, while the cluster serves\n  \
     --clean    all nodes at once; reads and writes are refused for some seconds";
 
 /// The verbs that change nothing. Only these are offered after a typo.
-const HARMLESS: [&str; 20] = [
+const HARMLESS: [&str; 22] = [
     "status",
     "members",
+    "nodes",
     "ring",
     "quorum",
     "check",
@@ -190,6 +216,7 @@ const HARMLESS: [&str; 20] = [
     "list",
     "watch",
     "events",
+    "logs",
     "bundle",
     "open",
     "backup",
@@ -249,6 +276,7 @@ pub enum BatchVerb {
     /// Health of the cluster, with the problems that its nodes report
     Status(OutputArgs),
     /// Members with their status and lifecycle
+    #[command(visible_alias = "nodes")]
     Members(OutputArgs),
     /// Owners of the ring, or the replicas of a key; plan and apply ring changes
     Ring(RingArgs),
@@ -260,6 +288,9 @@ pub enum BatchVerb {
     Doctor(OutputArgs),
     /// Events of all nodes, the latest last
     Events(EventsArgs),
+    /// The latest log lines of some or all nodes
+    #[command(alias = "log")]
+    Logs(LogsArgs),
     Bundle(BundleArgs),
     /// Wait until the cluster is ready, for scripts
     Wait(WaitArgs),
@@ -284,7 +315,7 @@ pub enum BatchVerb {
     /// Print all keys and values, one JSON document per line
     Export(ExportArgs),
     Import(ImportArgs),
-    /// Restart all nodes, all at once or one after the other
+    /// Restart one node, or all: at once or one after the other
     Restart(RestartArgs),
     /// Have nodes forward client requests to the others; they still serve as replicas
     Drain(DrainArgs),
@@ -303,7 +334,7 @@ pub enum BatchVerb {
     /// Accept the loss when several replicas lost their data, so that they can recover
     Refill(RefillArgs),
     /// Manage the keys that encrypt gossip
-    #[command(subcommand, visible_alias = "keys")]
+    #[command(subcommand, alias = "keys")]
     Keyring(KeyringVerb),
 }
 
@@ -383,6 +414,7 @@ mod tests {
                 "r -e a:1 get --output=json k",
             ),
             ("r --ascii -ojson get -- -o", "r --ascii get -ojson -- -o"),
+            ("r --theme dark -ojson ring", "r --theme dark ring -ojson"),
             ("r status -o json", "r status -o json"),
             ("r -o json", "r -o json"),
             ("r -e status", "r -e status"),
@@ -391,6 +423,18 @@ mod tests {
         for (line, want) in cases {
             assert_eq!(moved(line), want);
         }
+    }
+
+    #[test]
+    fn keys_leads_to_both_of_its_meanings() {
+        let parse =
+            |line: &str| matches_of(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        for line in ["r keys", "r keys user:", "r keys -e a:1"] {
+            let error = parse(line).expect_err(line);
+            assert!(error.to_string().contains(WHICH_KEYS), "{error}");
+            assert_eq!(error.exit_code(), 2);
+        }
+        assert!(parse("r keys list").is_ok());
     }
 
     #[test]
@@ -443,6 +487,10 @@ mod tests {
             "ringmaster put k -5",
             "ringmaster restart --clean --yes",
             "ringmaster restart --rolling",
+            "ringmaster restart --finish --pause 10s",
+            "ringmaster restart node-1 --yes",
+            "ringmaster logs node-1 node-2 -f",
+            "ringmaster nodes",
             "ringmaster demo --no-console",
             "ringmaster wait",
             "ringmaster status -o JSON",
@@ -491,6 +539,9 @@ mod tests {
             "ringmaster restart",
             "ringmaster refill node-1 --yes",
             "ringmaster restart --clean --rolling",
+            "ringmaster restart --clean --pause 1s",
+            "ringmaster restart node-1 --rolling",
+            "ringmaster restart node-1 node-2",
             "ringmaster --color=pink",
             "ringmaster frobnicate",
             "ringmaster get",

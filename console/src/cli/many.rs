@@ -33,6 +33,8 @@ use crate::{
 
 /// The status of a key for which there is no HTTP status, because no node answered.
 const NO_ANSWER: u16 = 0;
+/// Shown for a deleted key that had no value.
+pub const ABSENT: &str = "did not exist";
 
 /// A result for every key, and the error that ended the requests early.
 #[derive(Debug, Default)]
@@ -80,14 +82,25 @@ pub fn report_if_expired(key: &str, ttl: Option<f64>) {
 }
 
 /// Deletes all keys; shows the replicas or the error of each, in order.
-pub async fn delete(client: &Client, keys: &[String], output: Output) -> Result<Exit> {
+pub async fn delete(
+    client: &Client,
+    keys: &[String],
+    absent: &[&String],
+    output: Output,
+) -> Result<Exit> {
     let entry = |key: &String| BatchDelete {
         key: key.clone(),
         context: None,
     };
     let entries: Vec<BatchDelete> = keys.iter().map(entry).collect();
     let answers = keys.iter().zip(client.delete_batch(&entries).await);
-    show(&Gathered::of(answers, may_be_stored)?, output, synced)
+    show(&Gathered::of(answers, may_be_stored)?, output, |result| {
+        if absent.contains(&&result.key) {
+            ABSENT.to_owned()
+        } else {
+            synced(result)
+        }
+    })
 }
 
 /// Renews all keys; shows the time left or the error of each, in order.
@@ -339,7 +352,7 @@ mod tests {
         .await;
         let client = client(std::slice::from_ref(&node.address));
         let keys = ["d0", "d1", "d2"].map(str::to_owned);
-        let exit = crate::cli::error::exit_of(delete(&client, &keys, Output::Table).await);
+        let exit = crate::cli::error::exit_of(delete(&client, &keys, &[], Output::Table).await);
         assert_eq!(exit, exit::FAILED, "two were deleted");
     }
 }

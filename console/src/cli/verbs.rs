@@ -21,6 +21,7 @@ pub mod install;
 mod keyring;
 mod list;
 mod lock;
+mod logs;
 pub mod manual;
 mod members;
 mod orders;
@@ -111,6 +112,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Check(args) => reads(check::run(client, args)),
         V::Doctor(args) => reads(doctor::run(client, args)),
         V::Events(args) => reads(events::run(client, args)),
+        V::Logs(args) => reads(logs::run(client, args)),
         V::Bundle(args) => reads(bundle::run(client, common, args)).interruptible(),
         V::Wait(args) => reads(wait::run(client, args)),
         V::Get(args) => reads(get::run(client, args)).warns_of_split(),

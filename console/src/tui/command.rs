@@ -98,6 +98,7 @@ static SPECS: &[Spec] = &[
     spec(&["resume"], ":resume NODE...", "have drained nodes serve clients again", Follow::Nodes),
     spec(&["standby"], ":standby NODE...", "restart nodes into standby", Follow::Nodes),
     spec(&["start"], ":start [NODE...]", "end the standby of nodes; alone: of all", Follow::Nodes),
+    spec(&["repair"], ":repair [NODE...]", "start anti-entropy on nodes; alone: on all", Follow::Nodes),
     spec(&["join"], ":join NODE...", "plan to add candidates", Follow::Nodes),
     spec(&["leave"], ":leave NODE", "plan to decommission a live node", Follow::Nodes),
     spec(&["remove"], ":remove NODE", "plan to remove a dead node", Follow::Nodes),
@@ -180,6 +181,7 @@ pub fn parse(line: &str) -> Result<Command, String> {
             }
         }
         "start" => Command::Order(NodeOrder::Start, nodes(rest)?),
+        "repair" => Command::Order(NodeOrder::Repair, nodes(rest)?),
         verb @ ("drain" | "resume" | "standby") => {
             let nodes = nodes(&needed(rest)?)?;
             let reason = None;

@@ -53,6 +53,10 @@ impl Proposal {
                 Command::TakeOver { aborts: true },
             ),
             Operation::Start(nodes) => order(NodeOrder::Start, nodes),
+            Operation::Repair => (
+                "start a repair".to_owned(),
+                Command::Order(NodeOrder::Repair, Vec::new()),
+            ),
             Operation::Drain(node) => order(NodeOrder::Drain { reason: None }, vec![node]),
             Operation::Resume(node) => order(NodeOrder::Resume { reason: None }, vec![node]),
             Operation::Join(nodes) => {
@@ -74,7 +78,6 @@ impl Proposal {
             | Operation::ReadCanary(_)
             | Operation::ReadSiblings
             | Operation::SaveRing
-            | Operation::Repair
             | Operation::AcceptLoss(_) => return None,
         };
         Some(Self { command, label })

@@ -57,7 +57,7 @@ pub fn spawn_with(
     let skips_pause = is_rolling && !own.contains(&"--pause") && program == binaries().ringmaster;
     command
         .args(own)
-        .args(skips_pause.then_some("--pause=1ms"))
+        .args(skips_pause.then_some("--pause=0"))
         .args(flags(endpoints))
         .args(rest)
         .envs(env.iter().copied())

@@ -1,10 +1,11 @@
 //! Verbs that act on all nodes: restarts, merges, recovery after a loss, the keyring.
 
+use std::time::Duration;
+
 use clap::{ArgGroup, Args, Subcommand};
-use jiff::SignedDuration;
 use ringmaster_client::admin::Access;
 use ringmaster_ops::progress::WAIT_SECONDS;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{id::NodeId, time};
 
 use super::values::{OutputArgs, Timeout, node_id};
 use crate::config::endpoint::endpoint_or_name;
@@ -102,8 +103,11 @@ pub struct AdoptArgs {
 
 #[derive(Debug, Clone, Args)]
 #[group(id = "restart")]
-#[command(group = ArgGroup::new("what").args(["clean", "rolling", "finish", "abort"]))]
+#[command(group = ArgGroup::new("what").args(["node", "clean", "rolling", "finish", "abort"]))]
 pub struct RestartArgs {
+    /// Only this node; the command does not wait for its return
+    #[arg(value_name = "NODE", value_parser = node_id)]
+    pub node: Option<NodeId>,
     /// Put all nodes in standby, clear their gossip state, and start them again
     #[arg(long)]
     pub clean: bool,
@@ -111,11 +115,11 @@ pub struct RestartArgs {
     #[arg(long)]
     pub rolling: bool,
     /// With --rolling: only the nodes whose program file was replaced since they started
-    #[arg(long, requires = "rolling")]
+    #[arg(long, requires = "rolling", conflicts_with = "node")]
     pub outdated: bool,
     /// In a rolling restart, wait this long before each further node [default: 3s]
-    #[arg(long, value_name = "TIME", value_parser = duration, conflicts_with_all = ["clean", "abort"])]
-    pub pause: Option<SignedDuration>,
+    #[arg(long, value_name = "TIME", value_parser = time::seconds, conflicts_with_all = ["node", "clean", "abort"])]
+    pub pause: Option<Duration>,
     /// Take over the restart that another console began, and continue it
     #[arg(long)]
     pub finish: bool,

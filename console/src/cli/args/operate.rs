@@ -48,6 +48,21 @@ pub struct EventsArgs {
 }
 
 #[derive(Debug, Clone, Args)]
+pub struct LogsArgs {
+    /// Without a name: all members of the ring
+    #[arg(value_name = "NODE", value_parser = node_id)]
+    pub nodes: Vec<NodeId>,
+    /// Continue with new lines until interrupted; with --output json, one document per line
+    #[arg(long, short = 'f')]
+    pub follow: bool,
+    /// Begin with at most this many of the latest lines; each node sends up to 1000
+    #[arg(long, value_name = "NUMBER", default_value_t = 100)]
+    pub limit: usize,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
 pub struct DrainArgs {
     #[arg(required = true, value_name = "NODE", value_parser = node_id)]
     pub nodes: Vec<NodeId>,

@@ -2,7 +2,7 @@
 
 use ringmaster_client::{
     Client,
-    admin::{Condition, Mutation},
+    admin::{Condition, KeyAnswer, Mutation},
 };
 use ringmaster_ops::{
     delete::{self, Prefix, Tally},
@@ -10,6 +10,7 @@ use ringmaster_ops::{
     key_lines::{KeyLines, line},
     lock::describe,
 };
+use ringmaster_shared::{api::data::WriteResponse, error::ErrorCode};
 use serde_json::json;
 
 use super::{list::lock_json, put::write};
@@ -34,7 +35,14 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
         let delete = Mutation::delete()
             .with_context(args.context.clone())
             .with_condition(args.if_match.clone().map(Condition::Match));
-        return write(&client, key, &delete, output).await;
+        let absent = absent(&client, &args.keys, output).await;
+        if absent.is_empty() {
+            return write(&client, key, &delete, output).await;
+        }
+        let deleted = client.write(|node| node.write(key, &delete)).await;
+        let _: WriteResponse = deleted.map_err(CliError::Write)?;
+        output.lines([format!("{key}: {}", many::ABSENT)]);
+        return Ok(exit::OK);
     }
     if args.context.is_some() || args.if_match.is_some() {
         return Err(CliError::usage(
@@ -42,7 +50,8 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
         ));
     }
     let Some(file) = &args.batch else {
-        return many::delete(&client, &args.keys, output).await;
+        let absent = absent(&client, &args.keys, output).await;
+        return many::delete(&client, &args.keys, &absent, output).await;
     };
     let text = source::text(file, INPUT_BYTES_MAX)?;
     let lines = KeyLines::parse(&text);
@@ -59,7 +68,20 @@ pub async fn run(client: &Client, args: &DelArgs) -> Result<Exit> {
         }
         report!("warning: {doubt}");
     }
-    many::delete(&client, &keys, output).await
+    many::delete(&client, &keys, &[], output).await
+}
+
+/// The typed keys that have no value, which the response to a delete does not show. They are deleted anyway, because a
+/// write with an unknown outcome could still appear.
+async fn absent<'a>(client: &Client, keys: &'a [String], output: Output) -> Vec<&'a String> {
+    if output == Output::Json {
+        return Vec::new();
+    }
+    let is_absent = |answer: &KeyAnswer| matches!(answer, KeyAnswer::Answered(Err(error)) if error.is(ErrorCode::KeyNotFound));
+    let answers = keys.iter().zip(client.read_batch(keys).await);
+    answers
+        .filter_map(|(key, answer)| is_absent(&answer).then_some(key))
+        .collect()
 }
 
 async fn by_prefix(client: &Client, prefix: &Prefix, yes: bool, output: Output) -> Result<Exit> {

@@ -1,4 +1,4 @@
-//! `ringmaster drain`, `resume`, `standby` and `start`: orders to single nodes.
+//! `ringmaster drain`, `resume`, `restart NODE`, `standby` and `start`: orders to single nodes.
 //!
 //! Each order goes to an address at which that very node answers: its advertised one, or else an endpoint.
 
@@ -12,7 +12,7 @@ use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
 use crate::{
     cli::{
-        args::{DrainArgs, StandbyArgs, StartArgs},
+        args::{DrainArgs, RestartArgs, StandbyArgs, StartArgs},
         error::{CliError, Result},
         table::{Align, Table},
     },
@@ -52,7 +52,29 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
         hold_s: args.hold,
         reason: args.reason.clone(),
     };
-    if args.yes {
+    plan_or_send(client, nodes, order, args.yes, output).await
+}
+
+pub async fn restart(client: &Client, node: &NodeId, args: &RestartArgs) -> Result<Exit> {
+    let nodes = std::slice::from_ref(node);
+    plan_or_send(
+        client,
+        nodes,
+        NodeOrder::Restart,
+        args.yes,
+        args.output.output,
+    )
+    .await
+}
+
+async fn plan_or_send(
+    client: &Client,
+    nodes: &[NodeId],
+    order: NodeOrder,
+    yes: bool,
+    output: Output,
+) -> Result<Exit> {
+    if yes {
         return send(client, nodes, order, output).await;
     }
     let snapshot = Snapshot::take_with_paths(client).await?;
@@ -60,7 +82,7 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
     let mut effects: Vec<String> = effects.collect();
     effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
     output.print(&serde_json::json!({"effects": effects}), effects)?;
-    match order.check(&snapshot, nodes) {
+    match order.check_for_script(&snapshot, nodes) {
         Ok(()) => report!("nothing was changed; --yes does it"),
         Err(_) => report!("nothing was changed; with --yes it would be refused"),
     }
@@ -93,7 +115,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
             return Err(CliError::failed(why));
         }
     }
-    order.check(&snapshot, &nodes)?;
+    order.check_for_script(&snapshot, &nodes)?;
     let address = |id: &NodeId| {
         let member = snapshot.target(id).ok_or("is not a member of the ring")?;
         snapshot.view_of(member).map(|_| member.address.clone())

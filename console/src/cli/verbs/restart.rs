@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
-use jiff::SignedDuration;
 use ringmaster_client::Client;
 use ringmaster_ops::{
     procedure::{
@@ -51,6 +50,9 @@ struct Step<'a> {
 }
 
 pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
+    if let Some(node) = &args.node {
+        return super::orders::restart(client, node, args).await;
+    }
     let what = match args {
         _ if args.clean => RestartAction::Begin(ProcedureKind::CleanRestart),
         _ if args.finish => RestartAction::Finish,
@@ -60,7 +62,7 @@ pub async fn run(client: &Client, args: &RestartArgs) -> Result<Exit> {
     };
     let output = args.output.output;
     let snapshot = Snapshot::take_with_paths(client).await?;
-    let pause = args.pause.map_or(PAUSE, SignedDuration::unsigned_abs);
+    let pause = args.pause.unwrap_or(PAUSE);
     let (title, plan) = plan(&snapshot, what, pause)?;
     if output == Output::Table {
         print_plan(title, &plan);

@@ -46,6 +46,7 @@ fn read_only_refuses_changes_and_allows_plans() {
         "ringmaster status",
         "ringmaster restart --clean",
         "ringmaster restart --rolling",
+        "ringmaster restart node-1",
         "ringmaster leave node-1",
         "ringmaster keyring list",
         "ringmaster get k",
@@ -56,6 +57,7 @@ fn read_only_refuses_changes_and_allows_plans() {
     for acts in [
         "ringmaster restart --clean --yes",
         "ringmaster restart --rolling --yes",
+        "ringmaster restart node-1 --yes",
         "ringmaster leave node-1 --yes",
         "ringmaster keys use aabbccddeeff",
         "ringmaster put k v",
@@ -82,7 +84,7 @@ async fn refused_and_unreachable_mean_that_nothing_was_stored() {
         (Reply::text(502, "<html>"), exit::FAILED),
     ];
     for (reply, want) in cases {
-        for verb in [WRITE, "del k"] {
+        for verb in [WRITE, "del k -o json"] {
             assert_eq!(ends(verb, reply.clone()).await, want, "{verb:?} {reply:?}");
         }
     }

@@ -9,14 +9,20 @@ use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
 use crate::tui::context::{Confirm, ConfirmAction, Context, Tone};
 
-/// Asks whether to give `order` to `nodes`; without any, to all nodes in standby.
+/// Asks whether to give `order` to `nodes`; without any, a repair to all members, and a start to all nodes in standby.
 pub(super) fn ask(
     ctx: &mut Context,
     order: NodeOrder,
     mut nodes: Vec<NodeId>,
 ) -> Result<(), String> {
     ctx.may_write()?;
-    if nodes.is_empty() {
+    if nodes.is_empty() && order == NodeOrder::Repair {
+        let snapshot = ctx
+            .cluster
+            .snapshot(ctx.now_ms)
+            .ok_or("the ring is not known yet")?;
+        nodes = snapshot.targets.into_iter().map(|t| t.id).collect();
+    } else if nodes.is_empty() {
         nodes = held(ctx);
         if nodes.is_empty() {
             return Err("no node is in standby".to_owned());

@@ -7,7 +7,7 @@ use super::interface::{Action, BACK, Command, Context, MOVE, Screen, Size, View}
 use crate::tui::{
     chord::Hint,
     command,
-    keymap::{self, Keymap},
+    keymap::{self, Keymap, Keys},
     panel::{Panel, sheet::Sheet},
     scroll::Scroll,
     widget,
@@ -26,6 +26,8 @@ const MOUSE: [(&str, &str); 4] = [
     ("wheel", "scroll the panel under the pointer"),
     ("Shift", "select text, in most terminals"),
 ];
+
+const COLOURS: [(&str, &str); 1] = [("--theme light", "if the text is too pale")];
 
 #[derive(Debug, Clone, Default)]
 pub struct Help {
@@ -53,27 +55,30 @@ impl Screen for Help {
     fn draw(&self, view: &View, buf: &mut Buffer, area: Rect) {
         let mut keys = keymap::help(self.keymap);
         let mut of_screens = keys.split_off(1);
-        keys.push((
-            "Mouse",
-            MOUSE.map(|(what, does)| Hint::new(what, does)).into(),
-        ));
+        for (topic, hints) in [("Mouse", &MOUSE[..]), ("Colours", &COLOURS)] {
+            let hints = hints.iter().map(|(what, does)| Hint::new(what, does));
+            keys.push((topic, hints.collect()));
+        }
         // the operator most likely asks about the screen that was open
         let came_from = view.ctx.trail.last();
-        let own = self
-            .keymap
-            .iter()
-            .find(|keys| came_from.is_some_and(|id| keys.screens.contains(id)));
-        of_screens.sort_by_key(|(topic, _)| own.is_none_or(|own| own.topic != *topic));
+        let is_own = |keys: &&Keys| came_from.is_some_and(|id| keys.screens.contains(id));
+        let own: Vec<&str> = self.keymap.iter().filter(is_own).map(|k| k.topic).collect();
+        of_screens.sort_by_key(|(topic, _)| !own.contains(topic));
         let commands = vec![("Typed after a colon", command::help())];
         let panels = match Size::of(area) {
-            Size::Compact => vec![("Help", [keys, of_screens, commands].concat())],
+            Size::Compact => {
+                let (own, others): (Vec<_>, Vec<_>) = of_screens
+                    .into_iter()
+                    .partition(|(topic, _)| own.contains(topic));
+                vec![("Help", [own, keys, others, commands].concat())]
+            }
             Size::Normal => vec![
-                ("Keys and commands", [keys, commands].concat()),
                 ("Keys of the screens", of_screens),
+                ("Keys and commands", [keys, commands].concat()),
             ],
             Size::Large => vec![
-                ("Keys", keys),
                 ("Keys of the screens", of_screens),
+                ("Keys", keys),
                 ("Commands", commands),
             ],
         };
