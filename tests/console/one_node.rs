@@ -26,6 +26,8 @@ async fn a_log_is_followed_across_a_restart_that_keeps_the_quorum() {
         }
     };
     let first = next_start().await;
+    let unknown = ringmaster(&all, &["restart", "node-9"]).await;
+    assert_eq!(unknown.code, Some(4), "{unknown:?}");
     let plan = succeeds(&all, &["restart", "node-2"]).await;
     assert!(plan.err.contains("nothing was changed"), "{plan:?}");
     succeeds(&all, &["restart", "node-2", "--yes"]).await;

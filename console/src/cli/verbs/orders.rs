@@ -78,6 +78,11 @@ async fn plan_or_send(
         return send(client, nodes, order, output).await;
     }
     let snapshot = Snapshot::take_with_paths(client).await?;
+    if let Some(id) = nodes.iter().find(|id| snapshot.target(id).is_none()) {
+        return Err(CliError::refused(format!(
+            "{id} is not a member of the ring"
+        )));
+    }
     let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
     let mut effects: Vec<String> = effects.collect();
     effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
