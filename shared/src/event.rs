@@ -1,6 +1,7 @@
 //! Cluster events with stable codes.
 
 mod catalogue;
+mod details;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,10 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::id::NodeId;
+
+pub use details::{
+    AdminCommand, Details, ForeignSender, LastStep, LostQuorum, ReceivedOrder, RingUpdate,
+};
 
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, ToSchema,
@@ -99,7 +104,9 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub subject: Option<NodeId>,
+    /// For people. Programs read `details`.
     pub message: String,
+    /// The facts of the message as fields, which depend on the code.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub details: Value,
     /// The ID of the restart or ring change that caused it. Absent from 0.2.0 and earlier.

@@ -41,8 +41,7 @@ impl MemberStatus {
     }
 }
 
-/// Prefix of `waiting_for` on a node that drains in order to stop. A node that an operator drained
-/// reports another reason.
+/// Prefix of `waiting_for` on a node that drains in order to stop. Consoles of 0.3.0 and earlier depend on it.
 pub const STOPPING_REASON: &str = "it is about to stop";
 
 /// Lifecycle state of a node, reported by itself.

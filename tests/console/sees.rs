@@ -117,7 +117,7 @@ async fn a_killed_node_is_marked_dead_with_a_reason() {
         s.contains("Who sees whom") && s.contains("✖ dead") && !s.contains("sees them")
     });
     console.wait_for("the node without response", GENEROUS, |s| {
-        s.lines().any(|l| l.contains("node-3  no answer"))
+        s.contains("node-3  connection refused")
     });
     console.press_until("\x1b", "the table again", GENEROUS, |s| {
         s.contains("sees them")

@@ -29,6 +29,7 @@ struct Inner {
     /// The body as it came, in which values keep all their digits.
     text: Box<str>,
     is_timeout: bool,
+    is_bad_certificate: bool,
 }
 
 /// Where a request failed.
@@ -125,6 +126,7 @@ impl Error {
             body: None,
             text: Box::default(),
             is_timeout: false,
+            is_bad_certificate: false,
         }))
     }
 
@@ -135,6 +137,12 @@ impl Error {
     pub(crate) fn timeout(endpoint: &str, outcome: Outcome) -> Self {
         let mut error = Self::new(ErrorKind::Unreachable, outcome, endpoint, NO_ANSWER);
         error.0.is_timeout = true;
+        error
+    }
+
+    pub(crate) fn tls(endpoint: &str, why: String, is_bad_certificate: bool) -> Self {
+        let mut error = Self::new(ErrorKind::Unreachable, Outcome::NotStored, endpoint, why);
+        error.0.is_bad_certificate = is_bad_certificate;
         error
     }
 
@@ -243,6 +251,11 @@ impl Error {
 
     pub fn is_unreachable(&self) -> bool {
         self.kind() == ErrorKind::Unreachable
+    }
+
+    /// The client refused the node's certificate.
+    pub fn is_bad_certificate(&self) -> bool {
+        self.0.is_bad_certificate
     }
 
     pub fn is_unsupported(&self) -> bool {

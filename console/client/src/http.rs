@@ -256,7 +256,7 @@ impl Transport {
                 return unreachable(address, &e, Outcome::Unknown);
             }
             match self.tls.as_ref().and_then(|tls| tls.explain(address, &e)) {
-                Some(why) => Error::new(ErrorKind::Unreachable, Outcome::NotStored, address, why),
+                Some(why) => Error::tls(address, why, crate::tls::is_bad_certificate(&e)),
                 None => not_sent(&e),
             }
         })?;

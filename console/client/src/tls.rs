@@ -175,6 +175,10 @@ impl Tls {
     }
 }
 
+pub fn is_bad_certificate(error: &(dyn StdError + 'static)) -> bool {
+    matches!(causes(error).0, Some(Error::InvalidCertificate(_)))
+}
+
 /// The name in `DnsName("db")` or `IpAddress(10.0.0.1)`, as rustls lists those of a certificate.
 fn bare(name: &str) -> &str {
     let inner = name.split_once('(').map_or(name, |(_, inner)| inner);

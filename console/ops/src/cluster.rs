@@ -33,7 +33,6 @@ use std::{
 };
 
 use jiff::Timestamp;
-use ringmaster_client::admin::NO_ANSWER;
 use ringmaster_shared::{
     api::{
         figures::FiguresResponse,
@@ -52,7 +51,7 @@ use ringmaster_shared::{
     topology::Topology,
 };
 
-use crate::{link::same_address, snapshot::Target};
+use crate::{failure::FailureCause, link::same_address, snapshot::Target};
 use serde::{Deserialize, Serialize};
 
 use crate::reach::Reach;
@@ -156,18 +155,17 @@ impl NodeRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeError {
     pub message: String,
-    /// The request timed out: the process may exist and hang. One that has ended refuses the connection.
-    pub is_timeout: bool,
+    pub cause: FailureCause,
     /// Console clock when it began to fail.
     pub since_ms: u64,
 }
 
 impl NodeError {
-    /// Bundles store a failure only as its message, so its kind is parsed here, once.
+    /// Of a failure of which only the message is known.
     pub fn new(message: impl Into<String>, since_ms: u64) -> Self {
         let message = message.into();
         Self {
-            is_timeout: message == NO_ANSWER,
+            cause: crate::messages::failure_cause(&message),
             message,
             since_ms,
         }
@@ -220,6 +218,9 @@ pub enum Report {
 pub struct NodeReport {
     pub address: String,
     pub result: Result<StatusResponse, String>,
+    /// Of a failure. Absent from bundles of 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<FailureCause>,
     pub rtt_ms: u64,
     /// The interval between requests.
     pub interval_ms: u64,

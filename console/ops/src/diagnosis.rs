@@ -46,6 +46,7 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let nodes = snapshot.members().map(|(target, view)| NodeReport {
         address: target.address.clone(),
         result: view.map(|view| view.status.clone()),
+        cause: None,
         rtt_ms: 0,
         interval_ms: INTERVAL_MS,
     });
@@ -306,6 +307,7 @@ pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
     let result = client.node(address).status().await;
     NodeReport {
         address: address.to_owned(),
+        cause: result.as_ref().err().map(crate::failure::FailureCause::of),
         result: result.map_err(|e| e.why().to_owned()),
         rtt_ms: elapsed_ms(began),
         interval_ms: INTERVAL_MS,

@@ -175,6 +175,7 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
             status: info.status,
             lifecycle: info.lifecycle,
             waiting_for: None,
+            waiting_cause: None,
             zone: info.zone.clone(),
             version: info.version.clone(),
             commit: "4f0c2aa".to_owned(),

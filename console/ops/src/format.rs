@@ -25,8 +25,7 @@ pub fn age(age: Duration) -> String {
 
 /// A node's message, prefixed with the node's ID unless it starts with it.
 pub fn with_node_id(id: &NodeId, message: &str) -> String {
-    let rest = message.strip_prefix(id.as_str());
-    if rest.is_some_and(|rest| rest.starts_with(' ')) {
+    if crate::messages::after_name(message, id.as_str()).is_some() {
         message.to_owned()
     } else {
         format!("{id}: {message}")

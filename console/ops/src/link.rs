@@ -31,6 +31,8 @@ pub use view::{EndpointView, IS_FILE, LinkState, LinkView, Way};
 pub use ringmaster_client::admin::{HEDGE_MS, TryId};
 use ringmaster_client::admin::{Race, RaceStep};
 
+use crate::failure::FailureCause;
+
 /// The endpoints of the local cluster in the operations guide.
 pub const ENDPOINTS_DEFAULT: &str = "localhost:8081,localhost:8082,localhost:8083";
 /// Clusters of at least this size are asked only for their problems.
@@ -62,15 +64,9 @@ pub enum Input {
         alone: Option<bool>,
     },
     /// A pong came back on a feed.
-    Pong {
-        id: TryId,
-        rtt_ms: u64,
-    },
+    Pong { id: TryId, rtt_ms: u64 },
     /// A feed could not be opened, or ended.
-    FeedEnded {
-        id: TryId,
-        reason: String,
-    },
+    FeedEnded { id: TryId, reason: String },
     PollAnswered {
         id: TryId,
         rtt_ms: u64,
@@ -80,11 +76,12 @@ pub enum Input {
     PollFailed {
         id: TryId,
         reason: String,
+        cause: FailureCause,
     },
     /// The result of another REST request to the endpoint.
     Asked {
         address: String,
-        result: Result<(), String>,
+        result: Result<(), (String, FailureCause)>,
     },
     /// The current addresses of the members.
     Members(Vec<String>),
@@ -210,14 +207,14 @@ impl Link {
             Input::PollAnswered { id, rtt_ms, alone } => {
                 self.poll_answered(id, rtt_ms, alone, now_ms);
             }
-            Input::PollFailed { id, reason } => {
+            Input::PollFailed { id, reason, cause } => {
                 if let Some(address) = self.poll.as_mut().and_then(|p| p.lost(id)) {
-                    self.endpoints.rest_down(&address, &reason);
+                    self.endpoints.rest_down(&address, &reason, cause);
                 }
             }
             Input::Asked { address, result } => match result {
                 Ok(()) => self.endpoints.rest_up(&address, now_ms),
-                Err(reason) => self.endpoints.rest_down(&address, &reason),
+                Err((reason, cause)) => self.endpoints.rest_down(&address, &reason, cause),
             },
             Input::Members(addresses) => {
                 let keep = self.live().map(|l| l.address.clone());
@@ -550,7 +547,8 @@ impl Link {
                 RaceStep::Start { id, address } => out.push(Output::Poll { id, address }),
                 RaceStep::TimedOut { address, .. } => {
                     let reason = format!("no answer within {POLL_TIMEOUT_MS} ms");
-                    self.endpoints.rest_down(&address, &reason);
+                    self.endpoints
+                        .rest_down(&address, &reason, FailureCause::Timeout);
                 }
                 RaceStep::Exhausted => exhausted = true,
             }

@@ -3,9 +3,11 @@
 use std::fmt::Display;
 
 use ringmaster_shared::{
-    event::{Event, EventCode},
+    event::{Details, Event, EventCode},
     id::{Epoch, NodeId},
 };
+
+use crate::messages;
 
 /// Reports of one event from several nodes are merged within this time of the first.
 const FOLD_MS: i64 = 15_000;
@@ -64,27 +66,22 @@ impl<'e> Identity<'e> {
     fn of(event: &'e Event) -> Self {
         use EventCode::{
             MemberAddressChanged, MemberDead, MemberJoined, MemberLeft, MemberRestarted,
-            MemberReturned, MemberStopped, MemberSuspected, RingChangeAborted, RingChangeStarted,
-            RingChanged,
+            MemberReturned, MemberStopped, MemberSuspected,
         };
-        let message = Self::Message(&event.message);
+        if let Some(update) = messages::details(event)
+            .as_ref()
+            .and_then(Details::ring_update)
+        {
+            return Self::Epoch(update.epoch);
+        }
         match event.code {
-            RingChangeStarted | RingChanged | RingChangeAborted => {
-                parse_epoch(&event.message).map_or(message, Self::Epoch)
-            }
             MemberJoined | MemberSuspected | MemberDead | MemberReturned | MemberRestarted
             | MemberStopped | MemberLeft | MemberAddressChanged
                 if event.subject.is_some() =>
             {
                 Self::Subject
             }
-            _ => message,
+            _ => Self::Message(&event.message),
         }
     }
-}
-
-/// 7 of `epoch 7: node-3 joined, …`. Ring events have no `details`, so only the message has the epoch.
-fn parse_epoch(message: &str) -> Option<Epoch> {
-    let (epoch, _) = message.strip_prefix("epoch ")?.split_once(':')?;
-    epoch.parse().ok()
 }

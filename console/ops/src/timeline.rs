@@ -239,7 +239,7 @@ pub fn fold<'a>(
     links: impl IntoIterator<Item = &'a LinkChange>,
     present: &Present,
 ) -> Vec<Entry> {
-    let threads = threads::of(occurrence::merge(events, present), present);
+    let threads = threads::of(occurrence::merge(events, present));
     let mut entries: Vec<Entry> = threads.iter().map(|t| Entry::of(t, present)).collect();
     entries.extend(link::entries(links, present));
     entries.sort_by_key(|entry| entry.time);

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, path::Path, sync::Arc, time::Instant};
 use jiff::Timestamp;
 use parking_lot::{Mutex, MutexGuard};
 use ringmaster_shared::{
-    event::{Event, EventCode, Severity},
+    event::{Details, Event, EventCode, ReceivedOrder, Severity},
     id::NodeId,
 };
 use serde_json::Value;
@@ -108,10 +108,23 @@ impl Events {
         self.record(code, severity, subject, message, details, cause);
     }
 
+    /// Reports an event whose code has typed details.
+    pub fn report(
+        &self,
+        details: &Details,
+        severity: Severity,
+        subject: Option<&NodeId>,
+        message: String,
+    ) {
+        let (code, details) = details.to_fields();
+        self.emit(code, severity, subject, message, details);
+    }
+
     /// Reports an order to this node.
-    pub fn order(&self, message: String, cause: Cause) {
-        let (code, subject) = (EventCode::OrderReceived, Some(&self.inner.reporter));
-        self.record(code, Severity::Info, subject, message, Value::Null, cause);
+    pub fn order(&self, order: ReceivedOrder, message: String, cause: Cause) {
+        let (code, details) = Details::OrderReceived(order).to_fields();
+        let subject = Some(&self.inner.reporter);
+        self.record(code, Severity::Info, subject, message, details, cause);
     }
 
     /// The procedures under way. No event can be reported while they are held.

@@ -8,7 +8,7 @@ pub mod facts;
 
 use std::sync::Arc;
 
-use ringmaster_shared::{id::NodeId, member::Lifecycle};
+use ringmaster_shared::{api::health::WaitingCause, id::NodeId, member::Lifecycle};
 use tokio::sync::watch;
 
 pub use control::Control;
@@ -24,6 +24,7 @@ pub struct LifecycleState {
     pub lifecycle: Lifecycle,
     /// What the node waits for while it is not serving; if it is draining, the reason.
     pub waiting_for: Option<String>,
+    pub cause: WaitingCause,
     /// It is draining, and still coordinates the client requests that it accepted before.
     pub finishes_requests: bool,
 }
@@ -33,6 +34,7 @@ impl LifecycleState {
         Self {
             lifecycle,
             waiting_for,
+            cause: WaitingCause::Other,
             finishes_requests: false,
         }
     }

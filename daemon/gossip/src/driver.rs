@@ -85,7 +85,7 @@ pub enum Command {
     },
     /// A node of another cluster was refused.
     ForeignNode {
-        source: String,
+        who: NodeId,
         theirs: String,
     },
 }
@@ -439,9 +439,7 @@ impl<E: Exchange> Driver<E> {
                 self.core.outrank(generation);
                 self.publish_change(state);
             }
-            Command::ForeignNode { source, theirs } => {
-                self.core.contact_is_foreign(now, &source, &theirs);
-            }
+            Command::ForeignNode { who, theirs } => self.core.caller_is_foreign(now, who, theirs),
         }
     }
 

@@ -427,8 +427,8 @@ impl GossipHandle {
     /// Reports a node of another cluster whose connection was refused. Dropped when the engine is
     /// overloaded.
     pub fn report_foreign_node(&self, who: &NodeId, theirs: &ClusterId) {
-        let (source, theirs) = (who.to_string(), theirs.to_string());
-        let met = Command::ForeignNode { source, theirs };
+        let (who, theirs) = (who.clone(), theirs.to_string());
+        let met = Command::ForeignNode { who, theirs };
         let _ = self.shared.commands.try_send(met);
     }
 

@@ -241,7 +241,7 @@ fn describe(event: &MembershipEvent, cluster: &ClusterId) -> Line {
                 "{source} belongs to cluster {theirs}, this node to {cluster}; its messages are \
                  refused. Correct the seeds or addresses, or merge the clusters with `ringmaster adopt`"
             ),
-            json!({"source": source, "theirs": theirs, "ours": cluster}),
+            json!({"source": source.to_string(), "sender": source, "theirs": theirs, "ours": cluster}),
         ),
         MembershipEvent::Superseded {
             address,
@@ -403,7 +403,10 @@ mod tests {
             );
         }
         let foreign = text(MembershipEvent::Foreign {
-            source: "node-9 at 127.0.0.1:9".into(),
+            source: ringmaster_shared::event::ForeignSender {
+                node_id: None,
+                address: Some("127.0.0.1:9".into()),
+            },
             theirs: "other".into(),
         });
         assert!(foreign.contains("other") && foreign.contains(cluster().as_str()));

@@ -39,6 +39,7 @@ use rand::{Rng, rngs::SmallRng};
 use ringd_base::failpoints::broken;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
+    event::ForeignSender,
     id::{ClusterId, Generation, Incarnation, NodeId},
     member::{Freshness, Lifecycle, Load, MemberStatus, RingStamp},
 };
@@ -175,7 +176,7 @@ pub enum MembershipEvent {
     },
     Foreign {
         /// Source of the packet, or the address that was contacted.
-        source: String,
+        source: ForeignSender,
         theirs: String,
     },
     /// Another process with this node's id and a later generation.

@@ -19,7 +19,11 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use ringd_base::{failure::Failure, identity::IdentityStore};
 use ringd_rpc::tls::{Certificates, Tls, TlsFiles};
-use ringmaster_shared::{api::health::AccessStatus, event::EventCode, text};
+use ringmaster_shared::{
+    api::health::AccessStatus,
+    event::{Details, Severity},
+    text,
+};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{SharedNode, config::Config};
@@ -351,8 +355,8 @@ pub(crate) async fn watch(node: SharedNode, mut reload: watch::Receiver<()>) {
         }
         if let Some(expires) = loaded {
             let message = format!("new certificates are in use, valid until {expires}");
-            node.events
-                .info(EventCode::CertificateLoaded, None, message);
+            let details = Details::CertificateLoaded { expires };
+            node.events.report(&details, Severity::Info, None, message);
         }
     }
 }

@@ -20,7 +20,7 @@ use ringd_rpc::{
 };
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeyOutcome, KeyringInfo, NodeKeyOutcome, NodeKeys},
-    event::EventCode,
+    event::{Details, Severity},
     id::NodeId,
     member::MemberStatus,
 };
@@ -403,10 +403,10 @@ async fn apply(
     change: KeyringChange,
 ) -> Result<bool, String> {
     let key = change.about();
-    let what = match &change {
-        KeyringChange::Install(_) => "installed",
-        KeyringChange::Use(_) => "made the primary",
-        KeyringChange::Remove(_) => "removed",
+    let (operation, what) = match &change {
+        KeyringChange::Install(_) => (KeyOperation::Install, "installed"),
+        KeyringChange::Use(_) => (KeyOperation::Use, "made the primary"),
+        KeyringChange::Remove(_) => (KeyOperation::Remove, "removed"),
     };
     let encryption = encryption.clone();
     let changing = tokio::task::spawn_blocking(move || encryption.change(change));
@@ -414,7 +414,9 @@ async fn apply(
     let changed = changed.map_err(|error: KeyringChangeError| error.to_string())?;
     if changed {
         let message = format!("gossip key {key} was {what}, as requested through {by}");
-        events.info(EventCode::KeyringChanged, None, message);
+        let key = key.to_string();
+        let details = Details::KeyringChanged { operation, key };
+        events.report(&details, Severity::Info, None, message);
     }
     Ok(changed)
 }

@@ -22,7 +22,7 @@ use ringd_rpc::{names, peers::Peers};
 use ringd_storage::Store;
 use ringd_topology::DriverParts;
 use ringmaster_shared::{
-    event::EventCode,
+    event::{Details, EventCode, Severity},
     id::{ClusterId, Generation},
 };
 use tokio::{runtime::Handle, sync::watch};
@@ -339,8 +339,9 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation
     );
-    node.events
-        .info(EventCode::NodeStarted, Some(&node.facts.id), message);
+    let version = node.facts.build.version.to_owned();
+    let (details, id) = (Details::NodeStarted { version }, Some(&node.facts.id));
+    node.events.report(&details, Severity::Info, id, message);
     running
 }
 

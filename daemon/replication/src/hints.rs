@@ -24,7 +24,7 @@ use ringd_rpc::{
 use ringd_storage::StorageError;
 use ringmaster_shared::{
     clock::Hlc,
-    event::EventCode,
+    event::{Details, EventCode, Severity},
     id::{NodeId, PartitionId},
     key::Key,
     topology::Topology,
@@ -348,9 +348,9 @@ impl Hints {
             .await;
         if sent > 0 {
             let what = format!("replayed {} to {target}", plural(sent, "hint"));
-            self.ctx
-                .events
-                .info(EventCode::HintsReplayed, Some(target), what);
+            let details = Details::HintsReplayed { hints: sent as u64 };
+            let events = &self.ctx.events;
+            events.report(&details, Severity::Info, Some(target), what);
         }
         let skipped = from.is_some();
         let stopped = match (ended, refused.last, refused.why) {

@@ -23,7 +23,7 @@ use ringd_rpc::{
     peers::{Class, PeerError, Peers},
 };
 use ringmaster_shared::{
-    event::EventCode,
+    event::{Details, EventCode, Severity},
     id::{DirectoryId, Epoch, NodeId},
     member::{Lifecycle, MemberStatus, RingStamp},
     topology::{RingMember, Topology},
@@ -243,11 +243,12 @@ impl<A: Environment> Driver<A> {
             .as_ref()
             .and_then(|s| epoch_event::describe_change(s, &current, took))
         {
-            if event.code == EventCode::RingChangeAborted {
-                events.warn(event.code, event.subject.as_ref(), event.message);
-            } else {
-                events.info(event.code, event.subject.as_ref(), event.message);
-            }
+            let severity = match event.details {
+                Details::RingChangeAborted(_) => Severity::Warning,
+                _ => Severity::Info,
+            };
+            let subject = event.subject.as_ref();
+            events.report(&event.details, severity, subject, event.message);
         }
         if current.transition.is_none() {
             events.causes().end_ring_change();

@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, time::Duration};
 
 use ringd_base::list;
 use ringmaster_shared::{
-    event::EventCode,
+    event::{Details, RingUpdate},
     id::NodeId,
     topology::{ChangeKind, RingMember, Step, Topology, Transition},
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EpochEvent {
-    pub code: EventCode,
+    pub details: Details,
     /// Set if the event is about a single node.
     pub subject: Option<NodeId>,
     pub message: String,
@@ -30,13 +30,10 @@ pub fn describe_change(
     if let Some(change) = &before.transition
         && is_unchanged(before, next)
     {
-        let message = format!(
-            "epoch {}: {} was aborted, by an operator or because a node that gains partitions was \
-             down too long or lost its data; the ring is unchanged",
-            next.epoch,
-            named(change),
-        );
-        return Some(news(EventCode::RingChangeAborted, &about(change), message));
+        let update = update_of(next, change, format!("{} was aborted", named(change)));
+        let rest = ", by an operator or because a node that gains partitions was down too long or \
+                    lost its data; the ring is unchanged";
+        return Some(news(Details::RingChangeAborted, update, rest));
     }
     let joined: Vec<NodeId> = difference(settled(next), &settled(before));
     let left: Vec<NodeId> = difference(settled(before), &settled(next));
@@ -49,14 +46,18 @@ pub fn describe_change(
         return Some(members_updated(before, next));
     }
     let took = took.map_or_else(String::new, |t| format!(" in {:.1} s", t.as_secs_f64()));
-    let message = format!(
-        "epoch {}: {}, {} moved{took}",
-        next.epoch,
-        outcome(before, &joined, &left),
-        partitions(moved),
-    );
-    let subjects: Vec<NodeId> = joined.into_iter().chain(left).collect();
-    Some(news(EventCode::RingChanged, &subjects, message))
+    let (kind, summary) = outcome(before, &joined, &left);
+    let update = RingUpdate {
+        epoch: next.epoch,
+        kind: Some(kind),
+        summary,
+        joining: joined,
+        leaving: left,
+        updated: Vec::new(),
+        partitions: Some(moved),
+    };
+    let rest = format!(", {} moved{took}", partitions(moved));
+    Some(news(Details::RingChanged, update, &rest))
 }
 
 /// The first step of a change is reported, also when it restarts; the second step is not.
@@ -65,25 +66,32 @@ fn started(before: &Topology, next: &Topology, change: &Transition) -> Option<Ep
     if change.step == Step::Dual || before.transition.is_some() && !restarted {
         return None;
     }
-    let message = format!(
-        "epoch {}: {}, {} are being handed over{}",
-        next.epoch,
-        intent(change),
-        partitions(moving(next)),
+    let moving = moving(next);
+    let update = RingUpdate {
+        partitions: Some(moving),
+        ..update_of(next, change, intent(change))
+    };
+    let rest = format!(
+        ", {} are being handed over{}",
+        partitions(moving),
         if restarted {
             "; the change restarts because a member lost its data"
         } else {
             ""
         },
     );
-    let about = about(change);
-    Some(news(EventCode::RingChangeStarted, &about, message))
+    Some(news(Details::RingChangeStarted, update, &rest))
 }
 
-/// The joining and leaving members.
-fn about(change: &Transition) -> Vec<NodeId> {
-    let both = change.joining.iter().chain(&change.leaving);
-    both.cloned().collect()
+fn update_of(next: &Topology, change: &Transition, summary: String) -> RingUpdate {
+    RingUpdate {
+        epoch: next.epoch,
+        kind: Some(change.kind),
+        summary,
+        joining: change.joining.clone(),
+        leaving: change.leaving.clone(),
+        ..RingUpdate::default()
+    }
 }
 
 /// `node-4 joins`; no full stop.
@@ -115,19 +123,22 @@ fn named(change: &Transition) -> String {
 }
 
 /// `node-4 joined`, from the difference between the members.
-fn outcome(before: &Topology, joined: &[NodeId], left: &[NodeId]) -> String {
+fn outcome(before: &Topology, joined: &[NodeId], left: &[NodeId]) -> (ChangeKind, String) {
     let kind = before.transition.as_ref().map(|t| t.kind);
     match (kind, joined, left) {
-        (_, [], []) => "the ring was rebalanced".to_owned(),
-        (Some(ChangeKind::Replace), [new], [old]) => format!("{new} replaced {old}"),
-        (Some(ChangeKind::Remove), [], left) => sentence(left, "was removed", "were removed"),
+        (_, [], []) => (ChangeKind::Rebalance, "the ring was rebalanced".to_owned()),
+        (Some(kind @ ChangeKind::Replace), [new], [old]) => (kind, format!("{new} replaced {old}")),
+        (Some(kind @ ChangeKind::Remove), [], left) => {
+            (kind, sentence(left, "was removed", "were removed"))
+        }
+        (_, [], left) => (ChangeKind::Leave, sentence(left, "left", "left")),
         (_, joined, left) => {
             let parts: Vec<String> = [(joined, "joined"), (left, "left")]
                 .into_iter()
                 .filter(|(ids, _)| !ids.is_empty())
                 .map(|(ids, verb)| sentence(ids, verb, verb))
                 .collect();
-            parts.join(", ")
+            (ChangeKind::Join, parts.join(", "))
         }
     }
 }
@@ -165,7 +176,7 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     if next.accepts_anchors && !before.accepts_anchors {
         changes.push("data format 5 is in use, and nodes before 0.4.0 are refused".to_owned());
     }
-    let changes = if changes.is_empty() {
+    let summary = if changes.is_empty() {
         "nothing moved".to_owned()
     } else {
         changes.join(", ")
@@ -175,22 +186,28 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     } else {
         "; no data moves automatically, rebalance to spread replicas over the zones"
     };
-    let message = format!("epoch {}: {changes}{more}", next.epoch);
-    let mut about = moved;
-    about.extend(rezoned);
-    about.dedup();
-    news(EventCode::RingChanged, &about, message)
+    let mut updated = moved;
+    updated.extend(rezoned);
+    updated.dedup();
+    let update = RingUpdate {
+        epoch: next.epoch,
+        summary,
+        updated,
+        ..RingUpdate::default()
+    };
+    news(Details::RingChanged, update, more)
 }
 
-fn news(code: EventCode, about: &[NodeId], message: String) -> EpochEvent {
-    let subject = match about {
+/// `rest` follows the summary in the message.
+fn news(details: fn(RingUpdate) -> Details, update: RingUpdate, rest: &str) -> EpochEvent {
+    let subject = match update.nodes().collect::<Vec<_>>()[..] {
         [one] => Some(one.clone()),
         _ => None,
     };
     EpochEvent {
-        code,
         subject,
-        message,
+        message: format!("epoch {}: {}{rest}", update.epoch, update.summary),
+        details: details(update),
     }
 }
 
@@ -290,14 +307,13 @@ mod tests {
             let done = done(&begun);
             assert!(done.is_well_formed());
             let event = describe_change(&begun, &done, None).expect("an event");
-            assert_eq!(
-                (event.code, event.message.as_str()),
-                (EventCode::RingChanged, end)
-            );
+            assert_eq!(event.message, end);
+            let kind = begun.transition.as_ref().map(|change| change.kind);
+            assert!(matches!(event.details, Details::RingChanged(u) if u.kind == kind));
             let back = steps::reverted(&begun, begun.transition.as_ref().expect("a change"));
             assert_eq!((&back.members, &back.table), (&old.members, &old.table));
             let event = describe_change(&begun, &back, None).expect("an event");
-            assert_eq!(event.code, EventCode::RingChangeAborted);
+            assert!(matches!(event.details, Details::RingChangeAborted(u) if u.kind == kind));
             assert!(event.message.contains(aborted), "{}", event.message);
         }
     }
@@ -307,7 +323,7 @@ mod tests {
         let old = topology(3, &["n1", "n2", "n3"]);
         let filling = filling(&old, "n4");
         let started = describe_change(&old, &filling, None).expect("an event");
-        assert_eq!(started.code, EventCode::RingChangeStarted);
+        assert!(matches!(started.details, Details::RingChangeStarted(_)));
         assert_eq!(
             started.message,
             "epoch 4: n4 joins, 12 partitions are being handed over"
@@ -323,7 +339,14 @@ mod tests {
         done.table = done.transition.take().expect("a change").target;
         let took = Some(Duration::from_millis(840));
         let want = EpochEvent {
-            code: EventCode::RingChanged,
+            details: Details::RingChanged(RingUpdate {
+                epoch: 6,
+                kind: Some(ChangeKind::Join),
+                summary: "n4 joined".into(),
+                joining: vec![id("n4")],
+                partitions: Some(12),
+                ..RingUpdate::default()
+            }),
             subject: Some(id("n4")),
             message: "epoch 6: n4 joined, 12 partitions moved in 0.8 s".into(),
         };
@@ -337,7 +360,7 @@ mod tests {
         let mut back = old.clone();
         back.epoch = 6;
         let aborted = describe_change(&dual, &back, None).expect("an event");
-        assert_eq!(aborted.code, EventCode::RingChangeAborted);
+        assert!(matches!(aborted.details, Details::RingChangeAborted(_)));
         assert!(
             aborted.message.contains("the join of n4 was aborted"),
             "{}",

@@ -205,6 +205,9 @@ pub struct NodeStatus {
     /// What the node waits for while it is not serving, or is serving without a quorum.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
+    /// Present with `waiting_for`. Absent from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_cause: Option<WaitingCause>,
     pub zone: String,
     pub version: String,
     /// Git commit the binary was built from, `unknown` outside a checkout.
@@ -242,6 +245,19 @@ pub struct NodeStatus {
     /// Absent on systems without `/proc`, and from 0.2.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<Usage>,
+}
+
+/// Why a node waits, where its lifecycle has more than one cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WaitingCause {
+    /// It drains because its process is about to end.
+    Stopping,
+    /// It is recovering because its clock is far off.
+    WrongClock,
+    /// Any other cause, also one that only a later release knows.
+    #[serde(other)]
+    Other,
 }
 
 /// What a process takes of its machine.
@@ -402,6 +418,10 @@ pub struct Problem {
     /// Stable, e.g. `MEMBER_DEAD`.
     pub code: String,
     pub severity: Severity,
+    /// The node that the problem is about, if any. Absent from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub subject: Option<NodeId>,
     pub message: String,
     #[schema(value_type = String, format = DateTime)]
     pub since: Timestamp,

@@ -66,6 +66,14 @@ pub struct Procedure {
     pub nodes: Vec<NodeId>,
 }
 
+impl Procedure {
+    /// Whether a clean restart is at its last step, after preflight, stop, clearing gossip and each node's start.
+    /// A console that fails there ends its lease with an earlier step.
+    pub fn is_verifying(&self) -> bool {
+        self.kind == ProcedureKind::CleanRestart && self.step == self.nodes.len() + 3
+    }
+}
+
 /// What to do with the lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -69,6 +69,8 @@ async fn other_certificates_are_refused_in_plain_words() {
         file.display()
     );
     assert_eq!(why, want);
+    let error = ask(&ca.access(), Some(other.node("localhost"))).await;
+    assert!(error.expect_err("refused").is_bad_certificate());
 
     let old = TestCa::at(Timestamp::now() - 48.hours());
     let why = refusal(&old.access(), old.node("localhost")).await;

@@ -16,7 +16,7 @@ use ringmaster_shared::{
     topology::{Directories, RingMember, Topology, Transition},
 };
 
-use crate::link::same_address;
+use crate::{link::same_address, messages};
 
 use super::{
     Cluster, History, Known, NodeError, NodeRecord, NodeReport, Report,
@@ -210,6 +210,7 @@ impl Cluster {
         let NodeReport {
             address,
             result,
+            cause,
             rtt_ms,
             interval_ms,
         } = report;
@@ -229,7 +230,14 @@ impl Cluster {
                 node.rtt_ms = Some(rtt_ms);
                 node.fastest_ms = Some(node.fastest_ms.map_or(rtt_ms, |ms| ms.min(rtt_ms)));
             }
-            Err(message) => self.node_failed(&address, message, at.now_ms),
+            Err(message) => {
+                let error = NodeError {
+                    cause: cause.unwrap_or_else(|| messages::failure_cause(&message)),
+                    message,
+                    since_ms: at.now_ms,
+                };
+                self.node_failed(&address, error);
+            }
         }
     }
 
@@ -246,7 +254,7 @@ impl Cluster {
     }
 
     /// A node has failed when it answers at no address.
-    fn node_failed(&mut self, address: &str, message: String, now_ms: u64) {
+    fn node_failed(&mut self, address: &str, mut error: NodeError) {
         let answered = self.forget_answer_at(address);
         let mut nodes = self.nodes.iter();
         let advertiser = nodes.find(|(_, node)| same_address(&node.address, address));
@@ -255,13 +263,13 @@ impl Cluster {
             if !node.answers_at.is_empty() {
                 return;
             }
-            let since_ms = node.error.as_ref().map_or(now_ms, |error| error.since_ms);
-            node.error = Some(NodeError::new(message, since_ms));
+            error.since_ms = node.error.as_ref().map_or(error.since_ms, |e| e.since_ms);
+            node.error = Some(error);
             node.rtt_ms = None;
-        } else if let Some(error) = self.unidentified.get_mut(address) {
-            *error = NodeError::new(message, error.since_ms);
+        } else if let Some(earlier) = self.unidentified.get_mut(address) {
+            error.since_ms = earlier.since_ms;
+            *earlier = error;
         } else if self.unidentified.len() < NAMELESS_MAX {
-            let error = NodeError::new(message, now_ms);
             self.unidentified.insert(address.to_owned(), error);
         }
     }

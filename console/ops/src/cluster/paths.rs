@@ -36,14 +36,13 @@ pub struct CutPath {
 
 impl CutPath {
     pub fn new(from: &NodeId, path: &UnreachedMember) -> Self {
-        let error = path.error.strip_prefix(&format!("{}: ", path.address));
         Self {
             from: from.clone(),
             to: path.node_id.clone(),
             address: path.address.clone(),
             udp: path.udp,
             since: path.since,
-            error: error.unwrap_or(&path.error).to_owned(),
+            error: crate::messages::without_address(&path.error).to_owned(),
             cause: path.cause,
             connected: path.connected,
         }

@@ -2,14 +2,14 @@
 
 use ringmaster_shared::{
     api::{
-        health::{NodeStatus, StatusResponse},
+        health::{NodeStatus, StatusResponse, WaitingCause},
         procedure::ProcedureStatus,
     },
-    member::{Lifecycle, STOPPING_REASON},
+    member::Lifecycle,
 };
 
 use super::Cluster;
-use crate::format;
+use crate::{format, messages};
 
 /// How long a node waits for a renewal. Including startup, all nodes serve again within 15 s after the
 /// end of this console.
@@ -24,10 +24,10 @@ pub enum DrainCause {
 }
 
 impl DrainCause {
-    /// `None` unless the node drains. The API has the cause only as the beginning of a text.
+    /// `None` unless the node drains.
     pub fn of(status: &StatusResponse) -> Option<Self> {
-        let cause = match &status.node.waiting_for {
-            Some(why) if why.starts_with(STOPPING_REASON) => Self::Stopping,
+        let cause = match messages::waiting_cause(&status.node) {
+            Some(WaitingCause::Stopping) => Self::Stopping,
             _ => Self::Operator,
         };
         (status.node.lifecycle == Lifecycle::Draining).then_some(cause)

@@ -25,16 +25,6 @@ pub(super) const ADD_THE_TOKEN: &str = "If the token should be valid, copy the t
                                         has it to all nodes. Otherwise use another one \
                                         (--token-file).";
 
-/// Whether a request of this console failed with 401. Bundles store a failure only as its message.
-pub(super) fn is_token_refusal(message: &str) -> bool {
-    let refusals = [
-        "the token is unknown",
-        "this node requires a valid token",
-        "answered HTTP 401",
-    ];
-    refusals.iter().any(|start| message.starts_with(start))
-}
-
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(certificates_expire(case));
     found.extend(tokens_expire(case));

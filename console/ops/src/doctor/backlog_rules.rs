@@ -7,7 +7,7 @@ use std::{
 };
 
 use ringmaster_shared::{
-    api::health::{BacklogKind, Problem, ProblemCode, StalledBacklog, StorageStatus},
+    api::health::{BacklogKind, Problem, StalledBacklog, StorageStatus},
     event::{Event, EventCode, Severity},
     id::NodeId,
     member::MemberStatus,
@@ -19,7 +19,7 @@ use super::{
     finding::Finding,
     fix::{Fix, Operation},
 };
-use crate::format;
+use crate::{format, messages};
 
 /// Pending hints of all nodes together that are worth a finding.
 const HINTS_MANY: u64 = 1_000;
@@ -82,11 +82,8 @@ fn earlier(backlog: &StalledBacklog) -> String {
 /// Set if the node with these problems has long had hints for `target`, which ran all the time.
 fn overdue(case: &Case, problems: &[Problem], target: &NodeId) -> Option<String> {
     let member = case.cluster.member(target)?;
-    // a problem names its member only in its text
-    let names_target = |text: &str| text.contains(&format!(" for {target} "));
-    let problem = problems.iter().find(|p| {
-        p.known_code() == Some(ProblemCode::HintsOwed) && names_target(&format!("{} ", p.message))
-    })?;
+    let is_for_target = |p: &&Problem| messages::hint_target(p).as_ref() == Some(target);
+    let problem = problems.iter().find(is_for_target)?;
     let since = problem.since.max(member.status_since);
     let runs = member.status == MemberStatus::Alive && member.lifecycle.replicates();
     (runs && case.ms_since(since) >= HINTS_DELIVERED_MS)

@@ -149,7 +149,8 @@ impl<'a> Case<'a> {
     /// a second one cannot start.
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
-        (is_dead && self.error_of(id)?.is_timeout).then_some(self.process_of(id)?.pid)
+        let hangs = self.error_of(id)?.cause == crate::failure::FailureCause::Timeout;
+        (is_dead && hangs).then_some(self.process_of(id)?.pid)
     }
 
     /// The last known address of a node; empty if unknown.

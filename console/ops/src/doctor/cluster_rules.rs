@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use ringmaster_shared::{
-    event::{Event, EventCode, Severity},
+    event::{Details, Event, EventCode, ForeignSender, Severity},
     id::NodeId,
     member::Lifecycle,
 };
@@ -17,7 +17,8 @@ use super::{
     ring_rules::fork_finding,
 };
 use crate::{
-    cluster::restart::awaits_restart, format, link::same_address, snapshot::clusters::by_cluster,
+    cluster::restart::awaits_restart, format, link::same_address, messages,
+    snapshot::clusters::by_cluster,
 };
 
 /// Nodes of the remaining cluster in the command that merges the others into it.
@@ -111,29 +112,24 @@ fn several_clusters(case: &Case, clusters: &Clusters) -> Finding {
         .step(case.run(Operation::Merge { losing, into }))
 }
 
-/// The sender in the details of a [`EventCode::ForeignMessages`]: `ID at ADDRESS`, or one of the two.
-struct ForeignSender<'e> {
-    id: &'e str,
-    address: &'e str,
-}
-
-impl<'e> ForeignSender<'e> {
-    fn of(event: &'e Event) -> Option<Self> {
-        let source = event.details["source"].as_str()?;
-        let (id, address) = source.split_once(" at ").unwrap_or((source, source));
-        Some(Self { id, address })
+fn foreign_sender(event: &Event) -> Option<ForeignSender> {
+    match messages::details(event)? {
+        Details::ForeignMessages { sender } => Some(sender),
+        _ => None,
     }
 }
 
 /// Whether the sender has merged into this cluster since the event: it is a member, or was one until it left.
 fn has_merged(case: &Case, event: &Event) -> bool {
-    let Some(ForeignSender { id, .. }) = ForeignSender::of(event) else {
+    let Some(ForeignSender { node_id, address }) = foreign_sender(event) else {
         return false;
     };
-    let is_sender = |node: &NodeId| node.as_str() == id;
+    let is_sender = |node: &NodeId| node_id.as_ref() == Some(node);
+    let address = address.filter(|_| node_id.is_none());
+    let is_at = |known: &str| address.as_ref().is_some_and(|at| same_address(known, at));
     let mut nodes = case.cluster.nodes.iter();
     let mut joins = case.events(EventCode::MemberJoined);
-    nodes.any(|(node, known)| is_sender(node) || same_address(&known.address, id))
+    nodes.any(|(node, known)| is_sender(node) || is_at(&known.address))
         || joins.any(|join| join.time > event.time && join.subject.as_ref().is_some_and(is_sender))
 }
 
@@ -142,10 +138,9 @@ fn other_cluster(case: &Case) -> Option<Finding> {
     let mut met = case.recent_events(EventCode::ForeignMessages);
     met.retain(|event| !has_merged(case, event));
     let ours = case.cluster.nodes.get(&met.first()?.reporter);
-    let theirs = met.iter().find_map(|event| ForeignSender::of(event));
-    let theirs = theirs.filter(|sender| sender.address.contains(':'));
+    let theirs = met.iter().find_map(|event| foreign_sender(event)?.address);
     let both = ours.zip(theirs);
-    let both = both.map(|(ours, theirs)| vec![ours.address.clone(), theirs.address.to_owned()]);
+    let both = both.map(|(ours, theirs)| vec![ours.address.clone(), theirs]);
     let reporters: Vec<&NodeId> = met.iter().map(|event| &event.reporter).collect();
     let title = format!("{} met nodes of another cluster", format::names(&reporters));
     let finding = Finding::warning(Code::OtherCluster, title)

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use ringmaster_shared::{api::health::StatusResponse, id::NodeId, member::Lifecycle};
 
 use super::{
-    access_rules::{ADD_THE_TOKEN, is_token_refusal},
+    access_rules::ADD_THE_TOKEN,
     case::{Case, waiting_line},
     code::Code,
     commands::SET_THE_CLOCK,
@@ -100,8 +100,7 @@ fn disconnected(case: &Case) -> Finding {
     let endpoints = &case.link.endpoints;
     let first = endpoints.first().map_or("localhost:8081", |e| &e.address);
     let mut fix = vec![case.curl_status(first)];
-    let mut errors = endpoints.iter().filter_map(|e| e.last_error.as_deref());
-    let (title, known) = if errors.any(is_token_refusal) {
+    let (title, known) = if endpoints.iter().any(|e| e.refuses_token) {
         fix = vec![Fix::advice(ADD_THE_TOKEN)];
         let known = "A node that refuses the token runs: do not start it again.";
         ("No node accepts the token of this console", known)

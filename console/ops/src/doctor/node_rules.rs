@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use ringmaster_shared::{
-    api::{health::StatusResponse, membership::MemberInfo},
+    api::{
+        health::{StatusResponse, WaitingCause},
+        membership::MemberInfo,
+    },
     event::{EventCode, Severity},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
 
 use super::{
-    access_rules::{ADD_THE_TOKEN, is_token_refusal},
+    access_rules::ADD_THE_TOKEN,
     case::{CONVERGENCE_MS, Case, waiting_line},
     code::Code,
     commands::SET_THE_CLOCK,
@@ -20,8 +23,10 @@ use super::{
 };
 use crate::{
     cluster::{NodeRecord, restart::is_progressing},
+    failure::FailureCause,
     format,
     link::LinkState,
+    messages,
 };
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
@@ -245,14 +250,14 @@ fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
         return None;
     }
     let of = |title: String| Finding::warning(Code::NodeUnreachable, title);
-    let finding = if is_token_refusal(&error.message) {
+    let finding = if error.cause == FailureCause::Token {
         of(format!("{id} refuses the token of this console"))
             .explain(
                 "Other nodes accept it, so the tokens files differ. The console can neither \
                  examine this node nor give it orders.",
             )
             .advise(ADD_THE_TOKEN)
-    } else if error.message.starts_with("its certificate") {
+    } else if error.cause == FailureCause::Certificate {
         of(format!("This console refuses the certificate of {id}"))
             .explain("The node runs, but clients with the same CA and address refuse it, too.")
             .advise(
@@ -304,13 +309,14 @@ fn recovering(case: &Case, found: &mut Vec<Finding>) {
                  its partitions have one replica fewer.",
             )
             .evidence(waits.map(|what| waiting_line(id, what)))
-            .steps(recovery_steps(case, id, waits));
+            .steps(recovery_steps(case, id));
         found.push(finding.since(member.status_since));
     }
 }
 
-fn recovery_steps(case: &Case, id: &NodeId, waits: Option<&String>) -> Vec<Fix> {
-    if waits.is_some_and(|what| what.starts_with("its clock")) {
+fn recovery_steps(case: &Case, id: &NodeId) -> Vec<Fix> {
+    let status = case.answer_of(id);
+    if status.and_then(|s| messages::waiting_cause(&s.node)) == Some(WaitingCause::WrongClock) {
         let status = Fix::shell("timedatectl status");
         return vec![case.on_machine(id, ":"), status, Fix::advice(SET_THE_CLOCK)];
     }

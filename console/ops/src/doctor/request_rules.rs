@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
     api::{health::StatusResponse, procedure::ProcedureKind},
     error::ErrorCode,
-    event::{Event, EventCode, Severity},
+    event::{Details, Event, EventCode, Severity},
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -17,7 +17,7 @@ use super::{
     finding::Finding,
     fix::Operation,
 };
-use crate::format;
+use crate::{format, messages};
 
 /// The nodes learn at different moments that a cause has ended.
 const NOTICED_WITHIN: SignedDuration = SignedDuration::from_secs(2);
@@ -212,9 +212,10 @@ fn is_recovery(case: &Case, event: &Event, id: &NodeId) -> bool {
         EventCode::DiskWritable | EventCode::MemberRestarted | EventCode::MemberReturned => {
             is_of_replica
         }
-        // the event has the state only in its text
         EventCode::LifecycleChanged => {
-            is_of_replica && event.message.ends_with(Lifecycle::Serving.as_str())
+            let lifecycle = Lifecycle::Serving;
+            is_of_replica
+                && messages::details(event) == Some(Details::LifecycleChanged { lifecycle })
         }
         _ => false,
     }

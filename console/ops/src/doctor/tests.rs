@@ -93,6 +93,7 @@ fn lose_acceptor_state(scene: &mut Scene, nodes: &[&str]) {
             s.cluster.problems.push(Problem {
                 code: "VOTES_FORGOTTEN".to_owned(),
                 severity: Severity::Warning,
+                subject: None,
                 message: "it lost its data directory".to_owned(),
                 since: before(40),
             });
@@ -438,6 +439,7 @@ fn other_problems_reported_by_the_daemon_are_shown() {
     status.cluster.problems = vec![Problem {
         code: "RING_CHANGE_STALLED".to_owned(),
         severity: Severity::Warning,
+        subject: None,
         message: "The ring change of epoch 6 is waiting for node-3.".to_owned(),
         since: before(80),
     }];

@@ -39,6 +39,7 @@ pub(super) async fn ask(
 ) {
     let asked = Instant::now();
     let result = client.node(&address).status().await;
+    let cause = result.as_ref().err().map(crate::failure::FailureCause::of);
     let result = result.map_err(|e| e.why().to_owned());
     let rtt_ms = asked.elapsed().as_millis() as u64;
     let mut events = None;
@@ -64,6 +65,7 @@ pub(super) async fn ask(
     let report = Box::new(NodeReport {
         address: address.clone(),
         result,
+        cause,
         rtt_ms,
         interval_ms,
     });

@@ -37,7 +37,10 @@ use super::{
     seen::{NewEvents, TaskReport},
     websocket,
 };
-use crate::cluster::{NodeReport, Report, sees_only_itself};
+use crate::{
+    cluster::{NodeReport, Report, sees_only_itself},
+    failure::FailureCause,
+};
 
 /// Queued reports of network tasks.
 const SEEN_QUEUE: usize = 256;
@@ -324,7 +327,7 @@ impl<M: From<Update>> Driver<M> {
         self.tasks.spawn(async move {
             let asked = Instant::now();
             let result = client.node(&address).cluster().await;
-            let result = result.map(Box::new).map_err(|e| e.why().to_owned());
+            let result = result.map(Box::new);
             let rtt_ms = asked.elapsed().as_millis() as u64;
             let _ = seen.send(TaskReport::Polled { id, rtt_ms, result }).await;
         });
@@ -334,7 +337,7 @@ impl<M: From<Update>> Driver<M> {
         &mut self,
         id: TryId,
         rtt_ms: u64,
-        result: Result<Box<ClusterResponse>, String>,
+        result: Result<Box<ClusterResponse>, ringmaster_client::Error>,
     ) -> Result<(), Gone> {
         // Too late: another answer won, or the feed is back.
         if !self.link.is_polling(id) {
@@ -363,7 +366,10 @@ impl<M: From<Update>> Driver<M> {
                 };
                 self.send(Update::Report(report)).await
             }
-            Err(reason) => self.input(Input::PollFailed { id, reason }).await,
+            Err(error) => {
+                let (reason, cause) = (error.why().to_owned(), FailureCause::of(&error));
+                self.input(Input::PollFailed { id, reason, cause }).await
+            }
         }
     }
 
@@ -455,6 +461,7 @@ impl<M: From<Update>> Driver<M> {
                 self.send(Update::Report(Report::Events(events))).await?;
             }
         }
+        let result = result.map_err(|why| (why, report.cause.unwrap_or(FailureCause::Other)));
         self.send(Update::Report(Report::Node(Box::new(report))))
             .await?;
         self.input(Input::Asked { address, result }).await

@@ -1,6 +1,7 @@
 //! The endpoints, configured or learned from the members, and their state.
 
 use super::{EndpointView, Way};
+use crate::failure::FailureCause;
 
 /// Maximum number of endpoints; enough to reach a larger cluster, too.
 const ENDPOINTS_MAX: usize = 64;
@@ -20,6 +21,7 @@ struct Entry {
     rest: Way,
     rest_at_ms: u64,
     error: Option<String>,
+    refuses_token: bool,
 }
 
 impl Entry {
@@ -31,6 +33,7 @@ impl Entry {
             rest: Way::Untried,
             rest_at_ms: 0,
             error: None,
+            refuses_token: false,
         }
     }
 }
@@ -123,6 +126,7 @@ impl Endpoints {
     pub(super) fn ws_answers(&mut self, address: &str) {
         self.change(address, |e| {
             e.ws = Way::Up;
+            e.refuses_token = false;
             e.error = None;
         });
     }
@@ -138,12 +142,14 @@ impl Endpoints {
         self.change(address, |e| {
             e.rest = Way::Up;
             e.rest_at_ms = now_ms;
+            e.refuses_token = false;
         });
     }
 
-    pub(super) fn rest_down(&mut self, address: &str, reason: &str) {
+    pub(super) fn rest_down(&mut self, address: &str, reason: &str, cause: FailureCause) {
         self.change(address, |e| {
             e.rest = Way::Down;
+            e.refuses_token = cause == FailureCause::Token;
             e.error = Some(format!("REST: {reason}"));
         });
     }
@@ -184,6 +190,7 @@ impl Endpoints {
                 ws: ws(e),
                 rest: e.rest,
                 last_error: e.error.clone(),
+                refuses_token: e.refuses_token,
             })
             .collect()
     }
@@ -224,6 +231,16 @@ mod tests {
     }
 
     #[test]
+    fn a_refused_token_is_remembered_until_the_node_answers() {
+        let mut e = Endpoints::new(&list(&["a:1"]));
+        e.rest_down("a:1", "unknown token", FailureCause::Token);
+        e.ws_down("a:1", "closed");
+        assert!(e.all[0].refuses_token);
+        e.rest_up("a:1", 5);
+        assert!(!e.all[0].refuses_token);
+    }
+
+    #[test]
     fn rounds_start_with_the_last_good_or_after_the_last_failed() {
         let mut e = Endpoints::new(&list(&["a:1", "b:1", "c:1"]));
         assert_eq!(e.order_for_feed(), ["a:1", "b:1", "c:1"]);
@@ -231,7 +248,7 @@ mod tests {
         assert_eq!(e.order_for_feed(), ["b:1", "c:1", "a:1"]);
         e.rotate_past("b:1");
         assert_eq!(e.order_for_feed(), ["c:1", "a:1", "b:1"]);
-        e.rest_down("c:1", "refused");
+        e.rest_down("c:1", "refused", FailureCause::Other);
         e.rest_up("b:1", 5);
         assert_eq!(e.order_for_poll(Some("a:1")), ["a:1", "b:1", "c:1"]);
         assert_eq!(e.order_for_poll(Some("c:1")), ["b:1", "a:1", "c:1"]);

@@ -31,7 +31,7 @@ pub(super) enum TaskReport {
     Polled {
         id: TryId,
         rtt_ms: u64,
-        result: Result<Box<ClusterResponse>, String>,
+        result: Result<Box<ClusterResponse>, ringmaster_client::Error>,
     },
     /// The result of a direct status request.
     Asked {

@@ -46,6 +46,7 @@ pub struct EndpointView {
     pub ws: Way,
     pub rest: Way,
     pub last_error: Option<String>,
+    pub refuses_token: bool,
 }
 
 impl LinkView {

@@ -3,19 +3,22 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use ringmaster_shared::{event::EventCode as C, id::NodeId, member::Lifecycle};
+use ringmaster_shared::{
+    event::{AdminCommand, EventCode as C},
+    id::NodeId,
+    member::Lifecycle,
+};
 
 use super::{
     Present, State, Summary,
-    occurrence::{Kind, Phase, number_in},
+    occurrence::{Kind, Phase, replayed_hints},
     threads::Thread,
 };
 use crate::format;
 
 pub(super) fn summary(thread: &Thread, node: &NodeId, present: &Present) -> Summary {
     let is_current = !thread.is_over && !present.is_gone(node);
-    let delivered = thread.reports(C::HintsReplayed);
-    let delivered: u64 = delivered.filter_map(|r| number_in(&r.message)).sum();
+    let delivered = replayed_hints(thread.reports(C::HintsReplayed));
     let has_pending_hints = match &present.facts {
         Some(facts) => facts.with_pending_hints.contains(node),
         None => thread.has(C::HintsStored) && delivered == 0,
@@ -112,7 +115,7 @@ impl Absence<'_> {
             (State::Note, "recovered its store".to_owned())
         } else if thread.has(C::SelfRefuted) {
             (State::Note, "refuted a suspicion".to_owned())
-        } else if let Some(order) = thread.first().order() {
+        } else if let Some(order) = thread.first().order_summary() {
             (State::Note, format!("was ordered to {order}"))
         } else if thread.has(C::MemberJoined) {
             (State::Note, "made contact with the members".to_owned())
@@ -140,8 +143,9 @@ impl Absence<'_> {
         };
         let away = format::age(away);
         let was_down = thread.has(C::MemberDead) || self.has_stopped() || left.is_none();
-        let order = left.and_then(|o| o.order()).unwrap_or_default();
-        let (state, what) = if order.starts_with("restart") && !thread.has(C::MemberDead) {
+        let command = left.and_then(|o| Some(&o.order()?.command));
+        let (state, what) = if command == Some(&AdminCommand::Restart) && !thread.has(C::MemberDead)
+        {
             (State::Done, format!("restarted in {away}"))
         } else if was_down || self.was(Lifecycle::Standby) {
             (State::Well, format!("is back after {away}"))

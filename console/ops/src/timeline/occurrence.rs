@@ -1,19 +1,17 @@
 //! The first rule: what several nodes report about one subject within 10 s is one occurrence.
-//!
-//! Released nodes tell orders and lifecycles apart only by their messages. They are parsed here, once, into a
-//! [`Kind`]; a message that is not recognised stays a report of its code.
 
 use std::collections::{BTreeMap, HashMap};
 
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
     api::procedure::ProcedureKind,
-    event::{Event, EventCode, Severity},
-    id::NodeId,
+    event::{AdminCommand, Details, Event, EventCode, ReceivedOrder, RingUpdate, Severity},
+    id::{Epoch, NodeId},
     member::Lifecycle,
 };
 
 use super::Present;
+use crate::messages;
 
 pub(super) const SAME_WITHIN: SignedDuration = SignedDuration::from_secs(10);
 /// The members may report a new process before it reports its own start.
@@ -29,6 +27,8 @@ pub struct Occurrence {
     /// `None`: the whole cluster.
     pub about: Option<NodeId>,
     pub(super) kind: Kind,
+    /// Of the first report.
+    pub(super) details: Option<Details>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,90 +86,70 @@ impl Occurrence {
         self.reports.iter().find_map(|r| r.procedure.as_deref())
     }
 
-    /// `drain (new disk)` of an order.
-    pub(super) fn order(&self) -> Option<&str> {
-        parse_order(self.first()).map(|(_, what)| what)
-    }
-
-    /// The name of the token that gave an order, or else the user of the console that ran a restart.
-    pub(super) fn operator(&self) -> Option<&str> {
-        let (client, what) = parse_order(self.first())?;
-        let name = client.rsplit_once(" at ").map_or(client, |(name, _)| name);
-        if !matches!(name, "an operator" | "a client without token") {
-            return Some(name);
+    pub(super) fn order(&self) -> Option<&ReceivedOrder> {
+        match &self.details {
+            Some(Details::OrderReceived(order)) => Some(order),
+            _ => None,
         }
-        let is_begin = matches!(self.kind, Kind::RestartBegun(_));
-        let user = what.split_once(" by ").filter(|_| is_begin);
-        user.map(|(_, user)| user)
     }
 
-    /// `node-4 joined` and `192 partitions moved in 0.3 s` of a report about the ring.
-    pub(super) fn ring_news(&self) -> (&str, &str) {
-        let message = self.message();
-        let news = message.strip_prefix("epoch ");
-        let news = news.and_then(|rest| rest.split_once(": "));
-        let news = news.map_or(message, |(_, news)| news);
-        let news = news.split_once("; ").map_or(news, |(news, _)| news);
-        let parts = news.rsplit_once(", ");
-        let parts = parts.filter(|(_, moved)| moved.contains(" partition"));
-        parts.unwrap_or((news, ""))
+    /// `drain (new disk)` of an order.
+    pub(super) fn order_summary(&self) -> Option<&str> {
+        Some(&self.order()?.summary)
+    }
+
+    pub(super) fn operator(&self) -> Option<&str> {
+        self.order()?.operator.as_deref()
+    }
+
+    pub(super) fn ring_update(&self) -> Option<&RingUpdate> {
+        self.details.as_ref()?.ring_update()
     }
 
     /// `0.3.0` of the start of a node.
     pub(super) fn version(&self) -> Option<&str> {
-        let (_, rest) = self.message().split_once("(version ")?;
-        rest.split([',', ')']).next()
+        match &self.details {
+            Some(Details::NodeStarted { version }) => Some(version),
+            _ => None,
+        }
     }
 }
 
-/// The first number in `text`, which may have commas.
-pub(super) fn number_in(text: &str) -> Option<u64> {
-    let number = |word: &str| word.replace(',', "").parse().ok();
-    text.split(' ').find_map(number)
-}
-
-/// The client and its order.
-fn parse_order(report: &Event) -> Option<(&str, &str)> {
-    let text = report.message.strip_prefix("requested by ");
-    text.filter(|_| report.code == EventCode::OrderReceived)?
-        .split_once(": ")
+/// The sum of the hints that these reports have replayed.
+pub(super) fn replayed_hints<'a>(reports: impl Iterator<Item = &'a Event>) -> u64 {
+    let hints = reports.map(|report| match messages::details(report) {
+        Some(Details::HintsReplayed { hints }) => hints,
+        _ => 0,
+    });
+    hints.fold(0, u64::saturating_add)
 }
 
 impl Kind {
-    fn of(report: &Event) -> Self {
+    fn of(report: &Event, details: Option<&Details>) -> Self {
         let subject = report.subject.as_ref().map(NodeId::as_str);
-        match report.code {
+        match (report.code, details) {
             _ if report.details.get("not_told").is_some() => Self::Suppressed,
-            EventCode::MemberSuspected
+            (EventCode::MemberSuspected, _)
                 if subject.is_some() && report.details["by"].as_str() == subject =>
             {
                 Self::Hearsay
             }
-            EventCode::LifecycleChanged => {
-                let word = report.message.split([' ', ',', ':']).nth(2);
-                let lifecycle = serde_json::from_value(word.unwrap_or_default().into());
-                lifecycle.map_or(Self::Plain, Self::Lifecycle)
-            }
-            _ => parse_order(report).map_or(Self::Plain, |(_, what)| Self::of_order(what)),
+            (_, Some(Details::LifecycleChanged { lifecycle })) => Self::Lifecycle(*lifecycle),
+            (_, Some(Details::OrderReceived(order))) => Self::of_command(&order.command),
+            _ => Self::Plain,
         }
     }
 
-    fn of_order(what: &str) -> Self {
-        for kind in [ProcedureKind::CleanRestart, ProcedureKind::RollingRestart] {
-            if what.starts_with(&format!("take part in a {kind} ")) {
-                return Self::RestartBegun(kind);
-            }
-            if what.starts_with(&format!("end of the {kind} ")) {
-                return Self::RestartEnded(kind);
-            }
-        }
-        match what.split(' ').next() {
-            Some("restart" | "standby" | "drain") => Self::StopOrder,
-            Some("start" | "clear" | "resume") => Self::StartOrder,
-            _ if what.contains(" change replicas, ") => Self::Plan,
-            _ if what.starts_with("the change under way") => Self::Plan,
-            _ if what.contains(" gossip key ") => Self::KeyOrder,
-            _ => Self::Plain,
+    fn of_command(command: &AdminCommand) -> Self {
+        use AdminCommand as A;
+        match command {
+            A::BeginRestart { kind } => Self::RestartBegun(*kind),
+            A::EndRestart { kind, .. } => Self::RestartEnded(*kind),
+            A::Restart | A::Standby | A::Drain => Self::StopOrder,
+            A::Start | A::ClearGossip | A::Resume => Self::StartOrder,
+            A::ChangeRing => Self::Plan,
+            A::ChangeKeys => Self::KeyOrder,
+            A::Merge | A::Refill | A::Repair | A::ExchangeMembers | A::Unknown => Self::Plain,
         }
     }
 }
@@ -257,18 +237,15 @@ fn subject_of(report: &Event, kind: Kind) -> Option<&NodeId> {
 }
 
 /// What else tells occurrences of one code and subject apart: the epoch of a ring, the address of a seed.
-fn mark_of(report: &Event) -> &str {
-    match report.code {
-        EventCode::RingChangeStarted | EventCode::RingChanged | EventCode::RingChangeAborted => {
-            report.message.split(':').next().unwrap_or_default()
-        }
-        EventCode::SeedUnreachable | EventCode::SeedAnswers => {
-            report.details["address"].as_str().unwrap_or_default()
-        }
+fn mark_of<'e>(report: &'e Event, details: Option<&Details>) -> (Option<Epoch>, Option<&'e str>) {
+    let epoch = details.and_then(Details::ring_update).map(|u| u.epoch);
+    let name = match report.code {
+        EventCode::SeedUnreachable | EventCode::SeedAnswers => report.details["address"].as_str(),
         // a restart may lose the quorum seconds before a failure does
-        EventCode::QuorumLost => report.procedure.as_deref().unwrap_or_default(),
-        _ => "",
-    }
+        EventCode::QuorumLost => report.procedure.as_deref(),
+        _ => None,
+    };
+    (epoch, name)
 }
 
 /// When each node started its processes, oldest first.
@@ -305,7 +282,8 @@ pub(super) fn merge<'a>(
     let mut all: Vec<Occurrence> = Vec::new();
     let mut latest = HashMap::new();
     for (time, report) in timed {
-        let mut kind = Kind::of(report);
+        let details = messages::details(report);
+        let mut kind = Kind::of(report, details.as_ref());
         let is_contact = report.code == EventCode::MemberJoined && kind == Kind::Plain;
         if is_contact && starts.is_reporter_new(report, time) {
             kind = Kind::Meeting;
@@ -317,7 +295,7 @@ pub(super) fn merge<'a>(
             report.severity,
             variant,
             about,
-            mark_of(report),
+            mark_of(report, details.as_ref()),
         );
         // a second report of one node means that it happened again
         let repeats = |r: &Event| r.reporter == report.reporter && r.subject == report.subject;
@@ -332,6 +310,7 @@ pub(super) fn merge<'a>(
                 reports: vec![report.clone()],
                 about: about.cloned(),
                 kind,
+                details,
             });
         }
     }

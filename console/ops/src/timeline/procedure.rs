@@ -4,19 +4,17 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use ringmaster_shared::{
     api::procedure::ProcedureKind,
-    event::{EventCode as C, Severity},
+    event::{AdminCommand, EventCode as C, RingUpdate, Severity},
     id::NodeId,
+    topology::ChangeKind,
 };
 
 use super::{
     Present, State, Summary,
-    occurrence::{Kind, Occurrence, Phase, number_in},
+    occurrence::{Kind, Occurrence, Phase},
     threads::Thread,
 };
 use crate::format::{self, capitalised};
-
-/// The last step of a clean restart.
-const LAST_STEP: &str = "verify";
 
 fn is_stop(occurrence: &Occurrence) -> bool {
     occurrence.is(C::NodeStopping) || occurrence.is(C::MemberStopped)
@@ -54,20 +52,24 @@ pub(super) fn restart(thread: &Thread, present: &Present) -> Summary {
         return Summary::new(first.time, state, format!("{title}{rest}"));
     };
     let trouble = |sentence| Summary::new(end, present.fading(Severity::Warning, end), sentence);
-    let last = thread
-        .all()
-        .rfind(|o| matches!(o.kind, Kind::RestartEnded(_)));
-    let step = last.and_then(|o| o.message().rsplit_once(", after: "));
-    let Some((_, step)) = step else {
+    let last_step = thread.all().rev().find_map(|o| match &o.order()?.command {
+        AdminCommand::EndRestart { last_step, .. } => Some(last_step),
+        _ => None,
+    });
+    let Some(last_step) = last_step else {
         return trouble(format!("{title} ended without its console"));
     };
     if let Some(node) = stopped.difference(&started).next() {
         return trouble(format!("{title} ended before {node} was back"));
     }
-    if kind == ProcedureKind::CleanRestart && step != LAST_STEP
+    let is_unverified = last_step.as_ref().is_some_and(|step| !step.verified);
+    if kind == ProcedureKind::CleanRestart && is_unverified
         || started.is_empty() && first.time < end
     {
-        return trouble(format!("{title} ended early, at: {step}"));
+        let at = last_step
+            .as_ref()
+            .map(|step| format!(", at: {}", step.title));
+        return trouble(format!("{title} ended early{}", at.unwrap_or_default()));
     }
     // every node reports the beginning, unless the oldest reports are dropped
     let has_beginning =
@@ -106,14 +108,11 @@ pub(super) fn ring_change(thread: &Thread, present: &Present) -> Summary {
         return changed_ring(thread, changed, present);
     }
     if let Some(aborted) = thread.find(C::RingChangeAborted) {
-        let news = aborted.ring_news().0;
-        let what = news.split_once(", by an ").map_or(news, |(what, _)| what);
         let state = present.fading(Severity::Warning, aborted.time);
-        return Summary::new(aborted.time, state, capitalised(what));
+        return Summary::new(aborted.time, state, describe(aborted));
     }
     let started = started.unwrap_or(thread.first());
-    let (intent, moving) = started.ring_news();
-    let intent = intent.replace("the ring ", "The ring ");
+    let intent = describe(started);
     let runs = !thread.is_over && present.facts.as_ref().is_none_or(|f| f.is_changing);
     let stalled = thread
         .occurrences
@@ -123,7 +122,7 @@ pub(super) fn ring_change(thread: &Thread, present: &Present) -> Summary {
         .occurrences
         .iter()
         .rposition(|o| o.is(C::PartitionsFilled));
-    let (state, rest) = match number_in(moving) {
+    let (state, rest) = match started.ring_update().and_then(|update| update.partitions) {
         _ if !runs => (State::Note, "; its end was not reported".to_owned()),
         _ if stalled > progressed => (State::Warning, "; the change is stalled".to_owned()),
         Some(count) => (State::UnderWay, format!(", {} to copy", partitions(count))),
@@ -132,28 +131,40 @@ pub(super) fn ring_change(thread: &Thread, present: &Present) -> Summary {
     Summary::new(started.time, state, format!("{intent}{rest}"))
 }
 
-fn partitions(count: u64) -> String {
-    format::plural(count as usize, "partition")
+fn partitions(count: usize) -> String {
+    format::plural(count, "partition")
+}
+
+/// What a report about the ring says, as the start of a line. A node's name keeps its case.
+fn describe(occurrence: &Occurrence) -> String {
+    match occurrence.ring_update() {
+        Some(update) if occurrence.is(C::RingChangeAborted) => capitalised(&update.summary),
+        Some(update) if update.nodes().next().is_some() => update.summary.clone(),
+        Some(update) if update.kind.is_some() => capitalised(&update.summary),
+        Some(update) => format!("The ring has a new epoch; {}", update.summary),
+        None => occurrence.message().to_owned(),
+    }
 }
 
 fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Summary {
-    let (outcome, moved) = changed.ring_news();
-    let Some(count) = number_in(moved) else {
-        let sentence = match outcome {
-            "nothing moved" => "The ring has a new epoch; nothing moved",
-            other => other,
-        };
-        return Summary::new(changed.time, State::Note, sentence.to_owned());
+    let Some(&RingUpdate {
+        kind: Some(kind),
+        partitions: Some(count),
+        ref summary,
+        ref joining,
+        ref leaving,
+        ..
+    }) = changed.ring_update()
+    else {
+        return Summary::new(changed.time, State::Note, describe(changed));
     };
-    let (outcome, verb) = match outcome {
-        "the ring was rebalanced" => ("Rebalance", "moved"),
-        _ if outcome.ends_with(" left") => (outcome, "handed over"),
-        _ => (outcome, "copied"),
+    let is_join = kind == ChangeKind::Join && leaving.is_empty();
+    let (outcome, verb) = match kind {
+        ChangeKind::Rebalance => ("Rebalance", "moved"),
+        ChangeKind::Leave => (summary.as_str(), "handed over"),
+        _ => (summary.as_str(), "copied"),
     };
-    let joiner = changed
-        .about
-        .as_ref()
-        .filter(|_| outcome.ends_with(" joined"));
+    let joiner = changed.about.as_ref().filter(|_| is_join);
     let zone = joiner.and_then(|id| present.members.get(id));
     let zone = zone.filter(|member| member.zone != "default");
     let zone = zone.map_or(String::new(), |member| format!(" zone {}", member.zone));
@@ -161,8 +172,8 @@ fn changed_ring(thread: &Thread, changed: &Occurrence, present: &Present) -> Sum
     let took = started.map(|o| format::age(format::between(o.time, changed.time)));
     let took = took.map_or(String::new(), |took| format!(" in {took}"));
     let moved = format!("{} {verb}", partitions(count));
-    let brief = match thread.named.len() {
-        many @ 3.. if outcome.ends_with(" joined") => format!("{many} nodes joined"),
+    let brief = match joining.len() {
+        many @ 3.. if is_join => format!("{many} nodes joined"),
         _ => outcome.to_owned(),
     };
     Summary::new(changed.time, State::Done, format!("{brief}, {moved}"))

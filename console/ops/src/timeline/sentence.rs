@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use jiff::Timestamp;
 use ringmaster_shared::{
-    event::{Event, EventCode as C, Severity},
+    api::keys::KeyOperation,
+    event::{Details, Event, EventCode as C, LostQuorum, Severity},
     id::NodeId,
 };
 
 use super::{
     Present, State, Summary,
-    occurrence::{Kind, Occurrence, number_in},
+    occurrence::{Kind, Occurrence},
     threads::Thread,
 };
 use crate::format;
@@ -35,9 +35,6 @@ pub(super) fn condition(thread: &Thread, code: C, present: &Present) -> Summary 
         .as_str()
         .unwrap_or_default();
     let (now, past) = match code {
-        C::QuorumLost if first.procedure().is_some() && thread.is_over && thread.end.is_none() => {
-            (String::new(), "Quorum was lost during a restart".to_owned())
-        }
         C::QuorumLost => ("Quorum is lost".to_owned(), "Quorum was lost".to_owned()),
         C::DiskNearlyFull => (
             format!("{node} is read-only: its disk is nearly full"),
@@ -56,29 +53,42 @@ pub(super) fn condition(thread: &Thread, code: C, present: &Present) -> Summary 
             format!("{node} was slow or lost packets"),
         ),
     };
-    if let Some(end) = thread.end {
-        let reported = thread.last().first().details["after_ms"].as_u64();
-        let observed = (first.time < end).then(|| format::between(first.time, end));
-        let lasted = reported.map(Duration::from_millis).or(observed);
-        let lasted = lasted.map_or(String::new(), |d| format!(" for {}", format::age(d)));
-        return Summary::new(end, State::Well, format!("{past}{lasted}"));
-    }
     let lasts = match (code, &present.facts) {
         _ if thread.is_over => false,
         (C::QuorumLost, Some(facts)) => facts.lacks_quorum,
         (C::DiskNearlyFull, Some(facts)) => facts.read_only.contains(node),
         _ => !present.is_gone(node),
     };
+    if let Some(end) = thread.end.or(thread.served.filter(|_| !lasts)) {
+        let reported = thread.last().first().details["after_ms"].as_u64();
+        let observed = (first.time < end).then(|| format::between(first.time, end));
+        let lasted = reported.map(Duration::from_millis).or(observed);
+        let least = if thread.began_unseen { "at least " } else { "" };
+        let lasted = lasted.map_or(String::new(), |d| format!(" for {least}{}", format::age(d)));
+        let during = first.procedure().map_or("", |_| " during a restart");
+        return Summary::new(end, State::Well, format!("{past}{lasted}{during}"));
+    }
     let (state, sentence) = match first.severity() {
         _ if !lasts => (State::Note, past),
         Severity::Error => (State::Error, now),
         _ => (State::Warning, now),
     };
-    let extent = thread.last().message().strip_prefix("no quorum ");
-    let detailed = extent
-        .filter(|_| lasts)
-        .map(|extent| format!("{sentence} {extent}"));
+    let detailed = match &thread.last().details {
+        Some(Details::QuorumLost(loss)) if lasts => Some(format!("{sentence} {}", extent(loss))),
+        _ => None,
+    };
     Summary::new(first.time, state, sentence).detailed(detailed)
+}
+
+/// `for 256 of 256 partitions, waiting for node-2 and node-3`
+fn extent(loss: &LostQuorum) -> String {
+    let missing = match loss.waiting_for.len() + loss.others {
+        0 => String::new(),
+        all if loss.others > 0 => format!(", waiting for {all} nodes"),
+        _ => format!(", waiting for {}", format::names(&loss.waiting_for)),
+    };
+    let (unavailable, partitions) = (loss.unavailable, loss.partitions);
+    format!("for {unavailable} of {partitions} partitions{missing}")
 }
 
 /// The sum of these fields of the details.
@@ -102,8 +112,10 @@ pub(super) fn of_code(thread: &Thread, present: &Present) -> Summary {
     if sentence.starts_with("all ") || sentence.starts_with("a node ") {
         sentence = format::capitalised(&sentence);
     }
-    let until = last.message().rsplit_once("valid until ");
-    let until = until.and_then(|(_, until)| until.parse::<Timestamp>().ok());
+    let until = match last.details {
+        Some(Details::CertificateLoaded { expires }) => Some(expires),
+        _ => None,
+    };
     let days = until.map(|until| until.duration_since(last.time).as_hours().max(0) / 24);
     let days = days.map(|days| format::plural(days.unsigned_abs() as usize, "day"));
     let detailed = days.map(|days| format!("{sentence}, valid for {days}"));
@@ -142,7 +154,7 @@ fn sentence(thread: &Thread, who: &str, count: usize) -> String {
             let refused = format::plural(total(thread.reports(code), &["refused"]), "request");
             format!("{who} {was} overloaded and refused {refused}")
         }
-        C::OrderReceived => match first.order() {
+        C::OrderReceived => match first.order_summary() {
             Some(order) => format!("{who} {was} ordered to {order}"),
             None => format!("{who} received an order"),
         },
@@ -167,7 +179,10 @@ fn sentence(thread: &Thread, who: &str, count: usize) -> String {
         C::RecordTooLarge => "A key is too large to replicate".to_owned(),
         C::TableDamaged => format!("{who} found damaged records"),
         C::TombstonesBlocked if count > 0 => {
-            let tombstones = number_in(thread.last().message()).unwrap_or_default();
+            let tombstones = match thread.last().details {
+                Some(Details::TombstonesBlocked { tombstones }) => tombstones,
+                _ => 0,
+            };
             format!(
                 "{} waited for {who}",
                 format::plural(tombstones as usize, "tombstone")
@@ -187,13 +202,17 @@ fn sentence(thread: &Thread, who: &str, count: usize) -> String {
 
 /// A new primary key is the change; installing and removing keys prepare and end it.
 fn key_change(thread: &Thread) -> &'static str {
-    let only = |what| {
-        thread
-            .reports(C::KeyringChanged)
-            .all(|r| r.message.contains(what))
+    let only = |wanted: KeyOperation| {
+        let mut changes = thread.all().filter(|o| o.is(C::KeyringChanged));
+        changes.all(|o| matches!(o.details, Some(Details::KeyringChanged { operation, .. }) if operation == wanted))
     };
-    let mut steps = ["installed", "removed"].into_iter();
-    steps.find(|what| only(*what)).unwrap_or("changed")
+    if only(KeyOperation::Install) {
+        "installed"
+    } else if only(KeyOperation::Remove) {
+        "removed"
+    } else {
+        "changed"
+    }
 }
 
 /// The sentence for the part of one node; `None` if that of all nodes is as good.

@@ -6,17 +6,18 @@ use std::{
 };
 
 use ringmaster_shared::{
-    event::{EventCode as C, Severity},
+    api::keys::KeyOperation,
+    event::{Details, EventCode as C, Severity},
     id::NodeId,
 };
 
 use super::{
     State, Step,
-    occurrence::{Kind, Occurrence, Phase, number_in},
+    occurrence::{Kind, Occurrence, Phase, replayed_hints},
     procedure::downtime,
     threads::Topic,
 };
-use crate::format;
+use crate::{format, messages};
 
 /// What the occurrences of one step have in common.
 #[derive(PartialEq, Eq, Hash)]
@@ -104,7 +105,7 @@ fn phrase(same: &[Arc<Occurrence>], lasts: bool) -> String {
             None => "begun".to_owned(),
         },
         (Kind::RestartEnded(_), _) => format!("ended on {nodes}"),
-        (_, C::OrderReceived) => format!("order: {}", first.order().unwrap_or(message)),
+        (_, C::OrderReceived) => format!("order: {}", first.order_summary().unwrap_or(message)),
         (_, C::MemberSuspected) => {
             let accusers = same.iter().filter(|o| o.kind != Kind::Hearsay);
             let accusers = accusers.flat_map(|o| &o.reports);
@@ -124,7 +125,7 @@ fn phrase(same: &[Arc<Occurrence>], lasts: bool) -> String {
             format!("{nodes} {keep} hints for it")
         }
         (_, C::HintsReplayed) => {
-            let hints: u64 = reports().filter_map(|r| number_in(&r.message)).sum();
+            let hints = replayed_hints(reports());
             format!("{} delivered", format::plural(hints as usize, "hint"))
         }
         (_, C::MemberReturned) => format!("answers {nodes} again"),
@@ -135,20 +136,22 @@ fn phrase(same: &[Arc<Occurrence>], lasts: bool) -> String {
             Some(version) => format!("started, version {version}"),
             None => "started".to_owned(),
         },
-        (_, C::KeyringChanged) => {
-            let change = message
-                .split_once(", as requested")
-                .map_or(message, |(change, _)| change);
-            format!("{change} on {nodes}")
-        }
-        _ => message.to_owned(),
+        _ => match &first.details {
+            Some(Details::KeyringChanged { operation, key }) => {
+                let what = match operation {
+                    KeyOperation::Install => "installed",
+                    KeyOperation::Use => "made the primary",
+                    KeyOperation::Remove => "removed",
+                };
+                format!("gossip key {key} was {what} on {nodes}")
+            }
+            _ => message.to_owned(),
+        },
     }
 }
 
 fn without_subject(occurrence: &Occurrence) -> &str {
-    let message = occurrence.message();
-    let node = occurrence.about.as_ref();
-    let rest = node.and_then(|node| message.strip_prefix(node.as_str()));
-    let rest = rest.and_then(|rest| rest.strip_prefix(": ").or(rest.strip_prefix(' ')));
+    let (message, node) = (occurrence.message(), occurrence.about.as_ref());
+    let rest = node.and_then(|node| messages::after_name(message, node.as_str()));
     rest.unwrap_or(message)
 }

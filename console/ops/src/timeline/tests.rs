@@ -154,7 +154,7 @@ fn a_loss_of_quorum_in_a_clean_restart_is_not_taken_for_a_later_one() {
          150000 node-1 error QUORUM_LOST - - no quorum for 256 of 256 partitions",
     ));
     let expected = [
-        "Note: Quorum was lost during a restart",
+        "Well: Quorum was lost for 0.7 s during a restart",
         "Done: Clean restart of 3 nodes, 1.2 s",
         "Error: Quorum is lost",
     ];
@@ -162,6 +162,67 @@ fn a_loss_of_quorum_in_a_clean_restart_is_not_taken_for_a_later_one() {
         said(&entries_in(&fixture::two_dead().cluster, &events)),
         expected
     );
+}
+
+fn outages(cluster: &Cluster, text: &str) -> Vec<String> {
+    let mut all = entries_in(cluster, &lines(text));
+    all.retain(|entry| entry.severity() == Severity::Error);
+    said(&all)
+}
+
+#[test]
+fn an_outage_is_one_line_with_its_length_although_its_reporters_restart() {
+    let lost = "error QUORUM_LOST - - no quorum for 256 of 256 partitions";
+    let (healthy, dead) = (fixture::healthy().cluster, fixture::two_dead().cluster);
+    let start = "95900 node-1 info LIFECYCLE_CHANGED node-1 - node-1 is joining
+                 96000 node-1 info NODE_STARTED node-1 - runs";
+    let restarted = format!("0 node-1 {lost}\n{start}");
+    assert_eq!(outages(&dead, &restarted), ["Error: Quorum is lost"]);
+    let at_once =
+        format!("{restarted}\n97000 node-1 info LIFECYCLE_CHANGED node-1 - node-1 is serving");
+    assert_eq!(
+        outages(&healthy, &at_once),
+        ["Well: Quorum was lost for 1m 37s"]
+    );
+    assert_eq!(outages(&dead, &at_once), outages(&healthy, &at_once));
+    let again = format!("98000 node-1 {lost}\n100000 node-1 info QUORUM_REGAINED - - regained");
+    let slowly = format!("{restarted}\n{again}");
+    assert_eq!(
+        outages(&healthy, &slowly),
+        ["Well: Quorum was lost for 1m 40s"]
+    );
+    let power_cut = format!("{start}\n{again}");
+    assert_eq!(
+        outages(&healthy, &power_cut),
+        ["Well: Quorum was lost for at least 2.0 s"]
+    );
+}
+
+#[test]
+fn a_restart_of_nodes_that_name_no_last_step_is_done() {
+    let mut events = scene("clean");
+    for event in &mut events {
+        event.message = event.message.replace(", after: verify", "");
+    }
+    assert_eq!(
+        said(&entries(&events)),
+        ["Done: Clean restart of 3 nodes, 2.8 s"]
+    );
+}
+
+#[test]
+fn events_with_fields_need_no_message() {
+    for recording in RECORDINGS {
+        let mut events = recorded::events(recording, &[]);
+        let expected = said(&entries(&events));
+        for event in &mut events {
+            if let Some(details) = crate::messages::details(event) {
+                event.details = details.to_fields().1;
+            }
+            event.message.clear();
+        }
+        assert_eq!(said(&entries(&events)), expected);
+    }
 }
 
 #[test]

@@ -10,19 +10,18 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 use ringmaster_shared::{
     api::procedure::ProcedureKind,
-    event::{Event, EventCode, Severity},
+    event::{Event, EventCode, RingUpdate, Severity},
     id::NodeId,
     member::Lifecycle,
+    topology::ChangeKind,
 };
 
-use super::{
-    Present,
-    occurrence::{Kind, Occurrence, Phase, SAME_WITHIN},
-};
+use super::occurrence::{Kind, Occurrence, Phase, SAME_WITHIN};
 
 const MINUTE: SignedDuration = SignedDuration::from_mins(1);
 /// A restart that reports nothing for this long has ended without a report.
 const RESTART_SILENCE: SignedDuration = SignedDuration::from_mins(15);
+const QUORUM: Topic = Topic::Condition(EventCode::QuorumLost, None, String::new());
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Topic {
@@ -45,6 +44,10 @@ pub(super) struct Thread {
     pub occurrences: Vec<Arc<Occurrence>>,
     /// When the procedure or the condition ended, or the node was back.
     pub end: Option<Timestamp>,
+    /// When a node first served after a loss of quorum. It is the end if no process is left to report one.
+    pub served: Option<Timestamp>,
+    /// A new process found the quorum lost, and no earlier one reported since when.
+    pub began_unseen: bool,
     /// Whether it cannot be the present any more: a later thread has its topic, or its node has left or restarted.
     pub is_over: bool,
     /// The nodes that join or leave in a ring change.
@@ -169,21 +172,16 @@ struct Threads {
     all: Vec<Thread>,
     latest: HashMap<Topic, usize>,
     by_id: HashMap<String, usize>,
-    /// Every node that reports or is reported on, to find the names in a message.
-    known: BTreeSet<NodeId>,
     version: Option<String>,
     /// The latest start of each node.
     started: HashMap<NodeId, Timestamp>,
+    /// Nodes whose process has not served yet.
+    starting: BTreeSet<NodeId>,
 }
 
 /// `occurrences` are oldest first.
-pub(super) fn of(occurrences: Vec<Occurrence>, present: &Present) -> Vec<Thread> {
-    let reports = occurrences.iter().flat_map(|o| &o.reports);
-    let nodes = reports.flat_map(|r| r.subject.iter().chain([&r.reporter]));
-    let mut threads = Threads {
-        known: nodes.chain(present.members.keys()).cloned().collect(),
-        ..Threads::default()
-    };
+pub(super) fn of(occurrences: Vec<Occurrence>) -> Vec<Thread> {
+    let mut threads = Threads::default();
     for occurrence in occurrences {
         threads.add(occurrence);
     }
@@ -194,11 +192,16 @@ pub(super) fn of(occurrences: Vec<Occurrence>, present: &Present) -> Vec<Thread>
 impl Threads {
     fn add(&mut self, next: Occurrence) {
         self.note(&next);
+        self.note_service(&next);
         let at = self.mark_of_procedure(&next);
         let at = at.or_else(|| self.own_trouble(&next));
         let at = at.or_else(|| self.procedure_around(&next));
         let at = at.unwrap_or_else(|| self.outside_procedures(&next));
+        let is_starting = self.is_reporter_starting(&next);
         let thread = &mut self.all[at];
+        if thread.topic == QUORUM && thread.occurrences.is_empty() {
+            thread.began_unseen = is_starting;
+        }
         let ends = match thread.topic {
             Topic::Node(_) => Phase::of(&next) == Some(Phase::Returns),
             Topic::Condition(..) => condition_of(&next).is_some_and(|(_, ends)| ends),
@@ -228,21 +231,37 @@ impl Threads {
             let codes = [EventCode::LocalHealth, EventCode::UdpBlocked];
             let topic = |code| Topic::Condition(code, Some(node.clone()), String::new());
             self.started.insert(node.clone(), next.time);
-            let quorum = Topic::Condition(EventCode::QuorumLost, None, String::new());
-            let is_orphaned = self
-                .find(&quorum, |t| self.have_reporters_restarted(t))
-                .is_some();
-            codes
-                .map(topic)
-                .into_iter()
-                .chain(is_orphaned.then_some(quorum))
-                .collect()
+            codes.map(topic).to_vec()
         } else {
             return;
         };
         for at in outdated.iter().filter_map(|topic| self.latest.get(topic)) {
             self.all[*at].is_over = true;
         }
+    }
+
+    /// A loss of quorum outlasts the processes that reported it. A node reports that it serves only once all
+    /// partitions have a quorum.
+    fn note_service(&mut self, next: &Occurrence) {
+        let serves = next.kind == Kind::Lifecycle(Lifecycle::Serving);
+        if serves {
+            self.starting.remove(&next.first().reporter);
+        } else if next.kind == Kind::Lifecycle(Lifecycle::Joining) {
+            self.starting.insert(next.first().reporter.clone());
+        } else if !next.is(EventCode::NodeStarted) {
+            return;
+        }
+        let Some(at) = self.find(&QUORUM, |t| t.end.is_none()) else {
+            return;
+        };
+        let is_orphaned = self.have_reporters_restarted(&self.all[at]);
+        let thread = &mut self.all[at];
+        thread.served = thread.served.or(serves.then_some(next.time));
+        thread.is_over |= is_orphaned && thread.served.is_some();
+    }
+
+    fn is_reporter_starting(&self, next: &Occurrence) -> bool {
+        self.starting.contains(&next.first().reporter)
     }
 
     fn have_reporters_restarted(&self, thread: &Thread) -> bool {
@@ -268,6 +287,8 @@ impl Threads {
             id: None,
             occurrences: Vec::new(),
             end: None,
+            served: None,
+            began_unseen: false,
             is_over: false,
             named: BTreeSet::new(),
             version_before: self.version.clone(),
@@ -314,7 +335,10 @@ impl Threads {
             (_, C::RingChangeStarted) => {
                 let is_same = |t: &Thread| {
                     let started = t.find(C::RingChangeStarted);
-                    started.is_some_and(|o| o.ring_news().0 == next.ring_news().0)
+                    let both = started
+                        .and_then(Occurrence::ring_update)
+                        .zip(next.ring_update());
+                    both.is_some_and(|(a, b)| a.kind == b.kind && a.nodes().eq(b.nodes()))
                 };
                 let same = named_change.or(change.filter(|at| is_same(&self.all[*at])));
                 let late = || self.repeated_ring_news(next);
@@ -332,7 +356,7 @@ impl Threads {
 
     /// A node that was down reports an epoch when it learns of it.
     fn repeated_ring_news(&self, next: &Occurrence) -> Option<usize> {
-        let epoch = |o: &Occurrence| o.message().split(':').next().map(str::to_owned);
+        let epoch = |o: &Occurrence| o.ring_update().map(|update| update.epoch);
         self.find(&Topic::RingChange, |t| {
             t.all()
                 .any(|o| o.is(next.code()) && epoch(o) == epoch(next))
@@ -341,10 +365,8 @@ impl Threads {
 
     /// Takes over what led to the change: the operator's plan, and the starts of the nodes that join.
     fn open_change(&mut self, next: &Occurrence) -> usize {
-        let words = next.ring_news().0.split([' ', ',']);
-        let named = words.filter_map(|word| NodeId::new(word).ok());
-        let mut named: BTreeSet<NodeId> = named.filter(|id| self.known.contains(id)).collect();
-        named.extend(next.about.clone());
+        let named = next.ring_update().into_iter().flat_map(RingUpdate::nodes);
+        let named: BTreeSet<NodeId> = named.chain(&next.about).cloned().collect();
         let is_first_start = |t: &Thread| {
             let is_arrival = |o| matches!(Phase::of(o), Some(Phase::Starts | Phase::Aside));
             t.all().all(is_arrival)
@@ -370,7 +392,11 @@ impl Threads {
         if let Some((topic, ends)) = condition_of(next) {
             return self.find(&topic, |t| match t.end {
                 Some(_) => ends && t.ended_within(MINUTE, next),
-                None => ends || !t.is_over && t.silence(next) <= MINUTE,
+                None if ends => true,
+                None if t.is_over || t.served.is_some() => false,
+                None => {
+                    t.silence(next) <= MINUTE || topic == QUORUM && self.is_reporter_starting(next)
+                }
             });
         }
         let (node, phase) = (next.about.as_ref()?, Phase::of(next)?);
@@ -401,7 +427,8 @@ impl Threads {
         let after_restart = |t: &Thread| settles && t.ended_within(SAME_WITHIN, next);
         let in_change = |t: &Thread| {
             let is_named = next.about.as_ref().is_some_and(|id| t.named.contains(id));
-            let has_left = || !t.all().any(|o| o.ring_news().0.contains(" join"));
+            let updates = || t.all().filter_map(Occurrence::ring_update);
+            let has_left = || updates().all(|update| update.kind != Some(ChangeKind::Join));
             let follows = next.is(EventCode::MemberLeft)
                 || matches!(phase, Some(Phase::Returns | Phase::Aside))
                 || phase == Some(Phase::Leaves) && has_left();
@@ -429,7 +456,7 @@ impl Threads {
                 Kind::KeyOrder => (EventCode::KeyringChanged, ""),
                 Kind::Plan => (EventCode::RingChangeStarted, ""),
                 Kind::Suppressed => (next.code(), "suppressed"),
-                _ => (next.code(), next.order().unwrap_or_default()),
+                _ => (next.code(), next.order_summary().unwrap_or_default()),
             };
             let topic = Topic::Code(code, next.severity(), order.to_owned());
             let is_near = |t: &Thread| next.time.duration_since(t.first().time) <= MINUTE;

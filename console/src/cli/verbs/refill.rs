@@ -111,6 +111,7 @@ mod tests {
         status.cluster.problems.push(Problem {
             code: CODES[0].as_str().to_owned(),
             severity: Severity::Error,
+            subject: None,
             message: "waits".to_owned(),
             since: fixture::before(9),
         });

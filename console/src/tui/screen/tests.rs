@@ -85,6 +85,7 @@ fn the_footer_names_a_node_that_is_open_to_its_network() {
     status.cluster.problems.push(Problem {
         code: "OPEN_TO_NETWORK".to_owned(),
         severity: Severity::Info,
+        subject: None,
         message: "node-1 accepts every connection to its port".to_owned(),
         since: app.ctx.utc,
     });

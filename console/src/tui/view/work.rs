@@ -32,14 +32,14 @@ pub fn restart(view: &View) -> Option<String> {
         let other = view.ctx.remote_restart()?.procedure;
         let (kind, operator) = (other.kind.to_string(), format::printable(&other.operator));
         let title = format!("{} by {operator}", format::capitalised(&kind));
-        return Some(at_step(&title, &other.title, &other.nodes));
+        let step = (other.kind == ProcedureKind::RollingRestart).then_some(other.step);
+        return Some(at_step(&title, step, &other.title, other.nodes.len()));
     };
-    let current = own.steps.iter().find(|step| step.state != StepState::Done);
-    Some(at_step(
-        own.title,
-        current.map_or("done", |step| &step.title),
-        &own.nodes,
-    ))
+    let current = own.steps.iter().position(|s| s.state != StepState::Done);
+    let name = current.map_or("done", |step| &own.steps[step].title);
+    let kind = own.lanes.as_ref().map(|lanes| lanes.kind);
+    let step = current.filter(|_| kind == Some(ProcedureKind::RollingRestart));
+    Some(at_step(own.title, step, name, own.nodes.len()))
 }
 
 /// The current node of a rolling restart, and the one before it, whose return may not be reported yet.
@@ -64,11 +64,11 @@ pub(super) fn restarting(ctx: &Context) -> Vec<NodeId> {
     }
 }
 
-fn at_step(title: &str, step: &str, nodes: &[NodeId]) -> String {
-    let restarted = step.strip_prefix("restart ");
-    match nodes.iter().position(|id| Some(id.as_str()) == restarted) {
-        Some(at) => format!("{title}, node {} of {}", at + 1, nodes.len()),
-        None => format!("{title}: {}", format::printable(step)),
+/// `rolling_step` is the index of a rolling restart's step: 0 is the preflight, and each node has one.
+fn at_step(title: &str, rolling_step: Option<usize>, name: &str, nodes: usize) -> String {
+    match rolling_step.filter(|step| (1..=nodes).contains(step)) {
+        Some(step) => format!("{title}, node {step} of {nodes}"),
+        None => format!("{title}: {}", format::printable(name)),
     }
 }
 
@@ -197,13 +197,12 @@ mod tests {
 
     #[test]
     fn a_rolling_restart_counts_its_nodes() {
-        let nodes = ["a", "b", "c"].map(fixture::id);
         assert_eq!(
-            at_step("Rolling restart", "restart b", &nodes),
+            at_step("Rolling restart", Some(2), "any title", 3),
             "Rolling restart, node 2 of 3"
         );
         assert_eq!(
-            at_step("Clean restart", "flush", &nodes),
+            at_step("Clean restart", None, "flush", 3),
             "Clean restart: flush"
         );
     }

@@ -1,6 +1,6 @@
 //! Derives the lifecycle from the facts. Pure.
 
-use ringmaster_shared::member::Lifecycle;
+use ringmaster_shared::{api::health::WaitingCause, member::Lifecycle};
 
 use super::LifecycleState;
 
@@ -67,9 +67,15 @@ pub fn decide(facts: &Facts) -> LifecycleState {
         ProcessPhase::Starting => (Lifecycle::Joining, facts.waiting_for.clone()),
         ProcessPhase::Running => running(facts),
     };
+    let cause = match lifecycle {
+        _ if facts.phase == ProcessPhase::Stopping => WaitingCause::Stopping,
+        Lifecycle::Recovering if !facts.needs_refill => WaitingCause::WrongClock,
+        _ => WaitingCause::Other,
+    };
     LifecycleState {
         lifecycle,
         waiting_for,
+        cause,
         finishes_requests: finishes_requests(facts),
     }
 }
@@ -198,6 +204,13 @@ mod tests {
             assert_eq!(decide(&facts).lifecycle, lifecycle, "{facts:?}");
         }
         assert_eq!(decide(&settled).waiting_for, None);
+        let wrong_clock = edit(&settled, |f| f.wrong_clock = Some("2 years".into()));
+        let wiped = edit(&wrong_clock, |f| f.needs_refill = true);
+        let stopping = edit(&drained, |f| f.phase = ProcessPhase::Stopping);
+        assert_eq!(decide(&wrong_clock).cause, WaitingCause::WrongClock);
+        assert_eq!(decide(&wiped).cause, WaitingCause::Other);
+        assert_eq!(decide(&drained).cause, WaitingCause::Other);
+        assert_eq!(decide(&stopping).cause, WaitingCause::Stopping);
     }
 
     #[test]

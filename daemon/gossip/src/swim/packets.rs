@@ -7,7 +7,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ringd_rpc::frames::MemberState;
-use ringmaster_shared::{id::NodeId, member::MemberStatus};
+use ringmaster_shared::{event::ForeignSender, id::NodeId, member::MemberStatus};
 
 use super::{Core, Dest, MembershipEvent, Output, Phase, Wants, is_honest};
 use crate::{
@@ -151,8 +151,11 @@ impl Core {
     }
 
     pub(super) fn refuse_foreign(&mut self, now: Now, source: SocketAddr, packet: &Packet) {
-        let what = format!("{} at {source}", packet.from.id);
-        self.note_foreign(now, what, packet.cluster.to_string());
+        let sender = ForeignSender {
+            node_id: Some(packet.from.id.clone()),
+            address: Some(source.to_string()),
+        };
+        self.note_foreign(now, sender, packet.cluster.to_string());
         let reason = RejectReason::OtherCluster;
         self.refuse(now, source, packet.from.id.clone(), &packet.body, reason);
     }
@@ -188,7 +191,7 @@ impl Core {
     }
 
     /// Reports contact with another cluster, at a limited rate.
-    pub fn note_foreign(&mut self, now: Now, source: String, theirs: String) {
+    pub fn note_foreign(&mut self, now: Now, source: ForeignSender, theirs: String) {
         if now.ms >= self.next_foreign_report_ms {
             self.next_foreign_report_ms = now.ms + FOREIGN_REPORT_MS;
             self.happened(MembershipEvent::Foreign { source, theirs });

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use rand::Rng;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{event::ForeignSender, id::NodeId};
 
 use super::{Core, Dest, Output, ms};
 use crate::{claim::Now, codec::Body, rejected::Rejected};
@@ -173,9 +173,17 @@ impl Core {
         }
     }
 
-    /// A node that was contacted over TCP, or contacted this one, belongs to another cluster.
-    pub fn contact_is_foreign(&mut self, now: Now, source: &str, theirs: &str) {
+    /// The node that was contacted over TCP belongs to another cluster.
+    pub fn contact_is_foreign(&mut self, now: Now, address: &str, theirs: &str) {
+        let (node_id, address) = (None, Some(address.to_owned()));
         self.count_rejected(Rejected::OtherCluster);
-        self.note_foreign(now, source.to_owned(), theirs.to_owned());
+        self.note_foreign(now, ForeignSender { node_id, address }, theirs.to_owned());
+    }
+
+    /// A node that contacted this one over TCP belongs to another cluster.
+    pub fn caller_is_foreign(&mut self, now: Now, caller: NodeId, theirs: String) {
+        let (node_id, address) = (Some(caller), None);
+        self.count_rejected(Rejected::OtherCluster);
+        self.note_foreign(now, ForeignSender { node_id, address }, theirs);
     }
 }

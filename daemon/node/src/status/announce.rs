@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use ringd_base::lifecycle::facts::{ProcessPhase, RingPlace};
-use ringmaster_shared::{event::EventCode, member::Lifecycle};
+use ringmaster_shared::{
+    event::{Details, Severity},
+    member::Lifecycle,
+};
 use tokio::time::sleep;
 
 use crate::{SharedNode, stage::Running};
@@ -33,8 +36,9 @@ pub async fn lifecycle(node: SharedNode) {
             // the steps of the shutdown are logged where they are taken, in order
             if node.control.facts().phase != ProcessPhase::Stopping {
                 let message = state.sentence(&node.facts.id);
-                node.events
-                    .info(EventCode::LifecycleChanged, Some(&node.facts.id), message);
+                let (lifecycle, id) = (state.lifecycle, Some(&node.facts.id));
+                let details = Details::LifecycleChanged { lifecycle };
+                node.events.report(&details, Severity::Info, id, message);
             }
             logged = Some(state.lifecycle);
         }

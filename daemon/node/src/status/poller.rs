@@ -8,7 +8,10 @@ use std::{
 
 use ringd_base::{failure::Failure, lifecycle::facts::ProcessPhase, time};
 use ringd_storage::Store;
-use ringmaster_shared::{api::procedure::ProcedureStatus, event::EventCode};
+use ringmaster_shared::{
+    api::procedure::ProcedureStatus,
+    event::{Details, EventCode, Severity},
+};
 use tokio::time::sleep;
 
 use super::{
@@ -217,8 +220,8 @@ fn differ(a: &Views, b: &Views) -> bool {
 fn log_quorum(node: &SharedNode, change: Option<QuorumChange>, quorum: &QuorumSummary) {
     match change {
         Some(QuorumChange::Lost) => {
-            let message = quorum.sentence();
-            node.events.error(EventCode::QuorumLost, None, message);
+            let (details, message) = (Details::QuorumLost(quorum.loss()), quorum.sentence());
+            node.events.report(&details, Severity::Error, None, message);
         }
         Some(QuorumChange::Regained { after_ms }) => {
             let seconds = after_ms as f64 / 1000.0;

@@ -322,13 +322,15 @@ pub(super) fn unreached(
 
 fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -> NodeStatus {
     let waits = look.lifecycle.waiting_for.clone();
+    let waiting_for = waits.or_else(|| quorum.awaited());
     let uptime = look.now.as_second() - facts.start_time.as_second();
     NodeStatus {
         id: facts.id.clone(),
         address: facts.address.clone(),
         status: MemberStatus::Alive,
         lifecycle: look.lifecycle.lifecycle,
-        waiting_for: waits.or_else(|| quorum.awaited()),
+        waiting_cause: waiting_for.is_some().then_some(look.lifecycle.cause),
+        waiting_for,
         zone: facts.zone.clone(),
         version: facts.build.version.to_owned(),
         commit: facts.build.commit.to_owned(),

@@ -20,6 +20,7 @@ use ringmaster_shared::{
         RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
     error::ErrorCode,
+    event::AdminCommand,
     member::Lifecycle,
 };
 
@@ -51,7 +52,7 @@ pub async fn drain(
     let order: DrainOrder = api.orders.optional_json(&h, b).await?;
     let reason = reason(order.reason.as_deref());
     running_only(&node, "drained")?;
-    log_request(&node, &format!("drain ({reason})"));
+    log_request(&node, AdminCommand::Drain, &format!("drain ({reason})"));
     let why = format!("drained by an operator ({reason}) until resumed");
     node.control.update(|facts| facts.drained = Some(why));
     let message =
@@ -73,6 +74,7 @@ pub async fn resume(
     running_only(&node, "resumed")?;
     log_request(
         &node,
+        AdminCommand::Resume,
         &format!("resume ({})", reason(order.reason.as_deref())),
     );
     node.control.update(|facts| facts.drained = None);
@@ -102,7 +104,7 @@ pub async fn restart(
         return Ok(done(&node, StatusCode::OK, "could restart"));
     }
     let why = reason(order.reason.as_deref());
-    log_request(&node, &format!("restart ({why})"));
+    log_request(&node, AdminCommand::Restart, &format!("restart ({why})"));
     give(&node, Order::Restart { why, adopt: None })?;
     Ok(done(
         &node,
@@ -139,7 +141,11 @@ pub async fn standby(
         ..StandbyTicket::new(now, order.hold_seconds, Some(&why))
     };
     let seconds = ticket.remaining_ms(time::unix_ms()).div_ceil(1000);
-    log_request(&node, &format!("standby for {seconds} s ({why})"));
+    log_request(
+        &node,
+        AdminCommand::Standby,
+        &format!("standby for {seconds} s ({why})"),
+    );
     give(&node, Order::Standby(ticket))?;
     let message = if is_of_procedure {
         "holds until it is told to start, or until the lease of the procedure expires".to_owned()
@@ -172,7 +178,7 @@ pub async fn start(
         Some(seeds) => format!("through {}", seeds.join(", ")),
         None => "through its own seeds".to_owned(),
     };
-    log_request(&node, &format!("start {how}"));
+    log_request(&node, AdminCommand::Start, &format!("start {how}"));
     give(&node, Order::Start { seeds: order.seeds })?;
     Ok(done(&node, StatusCode::ACCEPTED, &format!("starts {how}")))
 }
@@ -223,7 +229,7 @@ pub async fn adopt(
     })?;
     starts_again(&node, &api).await?;
     // nothing is awaited from here on, so a client that disconnects leaves nothing half done
-    log_request(&node, &why);
+    log_request(&node, AdminCommand::Merge, &why);
     let message = format!("restarts {why}; it does not serve until it is a member there");
     let adopt = Some(others);
     give(&node, Order::Restart { why, adopt })?;
@@ -252,7 +258,7 @@ pub async fn clear_gossip(
 ) -> ApiResult<Json<ClearGossipResponse>> {
     procedure::admit(&node, &h)?;
     standby_only(&node, "made to forget its members")?;
-    log_request(&node, "clear gossip");
+    log_request(&node, AdminCommand::ClearGossip, "clear gossip");
     let identity = node.identity.clone();
     let (forgotten, left) = tokio::task::spawn_blocking(move || {
         let forgotten = identity.clear_remembered();
@@ -302,6 +308,7 @@ pub async fn refill(
         }
         log_request(
             &node,
+            AdminCommand::Refill,
             &format!("use this ring and vote again, accepting the lost acceptor state ({why})"),
         );
         let written = node.topology.vote_again().await;
@@ -314,7 +321,11 @@ pub async fn refill(
         list::with_commas(&stuck.with),
         plural(stuck.partitions, "partition")
     );
-    log_request(&node, &format!("refill, accepting loss ({why})"));
+    log_request(
+        &node,
+        AdminCommand::Refill,
+        &format!("refill, accepting loss ({why})"),
+    );
     Ok(done(&node, StatusCode::ACCEPTED, &what))
 }
 
@@ -326,7 +337,7 @@ pub async fn repair(
     _: NoQuery,
 ) -> ApiResult<(StatusCode, Json<RepairResponse>)> {
     let coordinator = &running(&node)?.coordinator;
-    log_request(&node, "repair");
+    log_request(&node, AdminCommand::Repair, "repair");
     let started = coordinator.repair_now();
     let message = if started {
         "a repair round has begun"

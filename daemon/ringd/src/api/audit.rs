@@ -2,7 +2,7 @@
 
 use ringd_base::events::Cause;
 use ringd_node::Node;
-use ringmaster_shared::event::EventCode;
+use ringmaster_shared::event::{AdminCommand, EventCode, ReceivedOrder};
 
 use super::login;
 
@@ -18,15 +18,27 @@ pub fn reason(given: Option<&str>) -> String {
         .collect()
 }
 
-pub fn log_request(node: &Node, what: &str) {
+pub fn log_request(node: &Node, command: AdminCommand, summary: &str) {
     let cause = node.events.cause_of(EventCode::OrderReceived);
-    log_request_of(node, what, cause.procedure);
+    log_request_of(node, command, summary, cause.procedure, None);
 }
 
-/// For an order that begins or ends this procedure.
-pub fn log_request_of(node: &Node, what: &str, procedure: Option<String>) {
-    let operator = login::client().unwrap_or_else(|| "an operator".to_owned());
-    let message = format!("requested by {operator}: {what}");
+/// For an order that begins or ends this procedure. `user` is the one that its console names.
+pub fn log_request_of(
+    node: &Node,
+    command: AdminCommand,
+    summary: &str,
+    procedure: Option<String>,
+    user: Option<String>,
+) {
+    let client = login::client().unwrap_or_else(|| "an operator".to_owned());
+    let message = format!("requested by {client}: {summary}");
     let token = login::token_name();
-    node.events.order(message, Cause { procedure, token });
+    let order = ReceivedOrder {
+        command,
+        summary: summary.to_owned(),
+        operator: token.clone().or(user),
+    };
+    let cause = Cause { procedure, token };
+    node.events.order(order, message, cause);
 }

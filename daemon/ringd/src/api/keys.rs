@@ -14,6 +14,7 @@ use ringd_rpc::frames::Fingerprint;
 use ringmaster_shared::{
     api::keys::{KeyOperation, KeysChanged, KeysOrder, KeysResponse, NodeKeys},
     error::ErrorCode,
+    event::AdminCommand,
 };
 use zeroize::Zeroizing;
 
@@ -82,7 +83,8 @@ pub async fn change(
     if let Some(why) = keys::objection(&keyrings, operation, key) {
         return Err(ApiError::new(ErrorCode::Conflict, why));
     }
-    log_request(&node, &format!("{} gossip key {key}", operation.as_str()));
+    let summary = format!("{} gossip key {key}", operation.as_str());
+    log_request(&node, AdminCommand::ChangeKeys, &summary);
     let carried =
         keys::change_everywhere(node.clone(), encryption.clone(), keyrings.to_vec(), change).await;
     let nodes = carried.map_err(|e| ApiError::new(ErrorCode::Internal, format!("{e:#}")))?;

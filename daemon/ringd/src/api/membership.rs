@@ -16,6 +16,7 @@ use ringmaster_shared::{
         ring::PlanResponse,
     },
     error::ErrorCode,
+    event::AdminCommand,
 };
 
 use super::{
@@ -86,7 +87,8 @@ pub async fn join(
     let address = ringd_base::address::check_address(&order.address)
         .map_err(|why| ApiError::bad_request(format!("address: {why}")))?;
     let gossip = &running(&node)?.gossip;
-    log_request(&node, &format!("exchange members with {address}"));
+    let summary = format!("exchange members with {address}");
+    log_request(&node, AdminCommand::ExchangeMembers, &summary);
     let found = gossip.contact(&address).await.map_err(|e| {
         ApiError::new(
             ErrorCode::Conflict,

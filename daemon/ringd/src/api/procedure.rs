@@ -10,6 +10,7 @@ use ringmaster_shared::{
         HEADER_PROCEDURE, LEASE_SECONDS_MAX, LeaseAction, LeaseOrder, LeaseResponse, Procedure,
     },
     error::ErrorCode,
+    event::{AdminCommand, LastStep},
 };
 
 use super::{
@@ -50,13 +51,10 @@ pub async fn lease(
         title: reason(Some(&order.procedure.title)),
         ..order.procedure
     };
-    let (kind, operator) = (procedure.kind, procedure.operator.clone());
-    let reached = procedure.title.clone();
-    let event = match order.action {
-        LeaseAction::Begin => Some(format!("take part in a {kind} by {operator}")),
-        LeaseAction::End => Some(format!("end of the {kind} by {operator}, after: {reached}")),
-        LeaseAction::Renew => None,
-    };
+    let (event, operator) = (
+        event_of(order.action, &procedure),
+        procedure.operator.clone(),
+    );
     let id = procedure.id.clone();
     let status = node.leases.order(LeaseOrder { procedure, ..order });
     let procedure = status.map_err(|refusal| refused(&node, &refusal))?;
@@ -72,13 +70,33 @@ pub async fn lease(
         Some(_) => {}
         None => node.events.causes().end_restart(),
     }
-    if let Some(event) = event {
-        log_request_of(&node, &event, Some(id));
+    if let Some((command, summary)) = event {
+        log_request_of(&node, command, &summary, Some(id), Some(operator));
     }
     Ok(Json(LeaseResponse {
         node_id: node.facts.id.clone(),
         procedure,
     }))
+}
+
+/// The command and its summary. Renewals are not reported.
+fn event_of(action: LeaseAction, procedure: &Procedure) -> Option<(AdminCommand, String)> {
+    let (kind, operator, title) = (procedure.kind, &procedure.operator, &procedure.title);
+    match action {
+        LeaseAction::Begin => {
+            let summary = format!("take part in a {kind} by {operator}");
+            Some((AdminCommand::BeginRestart { kind }, summary))
+        }
+        LeaseAction::End => {
+            let last_step = Some(LastStep {
+                title: title.clone(),
+                verified: procedure.is_verifying(),
+            });
+            let summary = format!("end of the {kind} by {operator}, after: {title}");
+            Some((AdminCommand::EndRestart { kind, last_step }, summary))
+        }
+        LeaseAction::Renew => None,
+    }
 }
 
 /// Refuses a request that does not belong to the procedure this node takes part in. Returns whether it

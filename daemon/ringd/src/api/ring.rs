@@ -20,7 +20,7 @@ use ringmaster_shared::{
         ApplyRequest, ApplyResponse, LocateResponse, PlanRequest, PlanResponse, RingResponse,
     },
     error::ErrorCode,
-    event::EventCode,
+    event::{AdminCommand, EventCode},
     id::Epoch,
     key::Key,
     member::RingStamp,
@@ -170,7 +170,8 @@ async fn begin(
         Some(first) if base.transition.is_none() => Cause::ring_change(first),
         _ => node.events.cause_of(EventCode::RingChanged),
     };
-    log_request_of(node, &plan.response.summary, cause.procedure);
+    let (command, summary) = (AdminCommand::ChangeRing, &plan.response.summary);
+    log_request_of(node, command, summary, cause.procedure, None);
     let changed = node.topology.change(base, next).await;
     changed.map_err(|error| not_committed(&error, base.epoch))
 }

@@ -144,6 +144,7 @@ fn a_node_that_stops_answering_keeps_its_last_status() {
     let asked = |address: &str, result| {
         Report::Node(Box::new(NodeReport {
             address: address.to_owned(),
+            cause: None,
             result,
             rtt_ms: 2,
             interval_ms: 2_000,
@@ -169,6 +170,7 @@ fn a_node_behind_a_forwarded_port_fails_only_with_that_port() {
     let mut asked = |address: &str, answers: bool| {
         let report = NodeReport {
             address: address.to_owned(),
+            cause: None,
             result: answers.then(|| status.clone()).ok_or("refused".into()),
             rtt_ms: 2,
             interval_ms: 2_000,
@@ -194,6 +196,7 @@ fn what_a_node_answered_before_it_died_is_outdated() {
     let answer = || {
         Report::Node(Box::new(NodeReport {
             address: status.node.address.clone(),
+            cause: None,
             result: Ok(status.clone()),
             rtt_ms: 2,
             interval_ms: 2_000,

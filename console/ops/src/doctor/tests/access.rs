@@ -88,6 +88,7 @@ fn files_of_every_node_are_looked_at() {
     status.cluster.problems.push(Problem {
         code: "FILE_NOT_LOADED".into(),
         severity: Severity::Warning,
+        subject: None,
         message: "node-3 does not use a new file".into(),
         since: fixture::utc(),
     });
@@ -108,6 +109,7 @@ fn reporting(code: &str, access: &AccessStatus) -> Vec<Printed> {
         status.cluster.problems.push(Problem {
             code: code.into(),
             severity: Severity::Warning,
+            subject: None,
             message: "it expires".into(),
             since: fixture::utc(),
         });

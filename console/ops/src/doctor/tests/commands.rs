@@ -309,6 +309,7 @@ fn hints_for_a_dead_node_are_part_of_its_finding() {
     status.cluster.problems.push(Problem {
         code: "HINTS_OWED".to_owned(),
         severity: Severity::Info,
+        subject: None,
         message: "493 hints pending for node-3".to_owned(),
         since: before(14),
     });
@@ -422,6 +423,7 @@ fn the_advice_for_an_unreachable_node_follows_the_error() {
             "tokens file",
         ),
         ("its certificate is not for db3, but for db4", "cert create"),
+        ("no CA of this system issued its certificate", "cert create"),
         (NO_ANSWER, "open its port"),
     ] {
         let mut scene = fixture::healthy();
@@ -440,7 +442,7 @@ fn the_advice_for_an_unreachable_node_follows_the_error() {
 fn a_console_whose_token_is_refused_starts_no_node() {
     let mut scene = fixture::disconnected();
     for endpoint in &mut scene.link.endpoints {
-        endpoint.last_error = Some("answered HTTP 401 instead of the feed".to_owned());
+        endpoint.refuses_token = true;
     }
     let found = &findings(&scene)[0];
     assert_eq!(found.title, "No node accepts the token of this console");

@@ -51,6 +51,7 @@ fn report(scene: &mut Scene, code: &str, message: &str, seconds_ago: i64) {
         s.cluster.problems = vec![Problem {
             code: code.to_owned(),
             severity: Severity::Info,
+            subject: None,
             message: message.to_owned(),
             since: before(seconds_ago),
         }];

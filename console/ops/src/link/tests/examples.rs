@@ -190,7 +190,15 @@ fn fallback_needs_a_fresh_answer_and_ends_without_one() {
         }
         if let Some((id, _)) = polls(&out).first() {
             let reason = "connection refused".to_owned();
-            l.handle(Input::PollFailed { id: *id, reason }, now, ROLL);
+            l.handle(
+                Input::PollFailed {
+                    id: *id,
+                    reason,
+                    cause: FailureCause::Other,
+                },
+                now,
+                ROLL,
+            );
             break;
         }
     }
@@ -415,7 +423,15 @@ fn polling_a_node_that_sees_only_itself_is_the_last_resort() {
     let (poll, address) = polls(&out)[0];
     assert_eq!(address, "b:1");
     let reason = "connection refused".to_owned();
-    let out = l.handle(Input::PollFailed { id: poll, reason }, 40, ROLL);
+    let out = l.handle(
+        Input::PollFailed {
+            id: poll,
+            reason,
+            cause: FailureCause::Other,
+        },
+        40,
+        ROLL,
+    );
     let (poll, address) = polls(&out)[0];
     assert_eq!(address, "a:1");
     assert!(l.accepts_answer(poll, true));

@@ -118,13 +118,21 @@ impl Wires {
             }
             Act::FailPoll(i) => {
                 let id = self.take_poll(*i)?;
-                Input::PollFailed { id, reason }
+                Input::PollFailed {
+                    id,
+                    reason,
+                    cause: FailureCause::Other,
+                }
             }
             Act::Asked(n, ok) => {
                 if *ok {
                     self.rest_ok_ms = Some(now_ms);
                 }
-                let result = if *ok { Ok(()) } else { Err(reason) };
+                let result = if *ok {
+                    Ok(())
+                } else {
+                    Err((reason, FailureCause::Other))
+                };
                 let address = address(*n);
                 Input::Asked { address, result }
             }

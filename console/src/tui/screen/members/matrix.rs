@@ -261,7 +261,8 @@ impl Columns {
                 .content(format::left(&name, self.name_width)),
         );
         if let Some(error) = &row.error {
-            line.push_span(Span::styled(format!(" {}", silence(error)), theme.quiet()));
+            let why = format::printable(ringmaster_ops::messages::without_address(error));
+            line.push_span(Span::styled(format!(" {why}"), theme.quiet()));
             return widget::fit(line, width);
         }
         for cell in &row.cells[shown.clone()] {
@@ -278,16 +279,6 @@ impl Columns {
             line.push_span(Span::styled(self.cell(&text), style));
         }
         line
-    }
-}
-
-/// `no answer: connection refused`. The row has the node, so its address is left out.
-fn silence(error: &str) -> String {
-    let cause = format::printable(error.rsplit(": ").next().unwrap_or(error));
-    if cause.starts_with("no answer") {
-        cause
-    } else {
-        format!("no answer: {cause}")
     }
 }
 

@@ -87,6 +87,7 @@ impl HealthHistory {
                 problems.push(Problem {
                     code: f.code.as_str().to_owned(),
                     severity: f.severity,
+                    subject: f.subject,
                     message: f.message,
                     since: f.since.unwrap_or_else(|| timestamp_of_ms(first)),
                 });

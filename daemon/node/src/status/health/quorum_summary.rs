@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use ringd_base::list;
 use ringmaster_shared::{
+    event::LostQuorum,
     id::NodeId,
     quorum::{PartitionCounts, PartitionHealth, partition_health},
     topology::Topology,
@@ -51,12 +52,21 @@ impl QuorumSummary {
         )
     }
 
-    fn names(&self) -> String {
-        let mut names: Vec<String> = self.missing.iter().map(ToString::to_string).collect();
-        if names.len() > NAMED {
-            let others = names.split_off(NAMED - 1).len();
-            names.push(format!("{others} others"));
+    pub fn loss(&self) -> LostQuorum {
+        let missing = self.missing.len();
+        let named = if missing > NAMED { NAMED - 1 } else { missing };
+        LostQuorum {
+            unavailable: self.counts.unavailable,
+            partitions: self.counts.total,
+            waiting_for: self.missing.iter().take(named).cloned().collect(),
+            others: missing - named,
         }
+    }
+
+    fn names(&self) -> String {
+        let loss = self.loss();
+        let mut names: Vec<String> = loss.waiting_for.iter().map(ToString::to_string).collect();
+        names.extend((loss.others > 0).then(|| format!("{} others", loss.others)));
         list::with_and(&names, "")
     }
 }
