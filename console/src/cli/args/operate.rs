@@ -37,7 +37,7 @@ pub struct EventsArgs {
     /// Continue with new events until interrupted; with --output json, one document per line
     #[arg(long, short = 'f')]
     pub follow: bool,
-    /// Begin with at most this many of the latest events [default: 100, or all with --since]
+    /// Begin with at most this many of the latest lines, or events in JSON [default: 100, or all with --since]
     #[arg(long, value_name = "NUMBER")]
     pub limit: Option<usize>,
     /// Only events of this last stretch of time, such as 2h or "1d 6h"

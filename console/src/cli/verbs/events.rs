@@ -19,7 +19,7 @@ use crate::{
     output::{Output, is_closed, print_lines, report},
 };
 
-/// Events shown without --limit and --since.
+/// Lines shown without --limit and --since.
 const LIMIT: usize = 100;
 /// Pause between two requests while following.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -34,21 +34,20 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             .map_err(CliError::failed)?;
         events.retain(|event| event.time >= from);
     }
-    let limit = args.limit.or(args.since.is_none().then_some(LIMIT));
-    let old = events.len().saturating_sub(limit.unwrap_or(usize::MAX));
-    events.drain(..old);
+    let mut limit = args.limit.or(args.since.is_none().then_some(LIMIT));
     if !args.follow && output == Output::Json {
-        output.json(&serde_json::json!({"events": events}))?;
+        output.json(&serde_json::json!({"events": latest(&events, limit)}))?;
         return Ok(exit::OK);
     }
     let mut silent = false;
     loop {
+        let limit = limit.take();
         if output == Output::Json {
-            for event in &events {
+            for event in latest(&events, limit) {
                 print_lines([serde_json::to_string(event).map_err(CliError::failed)?]);
             }
         } else {
-            print_lines(merged(events.iter()).iter().map(line));
+            print_lines(latest(&merged(events.iter()), limit).iter().map(line));
         }
         if !args.follow || is_closed() {
             return Ok(exit::OK);
@@ -68,6 +67,10 @@ pub async fn run(client: &Client, args: &EventsArgs) -> Result<Exit> {
             }
         };
     }
+}
+
+fn latest<T>(all: &[T], limit: Option<usize>) -> &[T] {
+    &all[all.len().saturating_sub(limit.unwrap_or(usize::MAX))..]
 }
 
 fn line(merged: &Merged) -> String {
