@@ -1,10 +1,17 @@
-//! The dashboard folds what the nodes really report. It reads some of their messages, so their wording counts here.
+//! The console folds what the nodes really report.
 
+use std::{fs::OpenOptions, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
+
+use ringmaster_ops::{
+    messages,
+    timeline::{self, Present},
+};
+use ringmaster_shared::event::{Details, Event, EventCode};
 use test_support::{
     cluster::{Cluster, FAST_DETECTION},
-    command::{endpoints, ringmaster},
+    command::{endpoints, ringmaster, succeeds},
     dashboard::{open, quits},
-    wait::GENEROUS,
+    wait::{GENEROUS, eventually, holds},
 };
 
 #[tokio::test]
@@ -33,4 +40,107 @@ async fn restarts_and_a_death_are_one_line_each() {
         s.contains("node-3 is back after") && !s.contains("node-3 died")
     });
     quits(&mut console);
+}
+
+/// The events of all nodes, once they have each of these codes.
+async fn events_with(all: &[String], codes: &[EventCode]) -> Vec<Event> {
+    eventually("the events are reported", GENEROUS, async || {
+        let ended = ringmaster(all, &["events", "--since=1h", "--output=json"]).await;
+        holds(ended.code == Some(0), format!("{ended:?}"))?;
+        let events: Vec<Event> = serde_json::from_value(ended.json()["events"].take())?;
+        let mut missing = codes.to_vec();
+        missing.retain(|code| events.iter().all(|event| event.code != *code));
+        holds(missing.is_empty(), format!("no {missing:?}"))?;
+        Ok(events)
+    })
+    .await
+}
+
+/// Released consoles read the sentences, so this also fails if one is reworded.
+fn assert_fields_match_sentences(events: &[Event]) {
+    for event in events {
+        let in_text = messages::details_in_text(event);
+        assert_eq!(Details::of(event), in_text, "{event:?}");
+    }
+}
+
+async fn key_file(path: &Path) -> String {
+    let key = succeeds(&[], &["keyring", "generate"]).await.out;
+    let mut options = OpenOptions::new();
+    let file = options.write(true).create_new(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(key.as_bytes()))
+        .expect("written");
+    path.display().to_string()
+}
+
+#[tokio::test]
+async fn the_fields_of_events_have_the_facts_of_their_sentences() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let keyring = key_file(&dir.path().join("keyring")).await;
+    let new = key_file(&dir.path().join("new")).await;
+    let mut cluster = Cluster::start_with(3, &[("RINGD_GOSSIP_KEYRING_FILE", &keyring)]).await;
+    let all = endpoints(&cluster);
+    for command in [
+        "restart --clean --yes",
+        "restart --rolling --yes",
+        "drain node-2",
+        "resume node-2",
+        "wait",
+        "repair",
+        &format!("keyring install --key-file={new}"),
+    ] {
+        succeeds(&all, &Vec::from_iter(command.split(' '))).await;
+    }
+    let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
+    cluster.add(&flags).await;
+    for i in 0..3 {
+        cluster.sees_alive(i, 4).await;
+    }
+    succeeds(&all, &["join", "node-4", "--yes"]).await;
+    cluster.agree().await;
+    succeeds(&all, &["leave", "node-4", "--yes"]).await;
+    let codes = [
+        EventCode::NodeStarted,
+        EventCode::LifecycleChanged,
+        EventCode::OrderReceived,
+        EventCode::KeyringChanged,
+        EventCode::RingChangeStarted,
+        EventCode::RingChanged,
+    ];
+    let events = events_with(&all, &codes).await;
+    assert_fields_match_sentences(&events);
+    for event in events.iter().filter(|event| codes.contains(&event.code)) {
+        assert!(Details::of(event).is_some(), "{event:?}");
+    }
+    let latest = succeeds(&all, &["events", "--limit=8"]).await;
+    assert_eq!(latest.out.lines().count(), 8, "{latest:?}");
+}
+
+#[tokio::test]
+async fn an_outage_across_a_restart_of_all_nodes_is_one_line() {
+    let mut cluster = Cluster::start_with(3, &FAST_DETECTION).await;
+    let all = endpoints(&cluster);
+    cluster.nodes[2].kill9();
+    succeeds(&all, &["put", "k", "v"]).await;
+    events_with(&all, &[EventCode::HintsStored]).await;
+    cluster.nodes[1].kill9();
+    let lost = events_with(&all, &[EventCode::QuorumLost]).await;
+    let lost = lost.iter().rfind(|e| e.code == EventCode::QuorumLost);
+    cluster.nodes[0].stop().await;
+    for i in 0..3 {
+        let seed = cluster.seed((i + 1) % 3);
+        cluster.nodes[i].start(&seed);
+    }
+    cluster.agree().await;
+    assert_fields_match_sentences(&events_with(&all, &[EventCode::HintsReplayed]).await);
+    eventually("the outage has ended", GENEROUS, async || {
+        let events = events_with(&all, &[]).await;
+        let entries = timeline::fold(&events, [], &Present::default());
+        let outage = entries
+            .iter()
+            .find(|e| e.reports().any(|r| Some(r) == lost));
+        let has_length = outage.is_some_and(|e| e.sentence.starts_with("Quorum was lost for "));
+        holds(has_length, format!("{outage:?}"))
+    })
+    .await;
 }
