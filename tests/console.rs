@@ -11,6 +11,7 @@ mod demo;
 mod events;
 mod expiring_backups;
 mod expiring_keys;
+mod headlines;
 mod import;
 mod incidents;
 mod keys;

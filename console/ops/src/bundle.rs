@@ -24,8 +24,7 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, Report},
-    diagnosis::{INTERVAL_MS, apply_round},
+    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report},
     doctor::{Finding, diagnose, verdict::Verdict},
     link::LinkView,
 };
@@ -140,20 +139,20 @@ impl Bundle {
                 now_ms: look.ms.into(),
                 utc: look.time,
             };
-            apply_round(&mut cluster, view, look.answers.clone(), at);
+            cluster.apply_round(view, look.answers.clone(), at);
             cluster.sample(at);
         }
         if let Some(observations) = viewer.and_then(|node| node.observations.clone()) {
             let report = Report::Observations {
                 observations: Box::new(observations),
-                interval_ms: INTERVAL_MS,
+                interval_ms: ROUND_INTERVAL_MS,
             };
             cluster.apply(report, at);
         }
         if let Some(figures) = viewer.and_then(|node| node.figures.clone()) {
             let report = Report::Figures {
                 figures: Box::new(figures),
-                interval_ms: INTERVAL_MS,
+                interval_ms: ROUND_INTERVAL_MS,
             };
             cluster.apply(report, at);
         }

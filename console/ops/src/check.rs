@@ -4,9 +4,7 @@
 //! change to TLS.
 
 use ringmaster_shared::{
-    api::{health::ClusterStatus, membership::MemberInfo},
-    id::NodeId,
-    quorum::PartitionCounts,
+    api::health::ClusterStatus, id::NodeId, member::Lifecycle, quorum::PartitionCounts,
 };
 use serde::Serialize;
 use strum::IntoEnumIterator;
@@ -83,20 +81,26 @@ pub fn result(check: Check, cluster: &Cluster, findings: &[Finding]) -> CheckRes
 fn symptom(check: Check, cluster: &Cluster, counts: PartitionCounts) -> Option<String> {
     let partitions =
         |n: u16, what| (n > 0).then(|| format!("{n} of {} partitions have {what}", counts.total));
-    let without = |is_fine: fn(&MemberInfo) -> bool, what| {
+    let without = |is_fine: &dyn Fn(&NodeId) -> bool, what| {
         let ring = cluster.topology.iter().flat_map(|t| &t.members);
-        let members = ring.filter_map(|m| cluster.member(&m.id));
-        let names: Vec<&NodeId> = members
-            .filter(|m| !is_fine(m))
-            .map(|m| &m.node_id)
-            .collect();
+        let names: Vec<&NodeId> = ring.map(|m| &m.id).filter(|id| !is_fine(id)).collect();
         (!names.is_empty()).then(|| format!("{} {what}", format::names(&names)))
+    };
+    let answers = |id: &NodeId| {
+        let has_failed = cluster.nodes.get(id).is_some_and(|n| n.error.is_some());
+        let state = cluster.state_of(id);
+        !has_failed && state.is_none_or(|(status, _)| status.is_reachable())
+    };
+    let serves = |id: &NodeId| {
+        cluster.state_of(id).is_some_and(|(status, lifecycle)| {
+            status.is_reachable() && lifecycle == Lifecycle::Serving
+        })
     };
     match check {
         Check::Quorum => partitions(counts.unavailable, "no quorum"),
         Check::AllReplicas => partitions(counts.total - counts.all_replicas, "a missing replica"),
-        Check::MembersAnswer => without(|m| m.status.is_reachable(), "cannot be reached"),
-        Check::MembersServe => without(|m| m.status.is_reachable(), "cannot serve"),
+        Check::MembersAnswer => without(&answers, "cannot be reached"),
+        Check::MembersServe => without(&serves, "cannot serve"),
         Check::NoHintsOwed => {
             let answers = cluster
                 .nodes
@@ -150,6 +154,9 @@ fn success_message(check: Check, cluster: &Cluster) -> String {
         Check::AllReplicas => "every partition has all replicas".to_owned(),
         Check::NoHintsOwed => "no hints are pending".to_owned(),
         Check::DisksWritable => "every node takes writes".to_owned(),
+        Check::PathsOpen if cluster.available().len() < members => {
+            "no path between running members is cut".to_owned()
+        }
         Check::PathsOpen => "all members reach each other".to_owned(),
         Check::NodesKeepUp => "no node is slow or overloaded".to_owned(),
         Check::AccessEnforced => {

@@ -1,7 +1,7 @@
 //! The console's data about the cluster, with its age.
 //!
-//! The screens draw only from [`Cluster`]. Every value is a [`Known`] with the time when the daemon
-//! made it and when the console last received or confirmed it. A snapshot replaces everything, a
+//! Screens, subcommands and the doctor judge only a [`Cluster`]. Every value is a [`Known`] with the time when the
+//! daemon made it and when the console last received or confirmed it. A snapshot replaces everything, a
 //! delta replaces the parts it carries, and nothing is merged.
 
 mod apply;
@@ -10,6 +10,7 @@ mod clocks;
 mod events;
 mod figures;
 pub mod log;
+pub mod members;
 mod natural;
 pub mod paths;
 pub mod restart;
@@ -39,7 +40,8 @@ use ringmaster_shared::{
         health::StatusResponse,
         history::HistoryResponse,
         log::LogResponse,
-        membership::{MemberInfo, MembersResponse, ObservationsResponse, Observer},
+        membership::{MembersResponse, ObservationsResponse, Observer},
+        procedure::ProcedureStatus,
         ring::{ClusterResponse, RingResponse},
     },
     event::Event,
@@ -58,6 +60,8 @@ use crate::reach::Reach;
 
 /// A value is stale after this many intervals without a confirmation.
 pub const STALE_INTERVALS: u64 = 3;
+/// The interval of the answers that a subcommand collects: nothing gets stale while it runs.
+pub(crate) const ROUND_INTERVAL_MS: u64 = 60_000;
 /// Samples of a sparkline, one per second.
 pub const HISTORY_SAMPLES: usize = 60;
 /// Events kept.
@@ -242,6 +246,7 @@ impl fmt::Display for FewCopies {
 pub struct Cluster {
     /// As the connected node sees it.
     pub status: Option<Known<StatusResponse>>,
+    /// With the members of the ring that it has [not seen](members::is_unseen).
     pub members: Option<Known<MembersResponse>>,
     pub ring: Option<Known<RingResponse>>,
     /// The membership views of the members.
@@ -268,6 +273,8 @@ pub struct Cluster {
     /// ID of the last procedure that this console ended. Answers that were on their way still name it, and
     /// it would look like another console's.
     pub ended_procedure: Option<String>,
+    /// The last restart that a node reported, and when. It is kept until its nodes have settled.
+    pub last_restart: Option<(ProcedureStatus, u64)>,
 }
 
 impl Cluster {
@@ -293,23 +300,6 @@ impl Cluster {
         };
         let mut others = ring.members.iter().filter(|m| m.id != viewer.node.id);
         (sees_only_itself(viewer) && others.any(|m| !is_known(&m.id))).then_some(viewer)
-    }
-
-    /// A member as the connected node sees it.
-    pub fn member(&self, id: &NodeId) -> Option<&MemberInfo> {
-        self.members.as_ref()?.value.cluster_members.get(id)
-    }
-
-    /// The status and lifecycle to show for a member. Gossip lists one in standby as stopped; only its own answer
-    /// shows the difference.
-    pub fn state_of(&self, id: &NodeId) -> Option<(MemberStatus, Lifecycle)> {
-        let member = self.member(id)?;
-        let own = self.nodes.get(id).and_then(|n| n.answer(self.picture_ms()));
-        let is_in_standby = own.is_some_and(|own| own.node.lifecycle == Lifecycle::Standby);
-        Some(match member.status {
-            MemberStatus::Stopped if is_in_standby => (MemberStatus::Alive, Lifecycle::Standby),
-            status => (status, member.lifecycle),
-        })
     }
 
     /// The time of the member list, so that stale data keeps the picture that it had.
@@ -358,7 +348,9 @@ impl Cluster {
         let answers = self.nodes.values();
         let answers = answers.filter_map(|node| node.answer(members.received_ms));
         let is_read_only = |id: &NodeId| self.is_read_only(id);
-        Some(Reach::new(topology, &members.value, answers, is_read_only))
+        let silent = self.nodes.iter().filter(|(_, node)| node.error.is_some());
+        let silent = silent.map(|(id, _)| id.clone()).collect();
+        Some(Reach::new(topology, &members.value, answers, is_read_only).with_silent(&silent))
     }
 
     /// How many partitions can be read, but not written.

@@ -16,44 +16,28 @@ use ringmaster_shared::{
 use tokio::time::sleep;
 
 use crate::{
-    cluster::{Arrival, Cluster, NodeReport, Report, paths::add_failed_paths},
+    cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, paths::add_failed_paths},
     doctor::{Finding, code::Code, diagnose, verdict::Verdict},
     link::{LinkView, same_address},
-    snapshot::{
-        Snapshot, members_of, probe_paths, probes_for_any_token, state_at, visibility::newest_of,
-    },
+    snapshot::{Snapshot, members_of, probe_paths, probes_for_any_token, state_at},
 };
 
 /// For one node to answer. A slower node has a problem.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Answers that lie further apart are requested again, because the doctor compares their clocks and views.
 const SPREAD_MAX: Duration = Duration::from_secs(1);
-/// Nothing gets stale while a command runs.
-pub(crate) const INTERVAL_MS: u64 = 60_000;
 /// A node that pauses now and then looks fine at most moments, and the members need seconds to mark one dead.
 const EXTRA_ROUNDS_MAX: usize = 5;
 pub(crate) const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
 /// The findings in the members' answers alone, without events and response times. Pure.
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
-    let Some(newest) = newest_of(snapshot.answering().map(|(_, view)| view)) else {
+    let cluster = snapshot.cluster();
+    let Some(viewer) = &cluster.status else {
         return Vec::new();
     };
-    let at = Arrival {
-        now_ms: 0,
-        utc: Timestamp::from_second(newest.status.timestamp).unwrap_or_default(),
-    };
-    let nodes = snapshot.members().map(|(target, view)| NodeReport {
-        address: target.address.clone(),
-        result: view.map(|view| view.status.clone()),
-        cause: None,
-        rtt_ms: 0,
-        interval_ms: INTERVAL_MS,
-    });
-    let mut cluster = Cluster::default();
-    apply_round(&mut cluster, Some(newest), nodes, at);
-    let link = LinkView::without_feed(newest.status.node.address.clone(), &addresses(snapshot));
-    diagnose(&cluster, &link, at.now_ms, at.utc)
+    let link = LinkView::without_feed(viewer.value.node.address.clone(), &addresses(snapshot));
+    diagnose(&cluster, &link, viewer.received_ms, viewer.stamped)
 }
 
 /// The findings in a snapshot, together with the events and response times of the nodes.
@@ -128,14 +112,14 @@ impl Diagnosis {
             now_ms: elapsed_ms(self.began),
             utc: Timestamp::now(),
         };
-        apply_round(&mut self.cluster, Some(&self.newest), nodes, at);
+        self.cluster.apply_round(Some(&self.newest), nodes, at);
         for events in events {
             self.cluster.apply(Report::Events(events), at);
         }
         if let Ok(observations) = observations {
             let report = Report::Observations {
                 observations: Box::new(observations),
-                interval_ms: INTERVAL_MS,
+                interval_ms: ROUND_INTERVAL_MS,
             };
             self.cluster.apply(report, at);
         }
@@ -281,26 +265,6 @@ pub(crate) fn addresses_to_probe(snapshot: &Snapshot) -> Vec<String> {
     all
 }
 
-/// Gives the doctor one round of answers: the view of one node, and the status of each.
-pub(crate) fn apply_round(
-    cluster: &mut Cluster,
-    view: Option<&ClusterResponse>,
-    nodes: impl IntoIterator<Item = NodeReport>,
-    at: Arrival,
-) {
-    if let Some(view) = view {
-        let report = Report::ClusterState {
-            picture: Box::new(view.clone()),
-            interval_ms: INTERVAL_MS,
-        };
-        cluster.apply(report, at);
-    }
-    for mut node in nodes {
-        node.interval_ms = INTERVAL_MS;
-        cluster.apply(Report::Node(Box::new(node)), at);
-    }
-}
-
 /// Times a status request, as the dashboard does. A whole view would take longer in a larger cluster.
 pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
     let began = Instant::now();
@@ -310,7 +274,7 @@ pub(crate) async fn probe(client: &Client, address: &str) -> NodeReport {
         cause: result.as_ref().err().map(crate::failure::FailureCause::of),
         result: result.map_err(|e| e.why().to_owned()),
         rtt_ms: elapsed_ms(began),
-        interval_ms: INTERVAL_MS,
+        interval_ms: ROUND_INTERVAL_MS,
     }
 }
 

@@ -21,6 +21,7 @@ mod problem_rules;
 mod procedure_rules;
 mod quorum_rules;
 mod request_rules;
+mod return_rules;
 mod ring_rules;
 mod storage_rules;
 mod trouble_rules;
@@ -58,6 +59,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     let case = Case::new(cluster, link, now_ms, utc);
     let mut found = Vec::new();
     link_rules::check(&case, &mut found);
+    return_rules::check(&case, &mut found);
     path_rules::check(&case, &mut found);
     cluster_rules::check(&case, &mut found);
     quorum_rules::check(&case, &mut found);

@@ -278,25 +278,31 @@ pub fn fold(line: &str, max: usize) -> Vec<String> {
 }
 
 /// Breaks a command before its flags. Lines end with the shell's `\`, so that the command can be
-/// copied and run.
+/// copied and run. A path that fits no line is broken after a `/`.
 pub fn wrap_command(command: &str, max: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut line = String::new();
-    for (i, part) in command.split(" --").enumerate() {
-        let part = if i == 0 {
-            part.to_owned()
-        } else {
-            format!("--{part}")
-        };
+    let parts: Vec<&str> = command.split(" --").collect();
+    for (i, part) in parts.iter().enumerate() {
         // two cells for the space and the backslash of a broken line
-        if !line.is_empty() && line.width() + 1 + part.width() + 2 > max {
+        let room = max.saturating_sub(if i + 1 < parts.len() { 2 } else { 0 });
+        if i == 0 {
+            line.push_str(part);
+        } else if line.width() + " --".len() + part.width() > room {
             lines.push(format!("{line} \\"));
-            line = format!("  {part}");
+            line = format!("  --{part}");
         } else {
-            if i > 0 {
-                line.push(' ');
-            }
-            line.push_str(&part);
+            line = format!("{line} --{part}");
+        }
+        while line.width() > room {
+            // within quotes, a shell keeps the backslash
+            let fits = |end: &usize| line[..*end].width() < max && !line[..*end].contains('\'');
+            let ends = line.rmatch_indices(['/', '=']).map(|(at, _)| at + 1);
+            let Some(end) = ends.filter(|end| *end < line.len()).find(fits) else {
+                break;
+            };
+            let rest = line.split_off(end);
+            lines.push(format!("{}\\", std::mem::replace(&mut line, rest)));
         }
     }
     lines.push(line);
@@ -449,6 +455,24 @@ mod tests {
                 "  --data-dir=<its data dir>"
             ]
         );
+    }
+
+    #[test]
+    fn a_long_path_breaks_between_its_directories_and_still_runs() {
+        let command = "/opt/ringmaster/bin/ringd --data-dir=/var/lib/ringmaster/node-1 --port=8081";
+        for max in 16..80 {
+            let lines = wrap_command(command, max);
+            for line in &lines {
+                assert!(line.width() <= max && line.trim() != "\\", "{lines:?}");
+                let end = line.strip_suffix('\\');
+                assert!(
+                    end.is_none_or(|end| end.ends_with([' ', '/', '='])),
+                    "{lines:?}"
+                );
+            }
+            let read = lines.join("\n").replace("\\\n", "");
+            assert!(read.split_whitespace().eq(command.split(' ')), "{read}");
+        }
     }
 
     proptest! {

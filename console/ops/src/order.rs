@@ -6,20 +6,13 @@ use ringmaster_client::{
     admin::{Node, Order},
 };
 use ringmaster_shared::{
-    api::{
-        admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
-        health::StatusResponse,
-    },
+    api::admin::{DrainOrder, RestartOrder, StandbyOrder, StartOrder},
     id::NodeId,
     quorum::LostQuorums,
 };
 use serde::Serialize;
 
-use crate::{
-    format,
-    procedure::Refusal,
-    snapshot::{Snapshot, can_spare},
-};
+use crate::{cluster::Cluster, format, procedure::Refusal, snapshot::can_spare};
 
 /// How long a node stays in standby unless told otherwise, seconds.
 pub const HOLD_SECONDS: u64 = 120;
@@ -88,21 +81,20 @@ impl NodeOrder {
     }
 
     /// Refuses a drain that leaves no node for clients, and a standby that costs a quorum.
-    pub fn check(&self, snapshot: &Snapshot, nodes: &[NodeId]) -> Result<(), Refusal> {
-        let members = snapshot.targets.len();
+    pub fn check(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
+        let members = cluster
+            .topology
+            .as_ref()
+            .map_or(0, |ring| ring.members.len());
+        let is_spare = |id| can_spare(cluster.serving_with(id, cluster.picture_ms()), nodes);
         let effect = match self {
             // the only member of a cluster may be drained anyway
-            Self::Drain { .. }
-                if members > 1
-                    && !nodes
-                        .iter()
-                        .all(|id| can_spare(cluster_of(snapshot, id), nodes)) =>
-            {
+            Self::Drain { .. } if members > 1 && !nodes.iter().all(is_spare) => {
                 Some("no node would answer clients".to_owned())
             }
             Self::Standby { .. } if members > MEMBERS_WITHOUT_REDUNDANCY_MAX => {
-                let lost = snapshot.quorums_lost_without(nodes);
-                (lost.partitions() > 0).then(|| effect_on_clients(lost))
+                let reach = cluster.reach();
+                reach.and_then(|reach| describe_loss(reach.effect_of_stop(nodes).lost))
             }
             _ => None,
         };
@@ -116,7 +108,7 @@ impl NodeOrder {
     }
 
     /// [`Self::check`], and also refuses a restart that costs a quorum: only the dashboard shows that before it asks.
-    pub fn check_for_script(&self, snapshot: &Snapshot, nodes: &[NodeId]) -> Result<(), Refusal> {
+    pub fn check_for_script(&self, cluster: &Cluster, nodes: &[NodeId]) -> Result<(), Refusal> {
         let standby = Self::Standby {
             hold_s: 0,
             reason: None,
@@ -126,7 +118,7 @@ impl NodeOrder {
         } else {
             self
         };
-        checked.check(snapshot, nodes)
+        checked.check(cluster, nodes)
     }
 
     /// Sends it to all nodes at once. Each comes with its address, or with the reason why it gets no order.
@@ -167,30 +159,78 @@ pub struct NodeResult {
     pub had_no_effect: bool,
 }
 
-/// The nodes that answered from the cluster of `id`. The endpoints of a snapshot may belong to several clusters.
-fn cluster_of<'a>(snapshot: &'a Snapshot, id: &NodeId) -> impl Iterator<Item = &'a StatusResponse> {
-    let statuses = || snapshot.views().map(|(_, view)| &view.status);
-    let own = snapshot
-        .status_of(id)
-        .or_else(|| statuses().find(|status| status.node.id == *id));
-    let own = own.or_else(|| snapshot.statuses().next());
-    statuses().filter(move |other| {
-        own.is_some_and(|own| own.cluster.cluster_id == other.cluster.cluster_id)
-    })
+/// What clients notice while `nodes` are away.
+pub fn effect_on_clients(cluster: &Cluster, nodes: &[NodeId]) -> String {
+    let reach = cluster.reach();
+    let Some(reach) = reach.filter(|_| cluster.isolated_viewer(cluster.picture_ms()).is_none())
+    else {
+        return "the effect on the quorum is not known".to_owned();
+    };
+    let effect = reach.effect_of_stop(nodes);
+    let names = format::names(nodes);
+    let has = if nodes.len() == 1 { "has" } else { "have" };
+    let read_only = reach.read_only_partitions();
+    let already = if effect.last_copies > 0 {
+        let last = partitions(effect.last_copies);
+        Some(format!(
+            "{names} {has} the last live copy of {last} without a quorum"
+        ))
+    } else if effect.needed > 0 {
+        let needed = partitions(effect.needed);
+        Some(format!(
+            "{names} {has} a live copy of {needed} without a quorum"
+        ))
+    } else if effect.unavailable > 0 {
+        Some(format!(
+            "{} would stay without a quorum",
+            partitions(effect.unavailable)
+        ))
+    } else {
+        (read_only > 0).then(|| format!("{} would still take no writes", partitions(read_only)))
+    };
+    let parts = describe_loss(effect.lost).into_iter().chain(already);
+    let text = parts.reduce(|loss, already| format!("{loss}; {already}"));
+    text.unwrap_or_else(|| "every partition keeps its quorum".to_owned())
 }
 
-/// What clients notice while nodes are away.
-pub fn effect_on_clients(lost: LostQuorums) -> String {
-    let partitions = |n: u16| format::plural(n.into(), "partition");
+fn partitions(count: u16) -> String {
+    format::plural(count.into(), "partition")
+}
+
+/// `None` if nothing is lost.
+fn describe_loss(lost: LostQuorums) -> Option<String> {
     match lost {
-        LostQuorums { all: 0, writes: 0 } => "every partition keeps its quorum".to_owned(),
-        LostQuorums { all: 0, writes } => format!(
+        LostQuorums { all: 0, writes: 0 } => None,
+        LostQuorums { all: 0, writes } => Some(format!(
             "{} would take no writes, because other nodes cannot write either",
             partitions(writes)
-        ),
-        LostQuorums { all, .. } => format!(
+        )),
+        LostQuorums { all, .. } => Some(format!(
             "{} would lose their quorum: reads and writes of their keys are refused",
             partitions(all)
-        ),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{self, id};
+
+    #[test]
+    fn a_stop_keeps_every_quorum_only_if_there_is_one_to_keep() {
+        let effect = |scene: fixture::Scene| effect_on_clients(&scene.cluster, &[id("node-1")]);
+        assert_eq!(
+            effect(fixture::healthy()),
+            "every partition keeps its quorum"
+        );
+        assert!(effect(fixture::one_dead()).starts_with("256 partitions would lose their quorum"));
+        assert_eq!(
+            effect(fixture::two_dead()),
+            "node-1 has the last live copy of 256 partitions without a quorum"
+        );
+        for unknown in [fixture::never_connected(), fixture::connected_to_standby()] {
+            assert_eq!(effect(unknown), "the effect on the quorum is not known");
+        }
     }
 }

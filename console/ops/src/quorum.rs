@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ringmaster_shared::{
     id::NodeId,
-    quorum::{LostQuorums, PartitionCounts, PartitionHealth},
+    quorum::{PartitionCounts, PartitionHealth},
 };
 use serde::Serialize;
 
@@ -38,12 +38,8 @@ pub struct ShortPartition {
 pub struct WouldLose {
     pub node_id: NodeId,
     pub partitions: u16,
-    /// The same partitions, by what they would refuse.
-    #[serde(skip)]
-    pub lost: LostQuorums,
-    /// Partitions that have all replicas, and would not.
-    #[serde(skip)]
-    pub thinner: u16,
+    /// Partitions without a quorum of which it has the last live copy.
+    pub last_copies: u16,
 }
 
 #[derive(Serialize)]
@@ -70,13 +66,11 @@ pub fn report(cluster: &Cluster) -> Option<Report> {
         })
     });
     let would_lose = reach.running().into_iter().map(|node_id| {
-        let node = std::slice::from_ref(&node_id);
-        let (lost, then) = (reach.lost_without(node), reach.without(node).counts());
+        let effect = reach.effect_of_stop(std::slice::from_ref(&node_id));
         WouldLose {
             node_id,
-            partitions: lost.partitions(),
-            lost,
-            thinner: partitions.all_replicas.saturating_sub(then.all_replicas),
+            partitions: effect.lost.partitions(),
+            last_copies: effect.last_copies,
         }
     });
     let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
@@ -91,7 +85,7 @@ pub fn report(cluster: &Cluster) -> Option<Report> {
     }
     let zones_would_lose = zones.into_iter().map(|(zone, node_ids)| ZoneWouldLose {
         zone: zone.to_owned(),
-        partitions: reach.lost_without(&node_ids).partitions(),
+        partitions: reach.effect_of_stop(&node_ids).lost.partitions(),
         node_ids,
     });
     Some(Report {

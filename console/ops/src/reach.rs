@@ -6,6 +6,7 @@
 //! - A partition is available if some node reaches a quorum of its replicas.
 //! - It has all replicas if each of those nodes reaches them all.
 //! - A stop loses it if a remaining node serves it now and would not, or if none would.
+//! - A stop is safe if it loses no partition, and takes no copy from one that lacks its quorum already.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MembersResponse},
     id::{NodeId, PartitionId},
-    member::Lifecycle,
+    member::{Lifecycle, MemberStatus},
     quorum::{LostQuorums, PartitionCounts, PartitionHealth, partition_counts, partition_health},
     topology::Topology,
 };
@@ -33,11 +34,31 @@ pub struct Reach<'a> {
     read_only: Nodes,
     /// They forward the requests of their clients to any node that serves.
     drained: Nodes,
+    /// They count, but do not answer this console: they may have just ended.
+    silent: Vec<NodeId>,
+}
+
+/// What a stop of some nodes would do, in partitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct StopEffect {
+    pub lost: LostQuorums,
+    /// Those that lack their quorum already.
+    pub unavailable: u16,
+    /// Those of `unavailable` of which the nodes have a live copy.
+    pub needed: u16,
+    /// Those of `needed` that have no other live copy.
+    pub last_copies: u16,
+}
+
+impl StopEffect {
+    pub fn is_safe(self) -> bool {
+        self.lost.partitions() == 0 && self.needed == 0
+    }
 }
 
 /// All that a [`Reach`] depends on, as a key for what is derived from it.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Fingerprint(Topology, Vec<View>, Nodes, Nodes);
+pub struct Fingerprint(Topology, Vec<View>, Nodes, Nodes, Vec<NodeId>);
 
 /// The nodes that reach the same replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,9 +88,17 @@ impl<'a> Reach<'a> {
         let is_member = |status: &&StatusResponse| {
             status.cluster.cluster_id == gossip.cluster_id && topology.contains(&status.node.id)
         };
+        // its last answer may be older than its leave message
+        let has_stopped = |status: &StatusResponse| {
+            let member = gossip.cluster_members.get(&status.node.id);
+            member.is_some_and(|member| {
+                member.status == MemberStatus::Stopped
+                    && member.generation >= status.node.generation
+            })
+        };
         let (counting, others): (Vec<_>, Vec<_>) = statuses
             .filter(is_member)
-            .partition(|status| status.node.lifecycle.counts_for_quorum());
+            .partition(|status| status.node.lifecycle.counts_for_quorum() && !has_stopped(status));
         let answering: Nodes = counting.iter().map(|s| s.node.id.clone()).collect();
         // a node knows its own state before gossip does
         let mut alive = gossip.available();
@@ -101,7 +130,15 @@ impl<'a> Reach<'a> {
             views: views.into_iter().map(view).collect(),
             read_only: members.filter(|id| is_read_only(id)).cloned().collect(),
             drained,
+            silent: Vec::new(),
         }
+    }
+
+    /// `silent` do not answer this console.
+    #[must_use]
+    pub fn with_silent(mut self, silent: &Nodes) -> Self {
+        self.silent = (silent & &self.running()).into_iter().collect();
+        self
     }
 
     pub fn topology(&self) -> &'a Topology {
@@ -114,8 +151,9 @@ impl<'a> Reach<'a> {
             views,
             read_only,
             drained,
+            silent,
         } = self.clone();
-        Fingerprint(topology.clone(), views, read_only, drained)
+        Fingerprint(topology.clone(), views, read_only, drained, silent)
     }
 
     /// The health of a partition, and the nodes that count for it: those that the worst of the nodes with a quorum
@@ -198,8 +236,36 @@ impl<'a> Reach<'a> {
         found
     }
 
-    /// What would be lost if `nodes` stopped.
-    pub fn lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
+    /// What would happen if `nodes` stopped. A silent member may run or may have just ended; the worse case counts.
+    pub fn effect_of_stop(&self, nodes: &[NodeId]) -> StopEffect {
+        let if_running = self.effect_if_all_run(nodes);
+        if self.silent.is_empty() {
+            return if_running;
+        }
+        let if_ended = self.without(&self.silent).effect_if_all_run(nodes);
+        std::cmp::max_by_key(if_ended, if_running, |effect| {
+            (effect.lost.partitions(), effect.needed)
+        })
+    }
+
+    fn effect_if_all_run(&self, nodes: &[NodeId]) -> StopEffect {
+        let mut effect = StopEffect {
+            lost: self.lost_without(nodes),
+            ..StopEffect::default()
+        };
+        let running = self.running();
+        for partition in (0..self.topology.partition_count()).filter(|p| !self.is_served(*p)) {
+            let mut live = self.topology.replicas(partition);
+            live.retain(|id| running.contains(id));
+            let stopped = live.iter().filter(|id| nodes.contains(id)).count();
+            effect.unavailable += 1;
+            effect.needed += u16::from(stopped > 0);
+            effect.last_copies += u16::from(stopped > 0 && stopped == live.len());
+        }
+        effect
+    }
+
+    fn lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
         let writing = self.writing();
         let (reads_left, writes_left) = (self.without(nodes), writing.without(nodes));
         let mut lost = LostQuorums::default();

@@ -1,5 +1,7 @@
 //! What the nodes of a cluster answered at one moment. Plans and gates are pure functions of it.
 //!
+//! It only holds the answers. [`Snapshot::cluster`] gives their meaning: states, cut paths, and the effect of a stop.
+//!
 //! Every endpoint is asked, because one may belong to another cluster: a result for "all members" would not cover it.
 //! An unreachable endpoint alone is no problem. No address is asked twice, because a timeout takes seconds.
 
@@ -11,6 +13,7 @@ pub mod visibility;
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use jiff::Timestamp;
 use ringmaster_client::{Client, Error as ClientError, admin::Node};
 use ringmaster_shared::{
     api::{
@@ -20,14 +23,13 @@ use ringmaster_shared::{
     },
     id::{ClusterId, NodeId},
     member::Lifecycle,
-    quorum::LostQuorums,
     topology::Topology,
 };
 
 use self::{clusters::several_clusters, visibility::newest_of};
-use crate::{
-    cluster::paths::{CutPath, Runs, add_failed_paths, cut_paths, refusal, takes_part, uptime_s},
-    reach::Reach,
+use crate::cluster::{
+    Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS,
+    paths::{CutPath, add_failed_paths, refusal, takes_part},
 };
 
 #[derive(Debug, Clone, Default)]
@@ -250,37 +252,42 @@ impl Snapshot {
         targets.cloned().collect()
     }
 
-    /// The newest ring that a member knows.
-    pub fn topology(&self) -> Option<Topology> {
-        topology_of(newest_of(self.answering().map(|(_, view)| view))?)
-    }
-
-    /// What is lost while `nodes` serve nothing. A member that did not answer may run or may have just ended; the worse
-    /// case counts.
-    pub fn quorums_lost_without(&self, nodes: &[NodeId]) -> LostQuorums {
-        let newest = newest_of(self.answering().map(|(_, view)| view));
-        let Some((newest, topology)) = newest.zip(self.topology()) else {
-            return LostQuorums::default();
+    /// The members' answers as the state that the doctor and the screens judge. Its clock stands at zero.
+    pub fn cluster(&self) -> Cluster {
+        let mut cluster = Cluster::default();
+        let Some(newest) = newest_of(self.answering().map(|(_, view)| view)) else {
+            return cluster;
         };
-        let is_read_only = |id: &NodeId| self.status_of(id).is_some_and(|s| s.storage.read_only);
-        let reach = Reach::new(&topology, &newest.members, self.statuses(), is_read_only);
-        let silent = self.members().filter(|(_, view)| view.is_err());
-        let silent: Vec<NodeId> = silent.map(|(target, _)| target.id.clone()).collect();
-        let if_ended = reach.without(&silent).lost_without(nodes);
-        std::cmp::max_by_key(if_ended, reach.lost_without(nodes), |lost| {
-            lost.partitions()
-        })
+        let at = Arrival {
+            now_ms: 0,
+            utc: Timestamp::from_second(newest.status.timestamp).unwrap_or_default(),
+        };
+        let nodes = self.members().map(|(target, view)| NodeReport {
+            cause: None,
+            address: match view {
+                Ok(_) => target.address.clone(),
+                // without an answer, only this address identifies the member
+                Err(_) => target.advertised.clone(),
+            },
+            result: view.map(|view| view.status.clone()),
+            rtt_ms: 0,
+            interval_ms: ROUND_INTERVAL_MS,
+        });
+        cluster.apply_round(Some(newest), nodes, at);
+        cluster
     }
 
     /// Names a cut path between the members, and what to do; `None` if all are open.
     pub fn cut_path_message(&self) -> Option<String> {
         let runs = |id: &NodeId| {
-            let status = self.status_of(id)?;
-            let for_s = uptime_s(status);
-            takes_part(status.node.lifecycle).then_some(Runs::Answers { for_s })
+            self.status_of(id)
+                .is_some_and(|s| takes_part(s.node.lifecycle))
         };
-        let probed = self.cut_path_to(|id| runs(id).is_some());
-        probed.or_else(|| refusal(&cut_paths(self.statuses(), runs)))
+        self.cut_path_to(runs).or_else(|| {
+            let mut cuts = self.cluster().cut_paths(0);
+            cuts.retain(|cut| runs(&cut.to));
+            refusal(&cuts)
+        })
     }
 
     /// The same for the probes from members to these nodes, which need not be members.

@@ -48,8 +48,11 @@ pub fn draw_view(
     let [top, second, body, foot] =
         [1, 1, area.height - FRAME_ROWS, 1].map(|height| rows.take(height));
     let size = Size::of(body);
-    tabs::draw(view, buf, top, size);
-    headline::draw(view, buf, second, size);
+    // a frozen screen must not hide an outage
+    let live = ctx.frozen.is_some().then(|| View::live(ctx));
+    let live = live.as_ref().unwrap_or(view);
+    tabs::draw(live, buf, top, size);
+    headline::draw(live, buf, second, size);
     let screen = screens.get(ctx.screen);
     if screen.needs_cluster() && view.is_empty() {
         waiting::draw(view, buf, body);
@@ -63,7 +66,7 @@ pub fn draw_view(
     // the data screen draws the value that is edited
     match ctx.prompt.as_ref().filter(|p| p.kind != PromptKind::Value) {
         Some(prompt) => cursor = draw_prompt(view, prompt, buf, foot),
-        None => footer::draw(view, buf, foot, size),
+        None => footer::draw(live, buf, foot, size),
     }
     if let Some(toast) = ctx.toast.as_ref().filter(|t| t.until_ms > ctx.now_ms) {
         let tone = match toast.tone {

@@ -10,7 +10,7 @@ use std::{rc::Rc, time::Duration};
 use jiff::Timestamp;
 use ratatui::{layout::Rect, text::Span};
 use ringmaster_ops::{
-    cluster::{Cluster, Trouble, sees_only_itself},
+    cluster::{Cluster, Trouble, members::is_unseen, sees_only_itself},
     doctor::{Finding, diagnose},
     format,
 };
@@ -67,14 +67,21 @@ pub struct View<'a> {
     /// All known nodes, the worst first.
     pub members: Vec<MemberRow>,
     pub standing: Standing,
-    /// Those that a rolling restart has stopped on purpose.
-    restarting: Vec<NodeId>,
+    restart: Option<work::Restart>,
 }
 
 impl<'a> View<'a> {
     pub fn new(ctx: &'a Context) -> Self {
-        let cluster = ctx.shown();
         let now_ms = ctx.frozen.as_ref().map_or(ctx.now_ms, |f| f.since_ms);
+        Self::at(ctx, ctx.shown(), now_ms)
+    }
+
+    /// The present, also while the screens are frozen.
+    pub fn live(ctx: &'a Context) -> Self {
+        Self::at(ctx, &ctx.cluster, ctx.now_ms)
+    }
+
+    fn at(ctx: &'a Context, cluster: &'a Cluster, now_ms: u64) -> Self {
         let frozen_for = Duration::from_millis(ctx.now_ms.saturating_sub(now_ms));
         let utc = ctx.utc.checked_sub(frozen_for).unwrap_or(ctx.utc);
         let mut view = Self {
@@ -87,7 +94,7 @@ impl<'a> View<'a> {
             ring: RingView::of(cluster),
             members: rows::worst_first(cluster),
             standing: Standing::default(),
-            restarting: work::restarting(ctx),
+            restart: work::Restart::of(ctx, cluster, now_ms),
         };
         view.standing = Standing::of(&view);
         view
@@ -151,6 +158,17 @@ impl<'a> View<'a> {
         self.ring.shared_parts.shorten(id.as_str())
     }
 
+    /// Whether a restart explains that the node is away. It explains no death.
+    fn is_restarting(&self, row: &MemberRow) -> bool {
+        let mut stopped = self.restart.iter().flat_map(|restart| &restart.stopped);
+        let is_away = match row.status {
+            Some(MemberStatus::Stopped) => true,
+            Some(MemberStatus::Dead) => self.cluster.member(&row.id).is_some_and(is_unseen),
+            _ => false,
+        };
+        is_away && stopped.any(|id| *id == row.id)
+    }
+
     /// Symbol, word and colour of a node's state.
     pub fn mark(&self, row: &MemberRow) -> Mark {
         let theme = &self.theme;
@@ -162,7 +180,7 @@ impl<'a> View<'a> {
         let lifecycle = row.lifecycle.unwrap_or(Lifecycle::Serving);
         let serves = row.status == Some(MemberStatus::Alive) && lifecycle == Lifecycle::Serving;
         match (row.trouble, row.moves, row.status) {
-            (.., Some(MemberStatus::Stopped)) if self.restarting.contains(&row.id) => Mark {
+            _ if self.is_restarting(row) => Mark {
                 glyph: theme.glyphs.busy,
                 word: "restarting",
                 tone: Tone::Busy,

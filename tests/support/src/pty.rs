@@ -147,6 +147,20 @@ impl Terminal {
         lock(&self.output).shown.clone()
     }
 
+    /// The text of every complete frame so far, for a terminal that was never resized.
+    pub fn frames(&self) -> Vec<String> {
+        let (rows, cols) = lock(&self.output).parser.screen().size();
+        let (mut parser, raw) = (vt100::Parser::new(rows, cols, 0), self.raw());
+        let marks = raw.windows(FRAME_END.len()).enumerate();
+        let ends = marks.filter(|(_, mark)| *mark == FRAME_END);
+        let mut start = 0;
+        let frame = |(end, _)| {
+            parser.process(&raw[std::mem::replace(&mut start, end)..end]);
+            parser.screen().contents()
+        };
+        ends.map(frame).collect()
+    }
+
     /// Whether the program uses the alternate screen.
     pub fn is_fullscreen(&self) -> bool {
         lock(&self.output).parser.screen().alternate_screen()

@@ -7,19 +7,18 @@ use ringmaster_shared::{
     api::{
         health::{REPLICA_LATE_US, StatusResponse},
         membership::{MemberInfo, MembersResponse, ObservationsResponse},
-        ring::RingResponse,
+        ring::{ClusterResponse, RingResponse, topology_from_response},
     },
     feed::{Delta, Frame, FrameBody, HEARTBEAT_MS, Snapshot},
     id::{ClusterId, NodeId},
     load_history::{LoadDetails, LoadHistory},
     member::MemberStatus,
-    topology::{Directories, RingMember, Topology, Transition},
 };
 
 use crate::{link::same_address, messages};
 
 use super::{
-    Cluster, History, Known, NodeError, NodeRecord, NodeReport, Report,
+    Cluster, History, Known, NodeError, NodeRecord, NodeReport, ROUND_INTERVAL_MS, Report,
     state_age::date_own_stop,
     trouble::{median, push},
 };
@@ -51,12 +50,12 @@ impl Cluster {
                 self.set_status(picture.status, known);
                 self.set_members(picture.members, known);
                 self.set_ring(picture.ring, known);
-                self.assign_badges();
+                self.derive_members();
             }
             Report::Ring(ring) => {
                 let interval = self.ring.as_ref().map_or(HEARTBEAT_MS, |r| r.interval_ms);
                 self.set_ring(*ring, Stamp::new(at, interval));
-                self.assign_badges();
+                self.derive_members();
             }
             Report::Observations {
                 observations,
@@ -86,6 +85,34 @@ impl Cluster {
             }
             Report::Node(report) => self.absorb_node(*report, at),
         }
+        self.remember_restart(at.now_ms);
+    }
+
+    /// Applies one round of answers: the view of one node, and the status of each.
+    pub(crate) fn apply_round(
+        &mut self,
+        view: Option<&ClusterResponse>,
+        nodes: impl IntoIterator<Item = NodeReport>,
+        at: Arrival,
+    ) {
+        if let Some(view) = view {
+            let report = Report::ClusterState {
+                picture: Box::new(view.clone()),
+                interval_ms: ROUND_INTERVAL_MS,
+            };
+            self.apply(report, at);
+        }
+        for mut node in nodes {
+            node.interval_ms = ROUND_INTERVAL_MS;
+            self.absorb_node(node, at);
+        }
+        self.remember_restart(at.now_ms);
+    }
+
+    /// After the status, the members and the ring of one report are all set.
+    fn derive_members(&mut self) {
+        self.list_unseen_members();
+        self.assign_badges();
     }
 
     fn absorb_frame(&mut self, frame: Frame, at: Arrival) {
@@ -102,7 +129,7 @@ impl Cluster {
                 self.set_status(status, known);
                 self.set_members(members, known);
                 self.set_ring(ring, known);
-                self.assign_badges();
+                self.derive_members();
                 self.add_events(events);
             }
             FrameBody::Delta(delta) => {
@@ -122,7 +149,7 @@ impl Cluster {
                 if let Some(ring) = ring {
                     self.set_ring(ring, known);
                 }
-                self.assign_badges();
+                self.derive_members();
             }
             FrameBody::Event { event } => {
                 self.add_events(vec![event]);
@@ -189,7 +216,8 @@ impl Cluster {
             .as_ref()
             .map(|m| m.value.cluster_id.as_str())
             .unwrap_or_default();
-        self.topology = topology(&ring, cluster_id);
+        let cluster_id = ClusterId::new(cluster_id).ok();
+        self.topology = cluster_id.and_then(|id| topology_from_response(&ring, &id));
         self.ring = Some(known.of(ring));
     }
 
@@ -309,7 +337,7 @@ impl Cluster {
 }
 
 impl NodeRecord {
-    fn at(address: &str) -> Self {
+    pub(super) fn at(address: &str) -> Self {
         Self {
             address: address.to_owned(),
             answers_at: Vec::new(),
@@ -370,35 +398,6 @@ impl Stamp {
 
 fn second(unix: i64) -> Option<Timestamp> {
     Timestamp::from_second(unix).ok()
-}
-
-/// The topology of the response; `None` while the node is in no cluster or the table is
-/// missing or malformed.
-fn topology(ring: &RingResponse, cluster_id: &str) -> Option<Topology> {
-    let member = |n: &ringmaster_shared::api::ring::RingNode| RingMember {
-        id: n.id.clone(),
-        address: n.address.clone(),
-        zone: n.zone.clone(),
-    };
-    let transition = ring.transition.as_ref().map(|t| Transition {
-        kind: t.kind,
-        step: t.step,
-        joining: t.joining.clone(),
-        leaving: t.leaving.clone(),
-        target: t.target.clone(),
-    });
-    let topology = Topology {
-        cluster_id: ClusterId::new(cluster_id).ok()?,
-        epoch: ring.epoch,
-        replication_factor: ring.ring.replicas,
-        members: ring.nodes.iter().map(member).collect(),
-        table: ring.table.clone(),
-        transition,
-        directories: Directories::new(),
-        accepts_deadlines: false,
-        accepts_anchors: false,
-    };
-    topology.is_well_formed().then_some(topology)
 }
 
 #[cfg(test)]

@@ -7,15 +7,13 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
 };
 
-use super::Cluster;
+use super::{Cluster, members::RETURNS_S};
 use crate::format;
 
 /// A failure of less time may be a restart.
 const LASTS_S: i64 = 3;
 /// The same for a member that does not answer this console: gossip may not have noticed its end yet.
 const LASTS_UNHEARD_S: i64 = 15;
-/// The others need up to this long to connect to a member that returned.
-const RETURNS_S: i64 = 10;
 
 /// `from` does not reach `to` directly, though both run.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,46 +92,6 @@ pub fn add_failed_paths(status: &mut StatusResponse, failed: &[UnreachedMember])
     }
 }
 
-/// How it is known that a member runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Runs {
-    /// It has answered this console for so many seconds, as far as is known.
-    Answers { for_s: i64 },
-    /// Another member reaches it.
-    Reported,
-}
-
-/// The cut paths that these nodes report, sorted.
-pub fn cut_paths<'a>(
-    nodes: impl Iterator<Item = &'a StatusResponse>,
-    runs: impl Fn(&NodeId) -> Option<Runs>,
-) -> Vec<CutPath> {
-    let cut = |status: &StatusResponse, path: &UnreachedMember| {
-        let lasts = status.timestamp - path.since.as_second();
-        // no restart and no pause fails like this
-        let is_certain = matches!(path.cause, Some(PathFault::Tls | PathFault::LargeMessages));
-        let counts = match runs(&path.node_id)? {
-            _ if is_certain => true,
-            // the kernel of a paused or restarting node answers attempts to connect
-            Runs::Answers { for_s } => {
-                let is_blocked = path.cause == Some(PathFault::Blocked);
-                (is_blocked || lasts >= LASTS_S) && for_s >= RETURNS_S
-            }
-            Runs::Reported => lasts >= LASTS_UNHEARD_S,
-        };
-        (path.tcp && counts).then(|| CutPath::new(&status.node.id, path))
-    };
-    let running = nodes.filter(|status| takes_part(status.node.lifecycle));
-    let mut found: Vec<CutPath> = running
-        .flat_map(|status| {
-            let unreached = status.gossip.iter().flat_map(|gossip| &gossip.unreached);
-            unreached.filter_map(move |path| cut(status, path))
-        })
-        .collect();
-    found.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
-    found
-}
-
 pub fn uptime_s(status: &StatusResponse) -> i64 {
     i64::try_from(status.node.uptime_seconds).unwrap_or(i64::MAX)
 }
@@ -160,20 +118,43 @@ pub fn refusal(cuts: &[CutPath]) -> Option<String> {
 }
 
 impl Cluster {
+    /// The cut paths that the nodes report, sorted.
     pub fn cut_paths(&self, now_ms: u64) -> Vec<CutPath> {
-        let answering = || self.nodes.values().filter_map(|node| node.answer(now_ms));
-        let runs = |id: &NodeId| {
-            let node = self.nodes.get(id);
-            let own = node.and_then(|node| node.answer(now_ms));
-            let own = own.filter(|status| takes_part(status.node.lifecycle));
-            if let (Some(node), Some(own)) = (node, own) {
-                let for_s = uptime_s(own).min(node.answers_for_s());
-                return Some(Runs::Answers { for_s });
-            }
-            let is_alive = self.member(id)?.status == MemberStatus::Alive;
-            is_alive.then_some(Runs::Reported)
+        let answering = self.nodes.values().filter_map(|node| node.answer(now_ms));
+        let running = answering.filter(|status| takes_part(status.node.lifecycle));
+        let mut found = Vec::new();
+        for status in running {
+            let unreached = status.gossip.iter().flat_map(|gossip| &gossip.unreached);
+            let cut = unreached.filter(|path| path.tcp && self.is_cut(status, path, now_ms));
+            found.extend(cut.map(|path| CutPath::new(&status.node.id, path)));
+        }
+        found.sort_by(|a, b| (&a.from, &a.to).cmp(&(&b.from, &b.to)));
+        found
+    }
+
+    /// Whether the member at the end of a failing path has run while the path failed.
+    fn is_cut(&self, from: &StatusResponse, path: &UnreachedMember, now_ms: u64) -> bool {
+        let id = &path.node_id;
+        let lasts = from.timestamp - path.since.as_second();
+        // no restart and no pause fails like this
+        let is_certain = matches!(path.cause, Some(PathFault::Tls | PathFault::LargeMessages));
+        let node = self.nodes.get(id);
+        let own = node.and_then(|node| node.answer(now_ms));
+        let own = own.filter(|status| takes_part(status.node.lifecycle));
+        let Some((node, own)) = node.zip(own) else {
+            let is_alive = self
+                .member(id)
+                .is_some_and(|m| m.status == MemberStatus::Alive);
+            let has_lasted = lasts >= LASTS_UNHEARD_S && self.returned_at(id).is_none();
+            return is_alive && (is_certain || has_lasted);
         };
-        cut_paths(answering(), runs)
+        // the node may have ended since its answer
+        let age_ms = node.status.as_ref().map_or(0, |own| own.age_ms(now_ms));
+        let has_lasted = lasts >= LASTS_S && lasts.unsigned_abs() > age_ms.div_ceil(1_000);
+        // the kernel of a paused or restarting node answers attempts to connect
+        let is_blocked = path.cause == Some(PathFault::Blocked);
+        let has_run = uptime_s(own).min(node.answers_for_s()) >= RETURNS_S;
+        is_certain || ((is_blocked || has_lasted) && has_run)
     }
 }
 

@@ -82,6 +82,24 @@ impl Cluster {
         let ended = self.ended_procedure.as_ref();
         current_procedure(reported.filter(|p| Some(&p.procedure.id) != ended))
     }
+
+    /// The restart that explains the state of its nodes. It outlasts [`Self::procedure_under_way`]: no node reports
+    /// it while all processes are replaced, and after its end some statuses are still from before.
+    pub fn restart_in_effect(&self, now_ms: u64) -> Option<ProcedureStatus> {
+        self.procedure_under_way(now_ms).or_else(|| {
+            let (restart, seen_ms) = self.last_restart.as_ref()?;
+            (now_ms < seen_ms + LEASE_SECONDS * 1_000).then(|| restart.clone())
+        })
+    }
+
+    pub(super) fn remember_restart(&mut self, now_ms: u64) {
+        let current = self.procedure_under_way(now_ms);
+        let last = self.last_restart.take().filter(|(restart, _)| {
+            let mut nodes = restart.procedure.nodes.iter();
+            !nodes.all(|id| self.has_settled(id))
+        });
+        self.last_restart = current.map(|restart| (restart, now_ms)).or(last);
+    }
 }
 
 #[cfg(test)]

@@ -84,10 +84,12 @@ impl Cluster {
             .map(|reach| reach.cut_off())
             .unwrap_or_default();
         let answers = |id| self.nodes.get(id).is_some_and(|node| node.error.is_none());
-        // after a start, its status may be older than its first quorum
+        // without a cut path, its status is only older than the return of a member
+        let cuts = self.cut_paths(self.picture_ms());
+        let is_in_cut = |id: &NodeId| cuts.iter().any(|cut| cut.from == *id || cut.to == *id);
         let cut_off = cut_off
             .keys()
-            .filter(|id| answers(*id) && !self.has_returned(id, now_s))
+            .filter(|id| answers(*id) && is_in_cut(id) && !self.has_returned(id, now_s))
             .cloned();
         found.extend(cut_off.map(|id| (id, Trouble::CutOff)));
         let unstable = self.suspicions(now_s).into_iter();

@@ -14,7 +14,7 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    cluster::{Cluster, CutPath, NodeError, Trouble},
+    cluster::{Cluster, CutPath, NodeError, Trouble, members::is_unseen},
     format,
     link::LinkView,
 };
@@ -126,6 +126,13 @@ impl<'a> Case<'a> {
         self.cuts.iter().any(|cut| cut.to == *id)
     }
 
+    /// When the member returned, if that was a moment ago and it has not failed to answer this console since.
+    pub fn returned_at(&self, id: &NodeId) -> Option<Timestamp> {
+        let at = self.cluster.returned_at(id)?;
+        let is_earlier = |error: &NodeError| error.since_ms + self.ms_since(at) < self.now_ms;
+        self.error_of(id).is_none_or(is_earlier).then_some(at)
+    }
+
     /// The node this console is connected to, if it does not know the state of the others.
     pub fn isolated_viewer(&self) -> Option<&'a StatusResponse> {
         self.cluster.isolated_viewer(self.now_ms)
@@ -143,6 +150,20 @@ impl<'a> Case<'a> {
                 program: node.program.clone(),
             });
         own.or_else(|| self.cluster.member(id)?.process.clone())
+            .or_else(|| self.common_service(id))
+    }
+
+    /// No node reports the process of an unseen member. If all others run as one service, it probably does, too.
+    fn common_service(&self, id: &NodeId) -> Option<ProcessInfo> {
+        let mut units = self.answering().map(|(_, status)| &status.node.unit);
+        let unit = units.next()?.clone()?;
+        let is_common = units.all(|other| other.as_ref() == Some(&unit));
+        let is_unseen = self.cluster.member(id).is_some_and(is_unseen);
+        // the name of a template's instance belongs to one node
+        (is_unseen && is_common && !unit.contains('@')).then(|| ProcessInfo {
+            unit: Some(unit),
+            ..ProcessInfo::default()
+        })
     }
 
     /// The process of a dead member whose port does not refuse this console. It may still exist, and then
@@ -150,7 +171,8 @@ impl<'a> Case<'a> {
     pub fn hung_process(&self, id: &NodeId) -> Option<u32> {
         let is_dead = self.cluster.member(id)?.status == MemberStatus::Dead;
         let hangs = self.error_of(id)?.cause == crate::failure::FailureCause::Timeout;
-        (is_dead && hangs).then_some(self.process_of(id)?.pid)
+        let pid = self.process_of(id)?.pid;
+        (is_dead && hangs && pid > 0).then_some(pid)
     }
 
     /// The last known address of a node; empty if unknown.

@@ -99,6 +99,10 @@ impl Code {
                 "A member is marked dead. One that is not in the ring holds no data, and fails no check.",
                 "[Node is down](../operations/runbook.md#node-is-down).",
             ),
+            Self::MemberReturning => (
+                "A member has just returned or joined, and catches up.",
+                "Wait some seconds.",
+            ),
             Self::MemberStopped => (
                 "A member announced its shutdown, and has not returned.",
                 "[Node is down](../operations/runbook.md#node-is-down).",

@@ -17,7 +17,10 @@ use super::{
     ring_rules::fork_finding,
 };
 use crate::{
-    cluster::restart::awaits_restart, format, link::same_address, messages,
+    cluster::{members::RETURNS_S, paths::uptime_s, restart::awaits_restart},
+    format,
+    link::same_address,
+    messages,
     snapshot::clusters::by_cluster,
 };
 
@@ -25,6 +28,16 @@ use crate::{
 const SEEDS_NAMED: usize = 3;
 /// Disagreements listed as evidence.
 const DISAGREEMENTS_MAX: usize = 4;
+
+const MEMBERSHIP_CHANGES: [EventCode; 7] = [
+    EventCode::MemberDead,
+    EventCode::MemberJoined,
+    EventCode::MemberLeft,
+    EventCode::MemberRestarted,
+    EventCode::MemberReturned,
+    EventCode::MemberStopped,
+    EventCode::MemberSuspected,
+];
 
 /// The answering nodes by cluster ID.
 type Clusters<'a> = BTreeMap<&'a str, Vec<&'a NodeId>>;
@@ -60,6 +73,8 @@ fn isolated_nodes(case: &Case) -> Option<Finding> {
     let alone: Vec<_> = case
         .answering()
         .filter(|(_, s)| s.replication.alive_nodes <= 1 && s.node.lifecycle == Lifecycle::Serving)
+        // nodes that start together need a moment to find each other
+        .filter(|(_, s)| uptime_s(s) >= RETURNS_S)
         .collect();
     if alone.len() <= 1 || !case.cuts.is_empty() {
         return None;
@@ -179,12 +194,12 @@ fn inconsistent_views(case: &Case) -> Option<Finding> {
     if (views.len() <= 1 && !lasts) || has_other_cause {
         return None;
     }
-    // a member that has left is not listed
-    let left = case
-        .events(EventCode::MemberLeft)
-        .take(1)
-        .map(|event| event.time);
-    let last_change = case.members().map(|m| m.status_since).chain(left).max();
+    // a member that has left is not listed, and another node may notice a change before the connected one
+    let events = MEMBERSHIP_CHANGES
+        .iter()
+        .filter_map(|code| case.events(*code).next());
+    let changes = case.members().map(|m| m.status_since);
+    let last_change = changes.chain(events.map(|event| event.time)).max();
     let finding = if lasts || last_change.is_none_or(is_old) {
         let title = "The nodes disagree about the members";
         Finding::warning(Code::InconsistentViews, title)

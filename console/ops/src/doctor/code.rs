@@ -28,6 +28,7 @@ pub enum Code {
     LargeMessagesLost,
     LocalHealth,
     MemberDead,
+    MemberReturning,
     MemberStopped,
     MemberSuspected,
     NodeCrashes,
@@ -113,6 +114,7 @@ impl Code {
                 Check::NoRingChange
             }
             Self::QuorumLost | Self::WriteQuorumLost => Check::Quorum,
+            Self::MemberReturning => Check::AllReplicas,
             Self::BacklogStalled
             | Self::HintsPending
             | Self::HintsPilingUp

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use ringmaster_shared::{
-    api::membership::MemberInfo,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
 };
@@ -164,9 +163,15 @@ impl Case<'_> {
         Fix::Shell(format!("ringd {flags} --seed-node={seed}"))
     }
 
-    /// The address of a seed for `id`, which must be in its cluster: a serving node that answers, else one
-    /// listed as alive.
+    /// [`Self::known_seed`], or a placeholder.
     pub fn seed_for(&self, id: &NodeId) -> String {
+        self.known_seed(id)
+            .unwrap_or_else(|| "<a running node>".to_owned())
+    }
+
+    /// The address of a seed for `id`, which must be in its cluster: a serving node that answers, else another
+    /// member, at best one that is alive.
+    fn known_seed(&self, id: &NodeId) -> Option<String> {
         let mut serving = self.cluster.serving_with(id, self.now_ms);
         let serving = serving.find(|other| other.node.id != *id);
         let listed = || {
@@ -174,13 +179,14 @@ impl Case<'_> {
             if self.cluster.cluster_of(id).unwrap_or_default() != view.cluster_id {
                 return None;
             }
-            let alive = |m: &&MemberInfo| &m.node_id != id && m.status.is_reachable();
-            self.members().find(alive).map(|m| m.address.clone())
+            let others = self.members().filter(|m| m.node_id != *id);
+            let others = others.filter(|m| m.status.is_reachable() || self.is_in_ring(&m.node_id));
+            let best = others.min_by_key(|m| !m.status.is_reachable());
+            best.map(|m| m.address.clone())
         };
         serving
             .map(|other| other.node.address.clone())
             .or_else(listed)
-            .unwrap_or_else(|| "<a running node>".to_owned())
     }
 
     /// The command that starts `id` with its previous flags and a seed. Only for a node that is down,
@@ -195,8 +201,12 @@ impl Case<'_> {
         }
         let flags = self.flags_of(id);
         let ringd = shell_word(process.program.as_deref().unwrap_or("ringd"));
-        let (flags, seed) = (flags.join(" "), self.seed_for(id));
-        Fix::Shell(format!("{ringd} {flags} --seed-node={seed}"))
+        let flags = flags.join(" ");
+        // a member finds its cluster in its data directory
+        if self.known_seed(id).is_none() && self.is_in_ring(id) {
+            return Fix::Shell(format!("{ringd} {flags}"));
+        }
+        Fix::Shell(format!("{ringd} {flags} --seed-node={}", self.seed_for(id)))
     }
 
     /// The flags of the last process of `id`, quoted for a shell.

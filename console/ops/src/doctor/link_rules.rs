@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     format,
-    link::{EndpointView, LinkState, Way},
+    link::{EndpointView, LinkState, WS_TRY_TIMEOUT_MS, Way},
 };
 
 /// Largest clock difference without a finding.
@@ -24,6 +24,8 @@ const SKEW_MAX_MS: i64 = 500;
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     match case.link.state {
         LinkState::Connected => found.extend(clock_skew(case)),
+        // the feed of a node that stops moves to another one
+        LinkState::Fallback if case.now_ms < case.link.since_ms + WS_TRY_TIMEOUT_MS => {}
         LinkState::Fallback => found.push(fallback(case)),
         LinkState::Disconnected => return found.push(disconnected(case)),
     }
@@ -81,19 +83,28 @@ fn fallback(case: &Case) -> Finding {
     let answers = link.endpoints.iter().find(|e| e.rest == Way::Up);
     let at = link.endpoint.as_ref().or(answers.map(|e| &e.address));
     let at = at.map_or("localhost:8081", String::as_str);
-    Finding::warning(Code::ConsoleFallback, "No live feed: polling over REST")
+    let finding = Finding::warning(Code::ConsoleFallback, "No live feed: polling over REST")
+        .evidence(link.endpoints.iter().map(endpoint_line))
+        .since(state_since(case));
+    if link.has_met_feed_limit {
+        return finding
+            .explain(
+                "A node refuses the feed (429), because it serves as many as limits.feeds allows. The \
+                 data shown is correct, but a little older than usual. The console keeps retrying.",
+            )
+            .advise("Close other dashboards, or raise limits.feeds.");
+    }
+    finding
         .explain(
             "REST answers, but no endpoint accepts the WebSocket at /ws. The data shown is \
              correct, but a little older than usual. The console keeps retrying the feed. The \
              usual cause is a proxy that does not forward upgrades.",
         )
-        .evidence(link.endpoints.iter().map(endpoint_line))
         .step(case.curl(&["-i"], &format!("{at}/ws")))
         .advise(
             "The expected answer is 426 UPGRADE_REQUIRED; anything else comes from a proxy in \
              between. Let it forward WebSocket upgrades, or connect to a node directly.",
         )
-        .since(state_since(case))
 }
 
 fn disconnected(case: &Case) -> Finding {

@@ -22,7 +22,12 @@ use super::{
     quorum_rules::replace_quorum_finding,
 };
 use crate::{
-    cluster::{NodeRecord, restart::is_progressing},
+    cluster::{
+        NodeRecord,
+        members::{RETURNS_S, is_unseen, reason_for_status},
+        paths::uptime_s,
+        restart::is_progressing,
+    },
     failure::FailureCause,
     format,
     link::LinkState,
@@ -50,6 +55,14 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 /// Problem 2 of the guide. The cluster itself is well.
 fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Finding> {
     if status.node.lifecycle != Lifecycle::Joining || status.replication.total_nodes > 1 {
+        return None;
+    }
+    // its status is older than its join, or it is a member that has just started
+    let is_listed = case.cluster.member(id).is_some_and(|member| {
+        member.status.is_reachable() && member.generation >= status.node.generation
+    });
+    let has_joined = is_listed && !case.cluster.status.iter().any(|s| s.value.node.id == *id);
+    if has_joined || (case.is_in_ring(id) && uptime_s(status) < RETURNS_S) {
         return None;
     }
     let waiting = status.node.waiting_for.as_deref();
@@ -124,7 +137,7 @@ fn lifecycle_of(case: &Case, id: &NodeId) -> Option<Lifecycle> {
 
 /// Why the members changed its status.
 fn reason_line(m: &MemberInfo) -> Option<String> {
-    m.reason.as_ref().map(|why| format!("{}: {why}", m.node_id))
+    reason_for_status(m).map(|why| format!("{}: {why}", m.node_id))
 }
 
 /// A dead node that had no place in the ring, and so no data.
@@ -143,6 +156,15 @@ fn dead_outside_ring(case: &Case, m: &MemberInfo) -> Finding {
 
 fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     let id = &m.node_id;
+    let is_starting = lifecycle_of(case, id) == Some(Lifecycle::Joining)
+        || case
+            .answer_of(id)
+            .is_some_and(|own| uptime_s(own) < RETURNS_S);
+    let title = |state: &str| match (case.cluster.is_rejoining(id), is_starting) {
+        (true, true) => format!("{id} is starting again; {quorum}"),
+        (true, false) => format!("{id} runs, but has not rejoined; {quorum}"),
+        (false, _) => format!("{id} is {state}; {quorum}"),
+    };
     let finding = match m.status {
         MemberStatus::Suspected => {
             let title = format!("{id} did not answer a probe; {quorum}");
@@ -158,7 +180,7 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
         MemberStatus::Stopped => {
             let title = match lifecycle_of(case, id) {
                 Some(Lifecycle::Joining) => format!("{id} is starting again; {quorum}"),
-                _ => format!("{id} is stopped; {quorum}"),
+                _ => title("stopped"),
             };
             Finding::warning(Code::MemberStopped, title)
                 .explain(
@@ -168,12 +190,13 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
                 )
                 .steps(case.start_advice(start_again(case, id), [id]))
         }
-        _ => dead(case, m, quorum),
+        _ => dead(case, m, title("dead")),
     };
     let (status, heard) = (m.status.as_str(), case.age_of(m.last_seen));
     let viewer = case.cluster.members.as_ref();
     let viewer = viewer.map_or("the cluster", |known| known.value.current_node.as_str());
     let seen = format!("{status} according to {viewer}, last heard {heard} ago");
+    let seen = (!is_unseen(m)).then_some(seen);
     let hints = case.answering();
     let hints: u64 = hints
         .filter_map(|(_, s)| s.storage.hints_owed.get(id))
@@ -188,14 +211,14 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     ];
     let finding = finding.brief(brief.into_iter().filter(|_| case.has_ended(id)));
     let finding = finding.steps(case.way_out([id]));
-    finding.evidence([seen]).evidence(reason_line(m)).evidence(
+    finding.evidence(seen).evidence(reason_line(m)).evidence(
         (hints > 0).then(|| format!("{} pending for it", format::plural(hints as usize, "hint"))),
     )
 }
 
-fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
+fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
     let id = &m.node_id;
-    let finding = Finding::warning(Code::MemberDead, format!("{id} is dead; {quorum}"))
+    let finding = Finding::warning(Code::MemberDead, title)
         .steps(case.start_advice(start_again(case, id), [id]));
     match case.hung_process(id) {
         Some(pid) => finding.explain(format!(
@@ -203,6 +226,14 @@ fn dead(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
              exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
              misses are kept as hints."
         )),
+        None if case.cluster.is_rejoining(id) => finding.explain(
+            "Its new process answers this console, but gossip has not found it yet. If that lasts, \
+             read its log, and check that UDP and TCP pass between it and the other nodes.",
+        ),
+        None if is_unseen(m) => finding.explain(
+            "The other nodes have restarted, and it has not returned with them. Its partitions have \
+             one replica fewer. Once started, it catches up automatically.",
+        ),
         None => finding.explain(
             "No node reached it within the suspicion timeout. No data has moved: its partitions \
              have one replica fewer, and the writes that it misses are kept as hints. Once \
@@ -246,7 +277,9 @@ fn standby(case: &Case, found: &mut Vec<Finding>) {
 fn unreachable(case: &Case, id: &NodeId, node: &NodeRecord) -> Option<Finding> {
     let error = node.error.as_ref()?;
     let is_alive = case.cluster.member(id)?.status == MemberStatus::Alive;
-    if !is_alive || case.is_in_cut(id) || case.is_unstable(id) {
+    let has_other_finding =
+        case.is_in_cut(id) || case.is_unstable(id) || case.returned_at(id).is_some();
+    if !is_alive || has_other_finding {
         return None;
     }
     let of = |title: String| Finding::warning(Code::NodeUnreachable, title);

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{
-    api::health::PathFault, event::Severity, id::NodeId, member::MemberStatus,
+    api::health::{PathFault, UnreachedMember},
+    event::Severity,
+    id::NodeId,
+    member::MemberStatus,
 };
 
 use super::{
@@ -265,8 +268,8 @@ fn network_advice(case: &Case, first: &CutPath, cuts: &[&CutPath]) -> (&'static 
     }
 }
 
-/// A path that has only just failed, or leads to a node that has just returned. Its cause is not known yet, but its
-/// replica does not count. A node that is down, or silent here, too, has a finding of its own.
+/// A path that has only just failed. Its cause is not known yet, but its replica does not count. A node that is down,
+/// silent here, too, or has returned since, has a finding of its own.
 fn recent_failure(case: &Case) -> Option<Finding> {
     let runs = |id: &NodeId| {
         let is_alive = case
@@ -275,14 +278,19 @@ fn recent_failure(case: &Case) -> Option<Finding> {
             .is_some_and(|m| m.status == MemberStatus::Alive);
         is_alive && case.is_in_ring(id) && case.error_of(id).is_none() && !case.is_unstable(id)
     };
+    let is_news = |path: &UnreachedMember| {
+        case.returned_at(&path.node_id)
+            .is_none_or(|at| path.since > at)
+    };
     let failed = case.answering().flat_map(|(from, status)| {
-        let paths = stopped_paths(status).filter(|path| runs(&path.node_id));
+        let paths = stopped_paths(status).filter(|path| runs(&path.node_id) && is_news(path));
         paths.map(move |path| CutPath::new(from, path))
     });
     let failed: Vec<CutPath> = failed.collect();
     let first = failed.first()?;
-    let ends = Ends::of(&failed.iter().collect::<Vec<_>>());
-    let title = format!("Requests have just failed between {}", ends.between());
+    // they may have ended, so the title does not blame the network
+    let targets = Vec::from_iter(failed.iter().map(|cut| &cut.to).collect::<BTreeSet<_>>());
+    let title = format!("Requests to {} have just failed", format::names(&targets));
     let evidence = failed.iter().take(NAMED_MAX);
     let finding = Finding::warning(Code::PathCut, title)
         .explain("A replica does not count while requests do not reach it. The nodes probe the path every second.")

@@ -14,7 +14,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     };
     let node = &status.value.node;
     for problem in &status.value.cluster.problems {
-        if is_covered(case, found, problem) {
+        if is_covered(found, problem) {
             continue;
         }
         let title = problem.message.trim_end_matches('.');
@@ -28,7 +28,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     }
 }
 
-fn is_covered(case: &Case, found: &[Finding], problem: &Problem) -> bool {
+fn is_covered(found: &[Finding], problem: &Problem) -> bool {
     use ProblemCode as P;
     match problem.known_code() {
         // their rules also know when there is nothing to report; the header shows an open node
@@ -39,6 +39,7 @@ fn is_covered(case: &Case, found: &[Finding], problem: &Problem) -> bool {
             | P::MemberRecovering
             | P::MemberStopped
             | P::MemberSuspected
+            | P::MemberUnseen
             | P::NodeDraining
             | P::OpenToNetwork
             | P::PathCut
@@ -47,11 +48,6 @@ fn is_covered(case: &Case, found: &[Finding], problem: &Problem) -> bool {
         ) => true,
         Some(P::NodeCandidate) => has_code(found, Code::CandidateWaiting),
         Some(P::StorageStopped) => has_code(found, Code::StoragePoisoned),
-        // it does not matter while every member answers this console
-        Some(P::MemberUnseen) => {
-            has_code(found, Code::ConsoleSeesOne)
-                || case.ring_members().all(|id| case.answer_of(id).is_some())
-        }
         // a finding about any other problem has the code of that problem
         _ => found.iter().any(|f| <&str>::from(f.code) == problem.code),
     }

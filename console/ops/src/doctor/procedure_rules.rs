@@ -6,17 +6,18 @@ use super::{case::Case, code::Code, finding::Finding, fix::Operation};
 use crate::{cluster::restart::LEASE_SECONDS, format};
 
 /// Findings about nodes that are down or have just started.
-const CAUSED_BY_RESTART: [Code; 14] = [
+const CAUSED_BY_RESTART: [Code; 15] = [
+    Code::ConsoleFallback,
     Code::ConsoleSeesOne,
     Code::EpochsDiffer,
     Code::InconsistentViews,
     Code::MemberDead,
+    Code::MemberReturning,
     Code::MemberStopped,
     Code::MemberSuspected,
     Code::NodeStandby,
     Code::NodeUnreachable,
     Code::NodeWontJoin,
-    Code::QuorumLost,
     Code::Reported,
     Code::SettingsDiffer,
     Code::SplitBrain,
@@ -25,13 +26,16 @@ const CAUSED_BY_RESTART: [Code; 14] = [
 
 /// Runs last, because it removes the findings that the restart causes.
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let Some(running) = case.cluster.procedure_under_way(case.now_ms) else {
+    let Some(running) = case.cluster.restart_in_effect(case.now_ms) else {
         return;
     };
     let procedure = &running.procedure;
     let is_clean = procedure.kind == ProcedureKind::CleanRestart;
-    found.retain(|f| {
-        !CAUSED_BY_RESTART.contains(&f.code) || (f.code == Code::QuorumLost && !is_clean)
+    found.retain(|finding| match finding.code {
+        Code::ConsoleDisconnected | Code::QuorumLost => !is_clean,
+        // requests to a process that is being replaced fail, too
+        Code::PathCut => !case.cuts.is_empty(),
+        code => !CAUSED_BY_RESTART.contains(&code),
     });
     let (severity, effect) = if is_clean {
         let effect = "All nodes stop and start again. Reads and writes are refused until a quorum \

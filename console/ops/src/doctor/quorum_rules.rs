@@ -10,7 +10,10 @@ use super::{
     finding::{Finding, has_code},
     fix::Fix,
 };
-use crate::{cluster::CutPath, format};
+use crate::{
+    cluster::{CutPath, members::reason_for_status},
+    format,
+};
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     // a node that sees only itself cannot judge the quorum
@@ -114,7 +117,7 @@ fn describe_missing(case: &Case, id: &NodeId) -> String {
         other => other.as_str(),
     };
     let ago = case.age_of(member.status_since);
-    let why = member.reason.as_ref();
+    let why = reason_for_status(member);
     let why = why.map_or(String::new(), |why| format!(": {why}"));
     format!("{id} is {state}, for {ago}{why}")
 }

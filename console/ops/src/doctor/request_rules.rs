@@ -102,7 +102,7 @@ impl Failures {
 
 /// Requests that fail without a finding that explains why.
 fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
-    let restart = case.cluster.procedure_under_way(case.now_ms);
+    let restart = case.cluster.restart_in_effect(case.now_ms);
     if restart.is_some_and(|r| r.procedure.kind == ProcedureKind::CleanRestart) {
         return None;
     }

@@ -7,6 +7,7 @@ mod progress;
 mod proposals;
 mod quorum;
 mod split_brain;
+mod transitions;
 mod troubles;
 mod uniform;
 mod way_out;

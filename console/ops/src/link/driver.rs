@@ -16,12 +16,12 @@ use ringmaster_shared::{
     api::{
         health::StatusResponse,
         membership::MembersResponse,
-        ring::{ClusterResponse, RingResponse},
+        ring::{ClusterResponse, RingNode, RingResponse},
     },
     feed::{Frame, FrameBody},
     id::{Epoch, Generation},
     load_history::STEP_S,
-    member::Lifecycle,
+    member::{Lifecycle, MemberStatus},
 };
 use tokio::{
     sync::mpsc,
@@ -111,8 +111,13 @@ struct Driver<M> {
     asking: HashSet<String>,
     /// Time of the last status request to each address.
     asked_ms: BTreeMap<String, u64>,
-    /// The lifecycle of the member at each address, as the connected node last reported it.
-    lifecycles: HashMap<String, Lifecycle>,
+    /// The state of the member at each address, as the connected node last reported it.
+    states: HashMap<String, (MemberStatus, Lifecycle, Generation)>,
+    /// The members of the ring, of which gossip may lack some.
+    ring: Vec<RingNode>,
+    /// Whether the connected node takes part in a restart.
+    is_restarting: bool,
+    has_met_feed_limit: bool,
     /// Addresses of nodes whose load in the last hour the console has without a gap.
     without_gap: HashSet<String>,
     /// The process that last refused to report the figures of all members.
@@ -146,7 +151,10 @@ impl<M: From<Update>> Driver<M> {
             tasks: JoinSet::new(),
             asking: HashSet::new(),
             asked_ms: BTreeMap::new(),
-            lifecycles: HashMap::new(),
+            states: HashMap::new(),
+            ring: Vec::new(),
+            is_restarting: false,
+            has_met_feed_limit: false,
             without_gap: HashSet::new(),
             without_figures: None,
             event_marks: BTreeMap::new(),
@@ -246,6 +254,7 @@ impl<M: From<Update>> Driver<M> {
         let view = LinkView {
             access: self.client.access().clone(),
             cluster_ids: self.cluster_ids.clone(),
+            has_met_feed_limit: self.has_met_feed_limit,
             ..self.link.view()
         };
         if self.shown.as_ref() != Some(&view) {
@@ -263,6 +272,10 @@ impl<M: From<Update>> Driver<M> {
         match seen {
             TaskReport::Frame { id, frame } => self.frame(id, frame).await,
             TaskReport::Pong { id, rtt_ms } => self.input(Input::Pong { id, rtt_ms }).await,
+            TaskReport::FeedLimit => {
+                self.has_met_feed_limit = true;
+                Ok(())
+            }
             TaskReport::FeedEnded { id, reason } => self.end_feed(id, reason).await,
             TaskReport::Polled { id, rtt_ms, result } => self.polled(id, rtt_ms, result).await,
             TaskReport::Asked { report, events } => self.asked(*report, events).await,
@@ -299,11 +312,15 @@ impl<M: From<Update>> Driver<M> {
             _ => FrameKind::Other { seq },
         };
         let alone = status_of(&frame).map(sees_only_itself);
-        let addresses = members_of(&frame).map(member_addresses);
         self.input(Input::Frame { id, kind, alone }).await?;
         if !self.link.is_live(id) {
             return Ok(());
         }
+        self.has_met_feed_limit = false;
+        if let Some(ring) = ring_of(&frame) {
+            self.ring.clone_from(&ring.nodes);
+        }
+        let addresses = members_of(&frame).map(|members| member_addresses(members, &self.ring));
         // a node that sees only itself knows the other members from the ring
         let members = if self.link.is_isolated() {
             ring_of(&frame).map(ring_members)
@@ -315,6 +332,9 @@ impl<M: From<Update>> Driver<M> {
         }
         if let Some(members) = members_of(&frame) {
             self.ask_changed(members);
+        }
+        if let Some(status) = status_of(&frame) {
+            self.ask_after_restart(status);
         }
         if let Some(ring) = ring_of(&frame) {
             self.fetch_table_if_missing(ring);
@@ -355,7 +375,7 @@ impl<M: From<Update>> Driver<M> {
                 let members = if alone {
                     ring_members(&picture.ring)
                 } else {
-                    Input::Members(member_addresses(&picture.members))
+                    Input::Members(member_addresses(&picture.members, &picture.ring.nodes))
                 };
                 self.input(members).await?;
                 self.ask_changed(&picture.members);
@@ -373,20 +393,31 @@ impl<M: From<Update>> Driver<M> {
         }
     }
 
-    /// Requests the status of the members whose lifecycle has changed. The member table follows gossip and the
-    /// doctor follows the statuses, so they would disagree until the next regular request.
+    /// Requests the status of the members whose state has changed, and in a small cluster of all: each status has
+    /// its node's view of the others. Otherwise a frame would mix the moments before and after the change.
     fn ask_changed(&mut self, members: &MembersResponse) {
         let members = members.cluster_members.values();
-        let now = members.map(|m| (m.address.clone(), m.lifecycle)).collect();
-        let before = std::mem::replace(&mut self.lifecycles, now);
+        let now = members.map(|m| (m.address.clone(), (m.status, m.lifecycle, m.generation)));
+        let before = std::mem::replace(&mut self.states, now.collect());
+        let is_small = self.states.len() as u64 <= NODES_AT_FULL_PACE;
         let mut is_due = false;
         for (changed, was) in before {
-            if self.lifecycles.get(&changed).is_some_and(|is| *is != was) {
-                self.asked_ms.retain(|at, _| !same_address(at, &changed));
+            if self.states.get(&changed).is_some_and(|is| *is != was) {
+                self.asked_ms
+                    .retain(|at, _| !is_small && !same_address(at, &changed));
                 is_due = true;
             }
         }
         if is_due {
+            self.ask_nodes();
+        }
+    }
+
+    /// Requests the status of all nodes when a restart ends, because their last ones still report it.
+    fn ask_after_restart(&mut self, status: &StatusResponse) {
+        let is_restarting = status.node.procedure.is_some();
+        if std::mem::replace(&mut self.is_restarting, is_restarting) && !is_restarting {
+            self.asked_ms.clear();
             self.ask_nodes();
         }
     }
@@ -493,9 +524,14 @@ fn ask_interval_ms(nodes: usize) -> u64 {
     ASK_INTERVAL_MS * (nodes as u64).div_ceil(NODES_AT_FULL_PACE).max(1)
 }
 
-fn member_addresses(members: &MembersResponse) -> Vec<String> {
-    let addresses = members.cluster_members.values();
-    addresses.map(|m| m.address.clone()).collect()
+/// Also of the ring's members that gossip has not found: they may run.
+fn member_addresses(members: &MembersResponse, ring: &[RingNode]) -> Vec<String> {
+    let listed = &members.cluster_members;
+    let unseen = ring.iter().filter(|node| !listed.contains_key(&node.id));
+    let addresses = listed.values().map(|m| m.address.clone());
+    addresses
+        .chain(unseen.map(|node| node.address.clone()))
+        .collect()
 }
 
 fn ring_members(ring: &RingResponse) -> Input {

@@ -24,6 +24,8 @@ pub(super) enum TaskReport {
         id: TryId,
         rtt_ms: u64,
     },
+    /// A node refused the feed, because it serves too many.
+    FeedLimit,
     FeedEnded {
         id: TryId,
         reason: String,

@@ -107,6 +107,8 @@ pub struct LinkView {
     /// Milliseconds between REST polls in Fallback Mode.
     pub poll_ms: u64,
     pub endpoints: Vec<EndpointView>,
+    /// A node has refused the feed with 429 since it was last up.
+    pub has_met_feed_limit: bool,
     /// For suggested commands.
     pub access: Access,
     /// The data comes from a bundle; there is no connection.

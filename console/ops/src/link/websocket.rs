@@ -41,7 +41,7 @@ pub(super) async fn run(
     client: Client,
     seen: mpsc::Sender<TaskReport>,
 ) {
-    let reason = match open(&client, &address).await {
+    let reason = match open(&client, &address, &seen).await {
         Ok(socket) => read(id, socket, &seen).await,
         Err(reason) => reason,
     };
@@ -49,7 +49,11 @@ pub(super) async fn run(
     let _ = seen.send(TaskReport::FeedEnded { id, reason }).await;
 }
 
-async fn open(client: &Client, address: &str) -> Result<Socket, String> {
+async fn open(
+    client: &Client,
+    address: &str,
+    seen: &mpsc::Sender<TaskReport>,
+) -> Result<Socket, String> {
     let node = client.node(address);
     let (url, headers) = node.feed();
     let mut request = url.into_client_request().map_err(|e| sentence(&e))?;
@@ -62,6 +66,9 @@ async fn open(client: &Client, address: &str) -> Result<Socket, String> {
         let stream = node.connect().await;
         let stream = stream.map_err(|e| reason(e.as_ref()))?;
         let opened = client_async_with_config(request, stream, Some(config)).await;
+        if matches!(&opened, Err(tungstenite::Error::Http(refusal)) if refusal.status() == 429) {
+            let _ = seen.send(TaskReport::FeedLimit).await;
+        }
         opened.map_err(|e| sentence(&e))
     };
     let opened = timeout(Duration::from_millis(WS_TRY_TIMEOUT_MS), connect).await;

@@ -165,17 +165,18 @@ fn keeps_quorum(snapshot: &Snapshot, node: &NodeId) -> Gate {
         .map(|t| &t.id)
         .filter(|id| *id != node);
     let others: BTreeSet<NodeId> = others.cloned().collect();
-    let Some(topology) = snapshot.topology() else {
+    let cluster = snapshot.cluster();
+    let Some(reach) = cluster.reach() else {
         return Gate::Waiting("no member shows a ring".to_owned());
     };
-    let counts = partition_counts(&topology, &others);
+    let counts = partition_counts(reach.topology(), &others);
     if counts.unavailable > 0 {
         return Gate::Waiting(format!(
             "without {node}, {} of {} partitions would have no quorum; use a clean restart, or add nodes first",
             counts.unavailable, counts.total
         ));
     }
-    let lost = snapshot.quorums_lost_without(std::slice::from_ref(node));
+    let lost = reach.effect_of_stop(std::slice::from_ref(node)).lost;
     if lost.all > 0 {
         return Gate::Waiting(format!(
             "without {node}, {} of {} partitions would have no quorum, because some nodes do not reach each other",

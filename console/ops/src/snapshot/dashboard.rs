@@ -1,4 +1,4 @@
-//! The snapshot that the dashboard yields without a request, for previews. A runner takes its own before it acts.
+//! The snapshot that the dashboard yields without a request, for the preview of a restart. A runner takes its own before it acts.
 
 use ringmaster_shared::{api::ring::ClusterResponse, id::NodeId};
 

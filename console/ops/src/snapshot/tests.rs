@@ -134,7 +134,11 @@ async fn a_node_that_sees_only_itself_is_the_last_choice() {
 #[test]
 fn a_silent_member_may_run_or_have_ended() {
     let mut three = snapshot(&["a", "b", "c"], &[5, 5, 5]);
-    let loses = |snapshot: &Snapshot| snapshot.quorums_lost_without(&[id("a")]).all > 0;
+    let loses = |snapshot: &Snapshot| {
+        let cluster = snapshot.cluster();
+        let effect = cluster.reach().expect("a ring").effect_of_stop(&[id("a")]);
+        effect.lost.all > 0
+    };
     assert!(!loses(&three));
     three.answers[2].view = Err("no answer".into());
     assert!(loses(&three), "c may have ended");

@@ -83,11 +83,12 @@ async fn plan_or_send(
             "{id} is not a member of the ring"
         )));
     }
+    let cluster = snapshot.cluster();
     let effects = nodes.iter().map(|id| format!("{id} {}", order.effect()));
     let mut effects: Vec<String> = effects.collect();
-    effects.push(effect_on_clients(snapshot.quorums_lost_without(nodes)));
+    effects.push(effect_on_clients(&cluster, nodes));
     output.print(&serde_json::json!({"effects": effects}), effects)?;
-    match order.check_for_script(&snapshot, nodes) {
+    match order.check_for_script(&cluster, nodes) {
         Ok(()) => report!("nothing was changed; --yes does it"),
         Err(_) => report!("nothing was changed; with --yes it would be refused"),
     }
@@ -120,7 +121,7 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
             return Err(CliError::failed(why));
         }
     }
-    order.check_for_script(&snapshot, &nodes)?;
+    order.check_for_script(&snapshot.cluster(), &nodes)?;
     let address = |id: &NodeId| {
         let member = snapshot.target(id).ok_or("is not a member of the ring")?;
         snapshot.view_of(member).map(|_| member.address.clone())

@@ -60,6 +60,11 @@ fn lines(report: &quorum::Report) -> Vec<String> {
         let partitions = format::plural(usize::from(*n), "partition");
         format!("  {id} reaches no quorum for {partitions}; other nodes serve them")
     }));
+    let last = report.would_lose.iter().filter(|w| w.last_copies > 0);
+    lines.extend(last.map(|w| {
+        let partitions = format::plural(w.last_copies.into(), "partition");
+        format!("  {} has the last live copy of {partitions}", w.node_id)
+    }));
     let mut table = Table::new(&[
         ("IF THIS STOPS", Align::Left),
         ("PARTITIONS LOST", Align::Right),

@@ -25,6 +25,7 @@ fn lines(found: &Diagnosis) -> Vec<String> {
     let s = &found.newest.status;
     let counts = found.cluster.partition_counts();
     let p = counts.unwrap_or(s.replication.partitions);
+    let (alive, members) = found.cluster.alive_of_all();
     let mut lines = vec![
         format!(
             "node        {} at {}, {}",
@@ -37,10 +38,7 @@ fn lines(found: &Diagnosis) -> Vec<String> {
             s.cluster.cluster_id, s.cluster.ring_epoch
         ),
         format!("health      {}", health(found)),
-        format!(
-            "nodes       {} of {} alive",
-            s.replication.alive_nodes, s.replication.total_nodes
-        ),
+        format!("nodes       {alive} of {members} alive"),
         format!(
             "partitions  {}: {} with all replicas, {} at quorum, {} without quorum",
             p.total,

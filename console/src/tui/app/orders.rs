@@ -49,8 +49,7 @@ pub(super) fn ask(
 
 /// The refusals of the verbs, before the dialog opens and again when it is confirmed.
 pub(super) fn check(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Result<(), String> {
-    let snapshot = ctx.cluster.snapshot(ctx.now_ms).unwrap_or_default();
-    let checked = order.check(&snapshot, nodes);
+    let checked = order.check(&ctx.cluster, nodes);
     checked.map_err(|refusal| format!("refused: {}", refusal.0))
 }
 
@@ -63,10 +62,7 @@ pub(super) fn effects(ctx: &Context, order: &NodeOrder, nodes: &[NodeId]) -> Vec
         is_other.then(|| format!("{id} belongs to another cluster, {cluster}"))
     }));
     if order.interrupts() {
-        effects.push(match ctx.cluster.snapshot(ctx.now_ms) {
-            Some(snapshot) => effect_on_clients(snapshot.quorums_lost_without(nodes)),
-            None => "the ring is not known, so neither is the effect on the quorum".to_owned(),
-        });
+        effects.push(effect_on_clients(&ctx.cluster, nodes));
     }
     effects
 }

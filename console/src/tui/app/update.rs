@@ -4,7 +4,7 @@ use crossterm::event::{KeyEvent, KeyEventKind};
 use ringmaster_ops::{
     cluster::{Arrival, Report},
     link::{LinkState, LinkView},
-    progress::Progress,
+    progress::{ProcedureKind, Progress},
 };
 
 use super::{App, act, input, merging, mouse, orders, other_cluster};
@@ -159,7 +159,10 @@ fn notify_of_link(ctx: &mut Context, from: Option<LinkState>, lasted_ms: u64) {
         return;
     }
     // a restart takes the connection from each node in turn
-    if ctx.running().is_some() && ctx.link.state != LinkState::Disconnected {
+    let restart = ctx.cluster.restart_in_effect(ctx.now_ms);
+    let is_restart = restart.is_some() || ctx.running().is_some();
+    let stops_all = restart.is_some_and(|r| r.procedure.kind == ProcedureKind::CleanRestart);
+    if stops_all || (is_restart && ctx.link.state != LinkState::Disconnected) {
         return;
     }
     let place = ctx.link.endpoint.as_deref().unwrap_or_default();
@@ -198,6 +201,7 @@ fn progressed(ctx: &mut Context, progress: Progress) {
             Ok(text) => ctx.notify(Tone::Info, text.clone()),
             Err(text) => ctx.notify(Tone::Error, format!("{title} failed: {text}")),
         }
+        ctx.cluster.last_restart.take_if(|_| outcome.is_err());
         ctx.cluster.ended_procedure.clone_from(&progress.procedure);
         // the last status of a node may still show it in standby
         ctx.effects.push(Effect::RetryNow);

@@ -34,7 +34,12 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     };
     let is_urgent =
         is_bar || is_restarting || level == Level::FewCopies || view.problems().next().is_some();
+    let is_frozen = view.ctx.frozen.is_some();
     let (long, short) = match level {
+        _ if is_frozen => (
+            "frozen below: press Space ".to_owned(),
+            "frozen ".to_owned(),
+        ),
         _ if is_urgent && view.ctx.screen == screen => (String::new(), String::new()),
         _ if is_urgent => {
             let what = if is_restarting {
@@ -56,7 +61,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
     let wanted = format::width(&standing.sentence(usize::MAX));
     let right = match size {
         Size::Normal | Size::Large if wanted < room(&long) => long,
-        _ if is_urgent || wanted < room(&short) => short,
+        _ if is_urgent || is_frozen || wanted < room(&short) => short,
         _ => String::new(),
     };
     let [first, text, last] = if is_bar {

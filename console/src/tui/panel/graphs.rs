@@ -203,6 +203,7 @@ pub fn draw_dots(view: &View, buf: &mut Buffer, area: Rect, chart: Chart, node: 
         },
         is_filled: chart != Chart::Hints,
         least: look.least,
+        clips_spikes: matches!(chart, Chart::Latency | Chart::Sync),
         cursor: cursor.map(|second| (second * columns as u64 / span_s) as usize),
     }
     .render(buf, area, theme);

@@ -14,7 +14,6 @@ use crate::tui::{
     view::{
         View,
         ring_view::{Copies, RingView},
-        standing::Level,
     },
     widget::{
         self, Rows,
@@ -35,7 +34,7 @@ const BAR_MIN: usize = 8;
 pub fn draw(view: &View, buf: &mut Buffer, area: Rect, panel: Panel) {
     let inside = panel.figure("share · partitions").draw(view, buf, area);
     let (theme, mut rows) = (&view.theme, Rows::new(inside.text));
-    if view.standing.level == Level::Unknown || view.ring.is_empty() {
+    if !view.standing.level.has_counts() || view.ring.is_empty() {
         return rows.line(buf, &Line::styled("not known", theme.quiet()));
     }
     draw_bars(view, buf, rows.take(HEIGHT - 2), &bars(&view.ring));
@@ -124,6 +123,9 @@ pub fn draw_bars(view: &View, buf: &mut Buffer, area: Rect, bars: &[Bar]) {
 }
 
 fn may_fail(view: &View) -> Line<'static> {
+    if !view.standing.level.is_known() {
+        return Line::styled("not known", view.theme.quiet());
+    }
     let is_safe = view
         .ring
         .members

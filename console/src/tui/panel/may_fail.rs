@@ -13,7 +13,7 @@ use crate::tui::{
     theme::Tone,
     view::{
         View,
-        ring_view::{Member, Zone},
+        ring_view::{Copies, Member, Zone},
     },
     widget::{self, Rows},
 };
@@ -83,7 +83,7 @@ fn group(
     let what = match zone {
         None => "",
         Some(_) if !members.iter().any(Member::may_stop) => "none of them",
-        Some(zone) if zone.lost.partitions() == 0 => "one of them, or all",
+        Some(zone) if zone.stop.is_safe() => "one of them, or all",
         Some(_) => "one of them",
     };
     let label = zone.map_or(String::new(), |zone| {
@@ -137,7 +137,7 @@ fn worst_case(view: &View) -> String {
     let one = ring
         .members
         .iter()
-        .map(|member| usize::from(member.lost.partitions()))
+        .map(|member| usize::from(member.stop.lost.partitions()))
         .max()
         .unwrap_or(0);
     if one > 0 {
@@ -145,6 +145,10 @@ fn worst_case(view: &View) -> String {
             "One more failure stops up to {} of the keys.",
             ring.share(one)
         );
+    }
+    if ring.worst() == Copies::NoQuorum {
+        let share = ring.share(ring.count(Copies::NoQuorum));
+        return format!("{share} of the keys have no quorum already.");
     }
     let shared = (0..ring.members.len()).flat_map(|member| ring.shared_with(member));
     match shared.max() {

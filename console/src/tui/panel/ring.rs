@@ -10,7 +10,7 @@ use ringmaster_shared::id::{NodeId, PartitionId};
 use super::Panel;
 use crate::tui::{
     target::Target,
-    view::{View, ring_view::Copies, standing::Level},
+    view::{View, ring_view::Copies},
     widget::{
         self,
         ring::{Band, Circle, Fill, Picture, cell_of},
@@ -159,7 +159,7 @@ fn partners(view: &View, id: &NodeId) -> Option<Vec<usize>> {
 /// One band for each class of keys. The worst is centred on the first node that does not count.
 fn key_bands(view: &View, arcs: &Arcs, circle: Circle) -> Vec<Band> {
     let (ring, radius) = (&view.ring, circle.radius);
-    if view.standing.level == Level::Unknown {
+    if !view.standing.level.has_counts() {
         return Vec::new();
     }
     let outer = radius - arcs.thickness - (radius / 11.0).max(1.5);

@@ -7,11 +7,11 @@ use std::{ops::Range, rc::Rc};
 use ringmaster_ops::{
     cluster::{Cluster, natural},
     format,
-    reach::{Fingerprint, Reach},
+    reach::{Fingerprint, Reach, StopEffect},
 };
 use ringmaster_shared::{
     id::{NodeId, PartitionId},
-    quorum::{LostQuorums, PartitionHealth, quorum_size},
+    quorum::{PartitionHealth, quorum_size},
     topology::Table,
 };
 
@@ -83,13 +83,13 @@ pub struct Member {
     /// Its partitions now, and after the running change.
     pub partitions: usize,
     pub after: usize,
-    /// What would be lost if it stopped now.
-    pub lost: LostQuorums,
+    /// What would happen if it stopped now.
+    pub stop: StopEffect,
 }
 
 impl Member {
     pub fn may_stop(&self) -> bool {
-        self.is_up && self.lost.partitions() == 0
+        self.is_up && self.stop.is_safe()
     }
 }
 
@@ -98,8 +98,8 @@ pub struct Zone {
     pub name: String,
     /// Indexes into [`RingView::members`].
     pub members: Range<usize>,
-    /// What would be lost if all of them stopped now.
-    pub lost: LostQuorums,
+    /// What would happen if all of them stopped now.
+    pub stop: StopEffect,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -155,14 +155,14 @@ impl RingView {
                     is_up: counted.contains(&member.id),
                     partitions: held(&topology.table),
                     after: held(target),
-                    lost: reach.lost_without(std::slice::from_ref(&member.id)),
+                    stop: reach.effect_of_stop(std::slice::from_ref(&member.id)),
                 });
             }
             let ids: Vec<NodeId> = zone.iter().map(|(_, member)| member.id.clone()).collect();
             ring.zones.push(Zone {
                 name: format::printable(&zone[0].1.zone),
                 members: first..ring.members.len(),
-                lost: reach.lost_without(&ids),
+                stop: reach.effect_of_stop(&ids),
             });
         }
         ring.parts = (0..topology.partition_count())
@@ -292,7 +292,7 @@ impl RingView {
         (2..self.members.len()).contains(&self.zones.len())
     }
 
-    /// What may fail without any further key losing its quorum: `any one node`, `only node-4 and node-6`.
+    /// What may fail without harm to any key: `any one node`, `only node-4 and node-6`.
     pub fn may_fail(&self) -> String {
         let safe: Vec<&NodeId> = self
             .members
@@ -302,8 +302,7 @@ impl RingView {
             .collect();
         let up = self.members.iter().filter(|member| member.is_up).count();
         let is_whole = up == self.members.len();
-        let zones_may =
-            self.has_zones() && self.zones.iter().all(|zone| zone.lost.partitions() == 0);
+        let zones_may = self.has_zones() && self.zones.iter().all(|zone| zone.stop.is_safe());
         let is_the_safe_part = |zone: &&Zone| {
             let up = self.members[zone.members.clone()]
                 .iter()
@@ -311,7 +310,7 @@ impl RingView {
             up.map(|member| &member.id).eq(safe.iter().copied())
         };
         match safe.len() {
-            0 if is_whole => "no node".to_owned(),
+            0 if is_whole || self.worst() == Copies::NoQuorum => "no node".to_owned(),
             0 => "no other node".to_owned(),
             all if all == up && !is_whole => "any one other node".to_owned(),
             all if all == up && zones_may => "any one node, or one whole zone".to_owned(),

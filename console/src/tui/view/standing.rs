@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringmaster_ops::{doctor::verdict::Verdict, format, link::LinkState};
+use ringmaster_ops::{doctor::verdict::Verdict, format, link::LinkState, progress::ProcedureKind};
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
 
 use super::{View, ring_view::Copies, work};
@@ -15,6 +15,9 @@ use crate::tui::{
 pub enum Level {
     Healthy,
     Settling,
+    RollingRestart,
+    /// From its first step to its last, whatever the nodes report in between.
+    CleanRestart,
     /// The ring has fewer members than each key should have replicas, and no other problem.
     FewCopies,
     Degraded,
@@ -34,7 +37,7 @@ impl Level {
     pub fn tone(self) -> Tone {
         match self {
             Self::Healthy => Tone::Good,
-            Self::Settling => Tone::Busy,
+            Self::Settling | Self::RollingRestart | Self::CleanRestart => Tone::Busy,
             Self::FewCopies | Self::Degraded | Self::NeedsAttention | Self::Stale => Tone::Warn,
             Self::NoWrites | Self::PartlyDown | Self::Unavailable | Self::Disconnected => Tone::Bad,
             Self::Unknown => Tone::Quiet,
@@ -49,6 +52,7 @@ impl Level {
         match self {
             Self::Healthy => "healthy",
             Self::Settling => "settling",
+            Self::RollingRestart | Self::CleanRestart => "restarting",
             Self::FewCopies => "few copies",
             Self::Degraded => "degraded",
             Self::NeedsAttention => "needs attention",
@@ -68,7 +72,24 @@ impl Level {
 
     /// Whether the console knows how many copies the keys have.
     pub fn is_known(self) -> bool {
-        !self.is_outdated() && self != Self::Unknown
+        !self.is_outdated() && self.has_counts()
+    }
+
+    /// Whether it knows that, or knew it when the last node answered.
+    pub fn has_counts(self) -> bool {
+        !matches!(self, Self::Unknown | Self::CleanRestart)
+    }
+
+    /// The level while a restart explains the nodes that are away. Any other problem still shows.
+    fn during(self, kind: ProcedureKind) -> Self {
+        match (kind, self) {
+            (_, Self::NeedsAttention) => self,
+            (ProcedureKind::CleanRestart, _) => Self::CleanRestart,
+            (_, Self::Healthy | Self::Settling | Self::FewCopies | Self::Unknown) => {
+                Self::RollingRestart
+            }
+            _ => self,
+        }
     }
 
     fn of(view: &View) -> Self {
@@ -117,6 +138,10 @@ impl Standing {
         let has_dead = view
             .ring_members()
             .any(|row| view.mark(row).tone == Tone::Bad);
+        let level = match &view.restart {
+            Some(restart) if !has_dead => level.during(restart.kind),
+            _ => level,
+        };
         let restart = work::restart(view).filter(|_| !has_dead && level != Level::NeedsAttention);
         let is_restart = restart.is_some();
         let causes = match level {
@@ -245,7 +270,10 @@ fn brief_effect(view: &View, level: Level) -> Option<String> {
             ring.share(ring.count(Copies::Short)),
             ring.label(Copies::Short)
         ),
-        (Level::Settling | Level::NeedsAttention, _) => "All keys work.".to_owned(),
+        (Level::Settling | Level::RollingRestart | Level::NeedsAttention, _) => {
+            "All keys work.".to_owned()
+        }
+        (Level::CleanRestart, _) => "Requests are refused.".to_owned(),
         (Level::Healthy, _) => format!("All keys have {}.", ring.label(Copies::All)),
         _ => return None,
     })
@@ -281,7 +309,10 @@ fn effect(view: &View, level: Level) -> String {
             keys(ring.read_only)
         ),
         (Level::NeedsAttention, _) => "Every key can still be read and written.".to_owned(),
-        (Level::Settling, Copies::Short) => "Every key can be read and written.".to_owned(),
+        (Level::Settling, Copies::Short) | (Level::RollingRestart, _) => {
+            "Every key can be read and written.".to_owned()
+        }
+        (Level::CleanRestart, _) => "Requests are refused until a quorum is back.".to_owned(),
         (_, Copies::Short) => format!(
             "{} have only {}.",
             keys(ring.count(Copies::Short)),

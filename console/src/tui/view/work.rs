@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ringmaster_ops::{
     change::{list, seen, transition, words},
+    cluster::Cluster,
     format,
     progress::{ProcedureKind, StepState},
 };
@@ -29,7 +30,10 @@ pub fn restart(view: &View) -> Option<String> {
         .as_ref()
         .filter(|progress| progress.is_running());
     let Some(own) = own else {
-        let other = view.ctx.remote_restart()?.procedure;
+        let other = view.cluster.restart_in_effect(view.now_ms)?.procedure;
+        if view.cluster.ended_procedure.as_ref() == Some(&other.id) {
+            return Some(format!("{}: done", other.kind.title()));
+        }
         let (kind, operator) = (other.kind.to_string(), format::printable(&other.operator));
         let title = format!("{} by {operator}", format::capitalised(&kind));
         let step = (other.kind == ProcedureKind::RollingRestart).then_some(other.step);
@@ -42,25 +46,36 @@ pub fn restart(view: &View) -> Option<String> {
     Some(at_step(own.title, step, name, own.nodes.len()))
 }
 
-/// The current node of a rolling restart, and the one before it, whose return may not be reported yet.
-pub(super) fn restarting(ctx: &Context) -> Vec<NodeId> {
-    let own = ctx
-        .progress
-        .as_ref()
-        .filter(|progress| progress.is_running());
-    let own = own.and_then(|progress| {
-        let lanes = progress.lanes.as_ref()?;
-        Some((lanes.kind, lanes.current()?.0 + 1, progress.nodes.clone()))
-    });
-    let other = || {
-        ctx.remote_restart()
-            .map(|r| (r.procedure.kind, r.procedure.step, r.procedure.nodes))
-    };
-    match own.or_else(other) {
-        Some((ProcedureKind::RollingRestart, begun, nodes)) => {
-            nodes.into_iter().take(begun).rev().take(2).collect()
-        }
-        _ => Vec::new(),
+/// The restart of this console or of another.
+pub(super) struct Restart {
+    pub kind: ProcedureKind,
+    /// The nodes that may be away. In a rolling restart: the current one, and the one before it, whose return may
+    /// not be reported yet.
+    pub stopped: Vec<NodeId>,
+}
+
+impl Restart {
+    pub fn of(ctx: &Context, cluster: &Cluster, now_ms: u64) -> Option<Self> {
+        let own = ctx
+            .progress
+            .as_ref()
+            .filter(|progress| progress.is_running());
+        let own = own.and_then(|progress| {
+            let lanes = progress.lanes.as_ref()?;
+            let begun = lanes
+                .current()
+                .map_or(progress.nodes.len(), |(row, _)| row + 1);
+            Some((lanes.kind, begun, progress.nodes.clone()))
+        });
+        let (kind, begun, nodes) = own.or_else(|| {
+            let other = cluster.restart_in_effect(now_ms)?.procedure;
+            Some((other.kind, other.step, other.nodes))
+        })?;
+        let stopped = match kind {
+            ProcedureKind::RollingRestart => nodes.into_iter().take(begun).rev().take(2).collect(),
+            ProcedureKind::CleanRestart => nodes,
+        };
+        Some(Self { kind, stopped })
     }
 }
 

@@ -13,6 +13,7 @@ const DOTS_WIDE: usize = 2;
 const DOTS_HIGH: usize = 4;
 /// How far an area fades toward the background at its foot.
 const FADE: f64 = 0.55;
+const SPIKE_FACTOR: f64 = 2.0;
 
 pub struct Graph<'a> {
     /// One value for each column of dots; `None` is a gap.
@@ -24,6 +25,8 @@ pub struct Graph<'a> {
     pub is_filled: bool,
     /// The least top of the scale, so that noise does not fill the graph.
     pub least: f64,
+    /// Whether rare spikes end at the top, so that they do not flatten the rest.
+    pub clips_spikes: bool,
     /// The column of dots that is looked at.
     pub cursor: Option<usize>,
 }
@@ -44,6 +47,18 @@ pub fn scale(greatest: f64) -> f64 {
     top.unwrap_or(10.0 * power)
 }
 
+/// Values above this are spikes: [`SPIKE_FACTOR`] times the 90th percentile.
+fn spike_limit(points: &[Option<f64>]) -> Option<f64> {
+    let mut values: Vec<f64> = points
+        .iter()
+        .flatten()
+        .copied()
+        .filter(|v| *v > 0.0)
+        .collect();
+    values.sort_by(f64::total_cmp);
+    Some(values.get(values.len() * 9 / 10)? * SPIKE_FACTOR)
+}
+
 /// A round number in at most four cells: `2.5`, `250`, `1.5k`.
 fn label(value: f64) -> String {
     let units = [(1e9, "G"), (1e6, "M"), (1e3, "k")].into_iter();
@@ -61,9 +76,16 @@ impl Graph<'_> {
             return;
         }
         let values = self.points.iter().chain(self.failed).flatten();
-        let top = scale(values.copied().fold(self.least, f64::max));
+        let greatest = values.copied().fold(self.least, f64::max);
+        let limit = spike_limit(self.points).filter(|_| self.clips_spikes);
+        let top = scale(limit.map_or(greatest, |limit| greatest.min(limit.max(self.least))));
         for (row, value) in [(area.bottom() - 1, 0.0), (area.y, top)] {
-            let text = format::right(&label(value), usize::from(SCALE) - 1);
+            let more = if value > 0.0 && greatest > top {
+                "+"
+            } else {
+                ""
+            };
+            let text = format::right(&label(value), usize::from(SCALE) - 1) + more;
             let place = Rect::new(area.x, row, SCALE, 1);
             draw_line(buf, place, &Line::styled(text, theme.quiet()));
         }
@@ -135,6 +157,7 @@ mod tests {
             style: Style::new(),
             is_filled,
             least: 1.0,
+            clips_spikes: true,
             cursor: None,
         };
         graph.render(&mut buf, area, &Theme::default());
@@ -167,6 +190,16 @@ mod tests {
             colours,
             [Color::Reset, Color::Red, Color::Reset, Color::Reset]
         );
+    }
+
+    #[test]
+    fn a_spike_ends_at_the_top_and_a_lasting_rise_does_not() {
+        let top = |high: usize| {
+            let mut points = [Some(2.0); 40];
+            points[..high].fill(Some(400.0));
+            text(&drawn(&points, &[], true))[..usize::from(SCALE)].to_owned()
+        };
+        assert_eq!([0, 1, 10].map(top), [" 2.5 ", "   4+", " 400 "]);
     }
 
     #[test]

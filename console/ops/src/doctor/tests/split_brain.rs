@@ -71,7 +71,7 @@ fn the_seed_of_a_node_is_in_its_own_cluster() {
     change_status(&mut scene, "node-3", |s| {
         s.cluster.cluster_id = "8888c1e0-2f43-4a52-9f7e-3c1de9c0a111".to_owned();
     });
-    assert!(start(&scene).ends_with("--seed-node=<a running node>"));
+    assert!(!start(&scene).contains("--seed-node"));
 }
 
 #[test]

@@ -137,7 +137,7 @@ fn prompt(machine: Option<&Machine>, has_several: bool) -> String {
 }
 
 impl Command {
-    /// Broken before its flags, or at any character if only that makes it fit. Otherwise its end is cut.
+    /// Broken before its flags. If it has too many lines, its end is cut.
     pub fn lines(&self, theme: &Theme, width: usize, height: usize) -> Vec<Line<'static>> {
         let whole = format!("{}{}", self.prompt, format::printable(&self.line));
         let parts = format::wrap_command(&whole, width);
@@ -146,14 +146,10 @@ impl Command {
             .flat_map(|part| format::fold(part, width))
             .collect();
         if parts.len() > height {
-            let dense = format::fold(&whole, width);
-            if dense.len() <= height {
-                parts = dense;
-            } else {
-                let rest = parts.split_off(height.saturating_sub(1));
-                let rest = rest.concat().replace(" \\  ", " ");
-                parts.push(format::truncate(&rest, width, "…"));
-            }
+            let rest = parts.split_off(height.saturating_sub(1));
+            let rest = rest.concat().replace(" \\  ", " ");
+            let rest = rest.replace("/\\", "/").replace("=\\", "=");
+            parts.push(format::truncate(&rest, width, "…"));
         }
         let line = |(at, part): (usize, &String)| match part
             .strip_prefix(&self.prompt)

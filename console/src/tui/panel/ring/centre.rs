@@ -38,6 +38,9 @@ fn figure(view: &View) -> Figure {
         some => figure(&ring.share(some), tone, ["of the keys", what], brief),
     };
     match (level, ring.worst()) {
+        (Level::CleanRestart, _) => {
+            figure("?", Tone::Busy, ["all nodes", "start again"], level.word())
+        }
         _ if !level.is_known() => figure(
             "?",
             Tone::Quiet,
@@ -66,7 +69,9 @@ fn figure(view: &View) -> Figure {
             match level {
                 Level::FewCopies => figure("!", Tone::Warn, caption, &copies),
                 Level::NeedsAttention => figure("!", Tone::Warn, caption, "attention"),
-                Level::Healthy | Level::Settling => figure("OK", Tone::Good, caption, level.word()),
+                Level::Healthy | Level::Settling | Level::RollingRestart => {
+                    figure("OK", Tone::Good, caption, level.word())
+                }
                 _ => figure("!", level.tone(), caption, level.word()),
             }
         }

@@ -8,7 +8,10 @@ use ratatui::{
     layout::Rect,
     text::{Line, Span},
 };
-use ringmaster_ops::{cluster::NodeRecord, format};
+use ringmaster_ops::{
+    cluster::{NodeRecord, members::reason_for_status},
+    format,
+};
 use ringmaster_shared::{
     api::{health::StatusResponse, membership::MemberInfo},
     member::MemberStatus,
@@ -151,7 +154,7 @@ impl<'a> Node<'a> {
         let (view, row) = (self.view, self.row);
         let warning = |label, text: Option<String>| toned(Tone::Warn, fact(label, text));
         let is_dead = row.status == Some(MemberStatus::Dead);
-        let reason = fact("Why", self.info.and_then(|info| info.reason.clone()));
+        let reason = fact("Why", self.info.and_then(reason_for_status));
         let viewer = view
             .cluster
             .members

@@ -110,7 +110,7 @@ fn cases(view: &View, selected: usize) -> Vec<Case> {
     cases.push(if member.is_up {
         Case {
             title: format!("If {name} stops{too}"),
-            bars: without(ring, &(selected..selected + 1), member.lost),
+            bars: without(ring, &(selected..selected + 1), member.stop.lost),
         }
     } else {
         Case {
@@ -122,7 +122,7 @@ fn cases(view: &View, selected: usize) -> Vec<Case> {
     if ring.has_zones() {
         cases.push(Case {
             title: format!("If zone {} stops", zone.name),
-            bars: without(ring, &zone.members, zone.lost),
+            bars: without(ring, &zone.members, zone.stop.lost),
         });
     }
     cases

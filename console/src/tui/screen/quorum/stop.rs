@@ -1,20 +1,19 @@
 //! In words: whether a node or a zone may stop, and the answer for the whole cluster.
 
 use ratatui::text::{Line, Span};
-use ringmaster_ops::format;
-use ringmaster_shared::quorum::LostQuorums;
+use ringmaster_ops::{format, reach::StopEffect};
 
 use crate::tui::{
     theme::{Mark, Tone},
     view::{
         View,
         ring_view::{Copies, Member, Zone},
-        standing::Level,
     },
 };
 
 /// More nodes that may stop are counted, not named.
 const NAMES_MAX: usize = 3;
+const KEYS_NEED_IT: [&str; 2] = [" of keys need it", " need it"];
 
 /// The effect of one more stop.
 pub struct Stop {
@@ -29,7 +28,7 @@ pub struct Stop {
 
 impl Stop {
     pub fn of_member(view: &View, member: &Member) -> Self {
-        let effect = Self::of(view, member.lost);
+        let effect = Self::of(view, member.stop);
         let row = view.member(&member.id);
         let Some(row) = row.filter(|_| !member.is_up && is_known(view)) else {
             return effect;
@@ -62,28 +61,29 @@ impl Stop {
     pub fn of_zone(view: &View, zone: &Zone) -> Self {
         let members = &view.ring.members[zone.members.clone()];
         if !is_known(view) || members.iter().any(|member| member.is_up) {
-            return Self::of(view, zone.lost);
+            return Self::of(view, zone.stop);
         }
         let glyph = view.theme.glyphs.bad;
         Self::new(glyph, "is down", Tone::Bad, &["none of its nodes counts"])
     }
 
-    fn of(view: &View, lost: LostQuorums) -> Self {
-        let (glyphs, ring) = (&view.theme.glyphs, &view.ring);
-        let needed = |reasons| Self {
-            share: Some(ring.share(lost.partitions().into())),
+    fn of(view: &View, effect: StopEffect) -> Self {
+        let (glyphs, ring, lost) = (&view.theme.glyphs, &view.ring, effect.lost);
+        let needed = |partitions: u16, reasons| Self {
+            share: Some(ring.share(partitions.into())),
             ..Self::new(glyphs.warn, "must stay", Tone::Warn, reasons)
         };
         let safe = |reasons| Self::new(glyphs.done, "may stop", Tone::Good, reasons);
         match ring.count(Copies::NoQuorum) {
             _ if !is_known(view) => Self::new("?", "not known", Tone::Quiet, &[]),
-            _ if lost.all > 0 => needed(&[" of keys need it", " of keys"]),
-            _ if lost.writes > 0 => needed(&[" of writes need it", " of writes"]),
-            0 if ring.read_only == 0 => safe(&["all keys still work", "all keys work"]),
+            _ if lost.all > 0 => needed(lost.partitions(), &KEYS_NEED_IT),
+            _ if lost.writes > 0 => needed(lost.writes, &[" of writes need it", " need it"]),
             all if all == ring.parts.len() => {
                 let reasons = ["no key works now", "no key works"];
                 Self::new(glyphs.pending, "no change", Tone::Quiet, &reasons)
             }
+            _ if effect.needed > 0 => needed(effect.needed, &KEYS_NEED_IT),
+            0 if ring.read_only == 0 => safe(&["all keys still work", "all keys work"]),
             _ => safe(&["no more keys fail", "no more fail"]),
         }
     }
@@ -115,7 +115,7 @@ impl Stop {
 
 /// Whether the console knows which replicas count, or knew it when the last node answered.
 pub fn is_known(view: &View) -> bool {
-    !view.ring.is_empty() && view.standing.level != Level::Unknown
+    !view.ring.is_empty() && view.standing.level.has_counts()
 }
 
 /// `Only node-4 and node-6 may stop.`, and the reason. Names are left out if they need more than `room` cells.
@@ -139,7 +139,7 @@ pub fn answer(view: &View, room: usize) -> (Line<'static>, String) {
             "Each one holds keys that have no copy to spare.",
         ),
         all if all == up => {
-            let is_safe = |zone: &Zone| zone.lost.partitions() == 0;
+            let is_safe = |zone: &Zone| zone.stop.is_safe();
             let reason = match (ring.has_zones(), ring.zones.iter().all(is_safe)) {
                 _ if lost > 0 || ring.read_only > 0 => "No more keys would fail than do now.",
                 (true, true) => "So may one whole zone: every key has a copy to spare.",

@@ -89,6 +89,43 @@ fn a_frozen_picture_keeps_its_verdict() {
 }
 
 #[test]
+fn the_headline_stays_live_above_a_frozen_screen() {
+    let mut app = fixture::healthy();
+    app.toggle_freeze();
+    app.cluster = fixture::two_dead().ctx.cluster;
+    let area = ratatui::layout::Rect::new(0, 0, 120, 36);
+    let mut buf = ratatui::buffer::Buffer::empty(area);
+    crate::tui::frame::draw(&mut buf, area, &app);
+    let drawn: String = buf
+        .content
+        .iter()
+        .map(ratatui::buffer::Cell::symbol)
+        .collect();
+    for part in ["UNAVAILABLE", "frozen below", "3 of 3 serve"] {
+        assert!(drawn.contains(part), "no {part}: {drawn}");
+    }
+    assert!(!drawn.contains("no problems"), "{drawn}");
+}
+
+#[test]
+fn no_node_may_fail_without_a_quorum() {
+    assert_eq!(View::new(&fixture::two_dead()).ring.may_fail(), "no node");
+}
+
+#[test]
+fn a_clean_restart_is_one_state_with_and_without_a_connection() {
+    let mut app = fixture::clean_restart();
+    for state in [
+        LinkState::Connected,
+        LinkState::Fallback,
+        LinkState::Disconnected,
+    ] {
+        app.link.state = state;
+        assert_eq!(View::new(&app).standing.level, Level::CleanRestart);
+    }
+}
+
+#[test]
 fn a_restart_explains_stopped_nodes_but_no_dead_one() {
     let mut app = fixture::healthy();
     app.progress.clone_from(&fixture::clean_restart().progress);

@@ -112,6 +112,7 @@ pub fn draw(page: Page, buf: &mut Buffer, area: Rect, period: &Period) {
         style: theme.node(NodeColor(1)),
         is_filled: true,
         least: graphs::REQUESTS_LEAST,
+        clips_spikes: false,
         cursor: None,
     }
     .render(buf, dots, theme);
