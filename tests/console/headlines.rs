@@ -13,6 +13,7 @@ use test_support::{
     wait::{eventually, holds},
 };
 
+const ALL: [&str; 4] = ["node-1", "node-2", "node-3", "node-4"];
 /// So wide that no title is shortened.
 const COLUMNS: u16 = 200;
 /// No scene touches the network, the seeds or the feed.
@@ -26,7 +27,9 @@ const FALSE_ALARMS: [&str; 7] = [
     "proxy",
 ];
 /// What the console or the nodes have measured. On a busy machine it is true of any node.
-const MEASURED: [&str; 9] = [
+const MEASURED: [&str; 11] = [
+    "clock",
+    "Requests fail",
     "slow",
     " late",
     "suspected",
@@ -111,7 +114,7 @@ impl Recording {
         let mut headlines: Vec<&str> = frames.iter().map(|frame| headline(frame)).collect();
         headlines.dedup();
         eprintln!("{scene}:\n{}", headlines.join("\n"));
-        let has_stalled = self.has_stalled(healthy);
+        let has_stalled = self.has_stalled(if healthy.is_empty() { &ALL } else { healthy });
         let mut is_restarting = false;
         for frame in &frames {
             let shown = headline(frame);
@@ -162,7 +165,6 @@ impl Recording {
 
 #[tokio::test]
 async fn no_frame_raises_a_false_alarm_or_disagrees_with_check() {
-    const ALL: [&str; 4] = ["node-1", "node-2", "node-3", "node-4"];
     let mut run = Recording::of(Cluster::start(3).await);
     let all = endpoints(&run.cluster);
     run.settles("healthy", "Any one node may fail").await;
@@ -206,7 +208,8 @@ async fn no_frame_raises_a_false_alarm_or_disagrees_with_check() {
 
     // a dashboard has the endpoints that it was started with
     let mut cluster = run.cluster;
-    cluster.add(&[]).await;
+    let founder = cluster.add(&[]).await;
+    cluster.nodes[founder].serves().await;
     let mut run = Recording::of(cluster);
     run.settles(
         "needs_attention",

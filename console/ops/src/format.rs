@@ -278,7 +278,7 @@ pub fn fold(line: &str, max: usize) -> Vec<String> {
 }
 
 /// Breaks a command before its flags. Lines end with the shell's `\`, so that the command can be
-/// copied and run. A path that fits no line is broken after a `/`.
+/// copied and run. A path that fits no line is broken after a `/`, if it can be.
 pub fn wrap_command(command: &str, max: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     let mut line = String::new();
@@ -298,7 +298,8 @@ pub fn wrap_command(command: &str, max: usize) -> Vec<String> {
             // within quotes, a shell keeps the backslash
             let fits = |end: &usize| line[..*end].width() < max && !line[..*end].contains('\'');
             let ends = line.rmatch_indices(['/', '=']).map(|(at, _)| at + 1);
-            let Some(end) = ends.filter(|end| *end < line.len()).find(fits) else {
+            let ends = ends.chain(line.char_indices().rev().map(|(at, _)| at));
+            let Some(end) = ends.filter(|end| (1..line.len()).contains(end)).find(fits) else {
                 break;
             };
             let rest = line.split_off(end);

@@ -86,14 +86,20 @@ impl Cluster {
     /// The restart that explains the state of its nodes. It outlasts [`Self::procedure_under_way`]: no node reports
     /// it while all processes are replaced, and after its end some statuses are still from before.
     pub fn restart_in_effect(&self, now_ms: u64) -> Option<ProcedureStatus> {
-        self.procedure_under_way(now_ms).or_else(|| {
-            let (restart, seen_ms) = self.last_restart.as_ref()?;
-            (now_ms < seen_ms + LEASE_SECONDS * 1_000).then(|| restart.clone())
-        })
+        let last = self.last_restart.as_ref();
+        let last = last.filter(|(_, seen_ms)| now_ms < seen_ms + LEASE_SECONDS * 1_000);
+        let last = last.map(|(restart, _)| restart);
+        let Some(current) = self.procedure_under_way(now_ms) else {
+            return last.cloned();
+        };
+        // the remaining reports may be of an earlier step
+        let same = last.filter(|last| last.procedure.id == current.procedure.id);
+        current_procedure(same.into_iter().chain([&current]))
     }
 
     pub(super) fn remember_restart(&mut self, now_ms: u64) {
         let current = self.procedure_under_way(now_ms);
+        let current = current.and_then(|_| self.restart_in_effect(now_ms));
         let last = self.last_restart.take().filter(|(restart, _)| {
             let mut nodes = restart.procedure.nodes.iter();
             !nodes.all(|id| self.has_settled(id))

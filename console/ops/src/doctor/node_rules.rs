@@ -34,6 +34,9 @@ use crate::{
     messages,
 };
 
+/// A new node needs up to this long to found or join a cluster.
+const JOINS_S: i64 = 2;
+
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
     found.extend(
         case.answering()
@@ -57,12 +60,17 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
     if status.node.lifecycle != Lifecycle::Joining || status.replication.total_nodes > 1 {
         return None;
     }
-    // its status is older than its join, or it is a member that has just started
+    // its status is older than its join, or it has just started
     let is_listed = case.cluster.member(id).is_some_and(|member| {
         member.status.is_reachable() && member.generation >= status.node.generation
     });
     let has_joined = is_listed && !case.cluster.status.iter().any(|s| s.value.node.id == *id);
-    if has_joined || (case.is_in_ring(id) && uptime_s(status) < RETURNS_S) {
+    let grace_s = if case.is_in_ring(id) {
+        RETURNS_S
+    } else {
+        JOINS_S
+    };
+    if has_joined || uptime_s(status) < grace_s {
         return None;
     }
     let waiting = status.node.waiting_for.as_deref();

@@ -4,29 +4,30 @@
 use ringmaster_shared::{event::EventCode, id::NodeId, member::Lifecycle};
 
 use super::{case::Case, code::Code, finding::Finding};
-use crate::{
-    cluster::{members::RETURNS_S, paths::stopped_paths},
-    format,
-};
+use crate::cluster::paths::stopped_paths;
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
-    let members = case.ring_members();
-    let ids: Vec<&NodeId> = members.filter(|id| is_catching_up(case, id)).collect();
-    let Some(since) = ids.iter().filter_map(|id| case.returned_at(id)).min() else {
+    // the others may have started a moment earlier, but then they wait for the last one
+    let returned = case
+        .members()
+        .filter_map(|m| Some((m, case.returned_at(&m.node_id)?)));
+    let Some((last, since)) = returned.max_by_key(|(member, _)| member.generation) else {
         return;
     };
-    let mut joins = case.events(EventCode::MemberJoined);
-    let is_new = joins.any(|join| {
-        case.ms_since(join.time) < RETURNS_S.unsigned_abs() * 1_000
-            && join.subject.as_ref().is_some_and(|id| ids.contains(&id))
-    });
-    let what = match (is_new, ids.len()) {
-        (false, 1) => "is back and catches up",
-        (false, _) => "are back and catch up",
-        (true, 1) => "has joined and catches up",
-        (true, _) => "have joined and catch up",
+    let id = &last.node_id;
+    let ring = case.cluster.topology.as_ref();
+    let change = ring.and_then(|ring| ring.transition.as_ref());
+    let is_joining = change.is_some_and(|change| change.joining.contains(id));
+    if is_joining || !case.is_in_ring(id) || !case.ring_members().any(|id| is_catching_up(case, id))
+    {
+        return;
+    }
+    let mut changes = case.events(EventCode::RingChangeStarted);
+    let title = if changes.next().is_some_and(|change| change.time >= since) {
+        format!("{id} has joined and catches up")
+    } else {
+        format!("{id} is back and catches up")
     };
-    let title = format!("{} {what}", format::names(&ids));
     let finding = Finding::info(Code::MemberReturning, title)
         .explain(
             "The other nodes connect to it, and deliver the writes that it missed. Its replicas count \
@@ -49,10 +50,5 @@ fn is_catching_up(case: &Case, id: &NodeId) -> bool {
                 || stopped_paths(other).any(|path| path.node_id == *id)
         })
     };
-    let ring = case.cluster.topology.as_ref();
-    let change = ring.and_then(|ring| ring.transition.as_ref());
-    case.returned_at(id).is_some()
-        && starts()
-        && change.is_none_or(|change| !change.joining.contains(id))
-        && (!case.cluster.has_settled(id) || is_missed())
+    case.returned_at(id).is_some() && starts() && (!case.cluster.has_settled(id) || is_missed())
 }

@@ -26,6 +26,7 @@ mod tests {
     use ringmaster_ops::{
         check::{CheckResult, result},
         doctor::{code::Check, diagnose, verdict::Verdict},
+        link::LinkState,
         procedure::rolling,
     };
     use strum::IntoEnumIterator;
@@ -43,6 +44,10 @@ mod tests {
                 utc,
                 ..
             } = &app.ctx;
+            // without a connection, neither the dashboard nor `check` has a verdict
+            if link.state == LinkState::Disconnected {
+                continue;
+            }
             let findings = diagnose(cluster, link, *now_ms, *utc);
             let Some(verdict) = Verdict::of(cluster, &findings, *now_ms) else {
                 continue;

@@ -13,7 +13,7 @@ const DOTS_WIDE: usize = 2;
 const DOTS_HIGH: usize = 4;
 /// How far an area fades toward the background at its foot.
 const FADE: f64 = 0.55;
-const SPIKE_FACTOR: f64 = 2.0;
+const SPIKE_FACTOR: f64 = 4.0;
 
 pub struct Graph<'a> {
     /// One value for each column of dots; `None` is a gap.
@@ -199,7 +199,7 @@ mod tests {
             points[..high].fill(Some(400.0));
             text(&drawn(&points, &[], true))[..usize::from(SCALE)].to_owned()
         };
-        assert_eq!([0, 1, 10].map(top), [" 2.5 ", "   4+", " 400 "]);
+        assert_eq!([0, 1, 10].map(top), [" 2.5 ", "   8+", " 400 "]);
     }
 
     #[test]

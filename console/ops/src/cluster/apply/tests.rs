@@ -106,7 +106,7 @@ fn a_snapshot_replaces_and_a_delta_replaces_its_parts() {
         ..Delta::default()
     };
     cluster.apply(frame(500, FrameBody::Delta(Box::new(delta))), at(500));
-    let shown = |c: &Cluster| c.members.as_ref().map(|m| m.value.cluster_members.len());
+    let shown = |c: &Cluster| c.members.is_some().then(|| c.available().len());
     assert_eq!(shown(&cluster), Some(2));
     assert_eq!(cluster.status.as_ref().map(|s| s.received_ms), Some(500));
     cluster.apply(snapshot(900, picture()), at(900));

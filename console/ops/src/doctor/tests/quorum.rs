@@ -13,7 +13,7 @@ fn lost_quorum_comes_first() {
     assert_eq!(found[0].brief, [brief]);
     let seen = &found[0].evidence;
     assert!(
-        seen[0].starts_with("node-2 is dead, for 14 s: no answer"),
+        seen[0].starts_with("node-2 is dead, for 14 s: marked dead after no answer"),
         "{seen:?}"
     );
     let fix = found[0].fix.iter();

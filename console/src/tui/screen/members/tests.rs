@@ -21,7 +21,7 @@ fn a_dead_node_comes_with_its_reason_its_hints_and_its_start_command() {
     operator.sees(&[
         "4 of 5 serve · as node-1 sees them",
         "✖ dead since",
-        "no answer to node-1 for 5.0 s",
+        "marked dead after no answer",
         "partitions, shared with",
         "╭─ Hints for it",
         "All 4 that answer agree.",
