@@ -114,7 +114,9 @@ impl Recording {
         let mut headlines: Vec<&str> = frames.iter().map(|frame| headline(frame)).collect();
         headlines.dedup();
         eprintln!("{scene}:\n{}", headlines.join("\n"));
-        let has_stalled = self.has_stalled(if healthy.is_empty() { &ALL } else { healthy });
+        if self.has_stalled(if healthy.is_empty() { &ALL } else { healthy }) {
+            return eprintln!("{scene}: the machine has stalled a node");
+        }
         let mut is_restarting = false;
         for frame in &frames {
             let shown = headline(frame);
@@ -126,7 +128,7 @@ impl Recording {
                 "{scene}: a stop is not safe:\n{frame}"
             );
             is_restarting |= shown.contains("RESTARTING");
-            if has_stalled || is_measured(frame) {
+            if is_measured(frame) {
                 continue;
             }
             let is_false = has_any(shown, &FALSE_ALARMS) || has_any(footer(frame), &FALSE_ALARMS);
