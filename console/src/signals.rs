@@ -98,7 +98,7 @@ pub fn endings() -> Vec<i32> {
 }
 
 /// Drops the signals that this process was started to ignore, as SIGHUP by `nohup`. SIGINT and SIGTERM always count.
-fn wanted(numbers: impl IntoIterator<Item = i32>) -> Vec<i32> {
+pub fn wanted(numbers: impl IntoIterator<Item = i32>) -> Vec<i32> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let always = [Signal::INT, Signal::TERM].map(Signal::as_raw);
     let counts = |number: &i32| always.contains(number) || !is_ignored(&status, *number);
@@ -167,7 +167,7 @@ impl DashboardSignals {
 
     pub async fn next(&mut self) -> Exit {
         tokio::select! {
-            signal = self.typed.next() => if signal == Signal::INT { exit::INTERRUPTED } else { exit::OK },
+            signal = self.typed.next() => if signal == Signal::INT.as_raw() { exit::INTERRUPTED } else { exit::OK },
             _ = self.others.next() => exit::OK,
         }
     }

@@ -89,7 +89,7 @@ async fn the_fields_of_events_have_the_facts_of_their_sentences() {
         "repair",
         &format!("keyring install --key-file={new}"),
     ] {
-        succeeds(&all, &Vec::from_iter(command.split(' '))).await;
+        succeeds(&all, &command.split(' ').collect::<Vec<_>>()).await;
     }
     let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
     cluster.add(&flags).await;

@@ -63,7 +63,7 @@ async fn every_duration_takes_a_unit() {
         "events --since 1.5d",
         "put k 1 --ttl 2.5d",
     ] {
-        let ended = ringmaster(&all, &Vec::from_iter(line.split(' '))).await;
+        let ended = ringmaster(&all, &line.split(' ').collect::<Vec<_>>()).await;
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
     }
     assert_eq!(hours_left(&cluster).await, Some(60.0));

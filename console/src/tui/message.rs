@@ -22,7 +22,6 @@ use ringmaster_shared::{
         data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
         ring::{ApplyResponse, Change, PlanResponse},
     },
-    error::ErrorCode,
     id::NodeId,
 };
 use serde_json::Value;

@@ -42,7 +42,7 @@ pub async fn open(path: &Path, common: &Common) -> ExitCode {
         Ok(screen) => screen,
         Err(exit) => return exit.into(),
     };
-    let shown = show(app, settings, &mut screen).await;
+    let shown = Box::pin(show(app, settings, &mut screen)).await;
     let is_interrupted = screen.has_ended;
     drop(screen);
     finish(shown, is_interrupted).await

@@ -363,7 +363,12 @@ impl<M: From<Update>> Driver<M> {
         if !self.link.is_polling(id) {
             return Ok(());
         }
-        match result.and_then(|picture| self.check_cluster(&picture.status).map(|()| picture)) {
+        let result = result.map_err(|error| (error.why().to_owned(), FailureCause::of(&error)));
+        let checked = result.and_then(|picture| match self.check_cluster(&picture.status) {
+            Ok(()) => Ok(picture),
+            Err(reason) => Err((reason, FailureCause::Other)),
+        });
+        match checked {
             Ok(picture) => {
                 let alone = sees_only_itself(&picture.status);
                 let accepted = self.link.accepts_answer(id, alone);
@@ -386,10 +391,7 @@ impl<M: From<Update>> Driver<M> {
                 };
                 self.send(Update::Report(report)).await
             }
-            Err(error) => {
-                let (reason, cause) = (error.why().to_owned(), FailureCause::of(&error));
-                self.input(Input::PollFailed { id, reason, cause }).await
-            }
+            Err((reason, cause)) => self.input(Input::PollFailed { id, reason, cause }).await,
         }
     }
 
