@@ -145,6 +145,14 @@ async fn root_checks_every_file_as_the_user_of_the_data_directory() {
         chown(&file, Some(SERVICE), Some(SERVICE)).expect("given");
         fs::set_permissions(&file, mode).expect("set");
     }
+
+    // a start by root has the same permissions, so a link of the service reaches no file of root
+    let of_root = tempfile::NamedTempFile::new().expect("a file");
+    fs::remove_file(data.join("lock")).expect("removed");
+    std::os::unix::fs::symlink(&of_root, data.join("lock")).expect("linked");
+    let (code, text) = ringd(&data, &[&flag, &keyring]);
+    assert!(matches!(code, Some(1 | 2)), "{code:?}: {text}");
+    assert_eq!(fs::read(&of_root).expect("readable"), b"");
 }
 
 /// As in a container that runs as root, on a volume of the host's user.

@@ -59,7 +59,7 @@ use crate::{
 };
 
 pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
-    // it must work where the token cannot be read
+    // local subcommands must work where the token cannot be read
     let access = if verb.is_local() {
         &Access::default()
     } else {
@@ -78,8 +78,12 @@ pub async fn run(common: &Common, verb: &BatchVerb) -> ExitCode {
         Ok(()) => call.run(&client, common).await,
         Err(error) => Err(error.into()),
     });
-    queue::finish(exit == exit::INTERRUPTED).await;
-    end(Ok(exit), changes)
+    let is_interrupted = exit == exit::INTERRUPTED;
+    // output is lost, so the caller must not continue as after a success
+    let signal = queue::finish(is_interrupted)
+        .await
+        .filter(|_| !is_interrupted);
+    end(Ok(signal.map_or(exit, Exit::of_signal)), changes)
 }
 
 /// Whether the subcommand prints between its steps, which must not wait for the reader.

@@ -69,8 +69,9 @@ pub fn flush(limit: Duration) -> bool {
 }
 
 /// Waits for the reader, until a signal arrives; only briefly if one has arrived already. If output is left, the
-/// queue stays, so that no later message blocks.
-pub async fn finish(is_interrupted: bool) {
+/// queue stays, so that no later message blocks. Returns the signal that has ended the wait.
+pub async fn finish(is_interrupted: bool) -> Option<i32> {
+    let mut signal = None;
     if !is_empty() {
         let limit = if is_interrupted {
             LAST_WAIT
@@ -80,8 +81,9 @@ pub async fn finish(is_interrupted: bool) {
         let mut stops = Signals::stops();
         tokio::select! {
             _ = spawn_blocking(move || flush(limit)) => {}
-            Some(_) = async { Some(stops.as_mut().ok()?.next().await) } => {}
+            Some(number) = async { Some(stops.as_mut().ok()?.next().await) } => signal = Some(number),
         }
     }
     jobs().take_if(|_| is_empty());
+    signal
 }

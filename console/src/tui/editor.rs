@@ -5,16 +5,18 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
+use serde::de::IgnoredAny;
 
 use crate::source::{self, INPUT_BYTES_MAX};
 
 /// Returns the text that the operator saved; `None` if the editor ended without saving. The terminal must
 /// be free.
 pub fn edit(text: &str) -> anyhow::Result<Option<String>> {
+    let is_json = serde_json::from_str::<IgnoredAny>(text).is_ok();
     // only this user can read the file
     let mut file = tempfile::Builder::new()
         .prefix("ringmaster-")
-        .suffix(".json")
+        .suffix(if is_json { ".json" } else { ".txt" })
         .tempfile()
         .context("cannot create a file for the editor")?;
     file.write_all(text.as_bytes())

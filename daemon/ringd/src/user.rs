@@ -1,7 +1,7 @@
 //! Root and the data directory of another user: the node keeps root's permissions, and its files belong to that user.
 //!
 //! Files of root would keep the service from starting. Dropping root's permissions instead would break a container
-//! whose secrets, binary or port only root may use.
+//! whose secrets, binary or port only root may use. Only a node that the service has created runs as its user.
 //!
 //! Linux keeps the user of each thread, and new threads inherit it. The main thread stays root, so a restart runs
 //! the next binary as root.
@@ -40,6 +40,10 @@ pub fn for_owner<T: Send>(
     let Some(owner) = other(Owner::of_node(dir)) else {
         return work();
     };
+    // with root's permissions, a link that the service has made could reach any file
+    if runs_as_service(dir) {
+        return as_user(owner, work);
+    }
     on_thread(|| {
         if let Err(why) = create_files_as(owner) {
             let (uid, gid, shown) = (owner.uid, owner.gid, dir.display());
@@ -87,7 +91,7 @@ pub fn as_user<T: Send>(
         switch_to(owner).map_err(|why| {
             let owner = permissions::user(owner.uid);
             Failure::Failed(format!(
-                "cannot check as {owner}, the owner of the data directory: {why}; run the check as that user"
+                "cannot switch to {owner}, the owner of the data directory: {why}; run ringd as that user"
             ))
         })?;
         work()

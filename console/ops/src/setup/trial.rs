@@ -3,6 +3,7 @@
 //! Only the daemon knows its settings. It gets a private copy of the files, a new data directory and a local address.
 
 use std::{
+    env,
     net::IpAddr,
     path::Path,
     process::{Command, Stdio},
@@ -46,6 +47,12 @@ impl Trial<'_> {
             staged::replace(&copy.join(name), &planned(name)?, PRIVATE)?;
         }
         let mut check = Command::new(self.ringd);
+        // the service has none of the operator's variables
+        for (name, _) in
+            env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"RINGD_"))
+        {
+            check.env_remove(name);
+        }
         check.args(["--check", "--config"]).arg(copy.join(SETTINGS));
         self.redirect(&mut check, &Settings::parse(&planned(SETTINGS)?)?, copy);
         let Ok(ended) = check.stdin(Stdio::null()).output() else {

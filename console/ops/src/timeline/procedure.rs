@@ -32,12 +32,14 @@ pub(super) fn restart(thread: &Thread, present: &Present) -> Summary {
         let all = thread.all().filter(|o| is(o));
         all.filter_map(|o| o.about.as_ref()).collect()
     };
-    let (stopped, started) = (nodes(is_stop), nodes(is_start));
+    let (stopped, mut started) = (nodes(is_stop), nodes(is_start));
     let is_lease =
         |o: &&Occurrence| matches!(o.kind, Kind::RestartBegun(_) | Kind::RestartEnded(_));
     let leases = thread.all().filter(is_lease).flat_map(|o| &o.reports);
     let mut all: BTreeSet<&NodeId> = leases.map(|report| &report.reporter).collect();
-    all.extend(stopped.iter().chain(&started));
+    all.extend(&stopped);
+    // a new node may start soon after the restart
+    started.retain(|node| all.contains(node));
     let (first, of_all) = (thread.first(), format::plural(all.len(), "node"));
     let Some(end) = thread.end else {
         let runs = !thread.is_over && present.facts.as_ref().is_none_or(|f| f.is_restarting);

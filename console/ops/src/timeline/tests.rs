@@ -239,6 +239,23 @@ fn a_moment_shows_what_was_known_then() {
 }
 
 #[test]
+fn a_node_that_starts_for_the_first_time_is_no_part_of_a_restart() {
+    let mut events = scene("rolling");
+    let started = events
+        .iter()
+        .rfind(|event| event.code == ringmaster_shared::event::EventCode::NodeStarted);
+    let mut new = started.expect("recorded").clone();
+    (new.reporter, new.subject) = (id("node-4"), None);
+    events.push(new);
+    let all = said(&entries(&events));
+    assert!(
+        all.iter()
+            .any(|line| line == "Done: Rolling restart of 3 nodes, 1.6 s"),
+        "{all:?}"
+    );
+}
+
+#[test]
 fn an_error_is_not_hidden_in_a_restart() {
     let mut events = scene("rolling");
     events.extend(lines(

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringmaster_client::{Client, Outcome, admin::Condition};
+use ringmaster_client::{Client, Outcome};
 use ringmaster_ops::{link::ClusterIds, watch::batches};
 use tokio::{
     sync::mpsc,
@@ -114,10 +114,8 @@ pub async fn run(
     request: DataRequest,
     sender: mpsc::Sender<Msg>,
 ) {
-    // Another cluster may have taken over the address since the last frame. It would reject only a context.
-    let op = &request.op;
-    if op.is_write()
-        && !matches!(op.expects(), Some(Condition::Match(_)))
+    // Another cluster may have taken over the address since the last frame.
+    if request.op.is_write()
         && let Err(failure) = check_cluster(&client, &endpoint, &ids).await
     {
         let answer = DataAnswer {

@@ -147,6 +147,9 @@ impl Standing {
         let causes = match level {
             _ if is_restart => restart.into_iter().collect(),
             Level::Healthy | Level::FewCopies => Vec::new(),
+            Level::Disconnected if !view.ctx.link.cluster_ids.others.is_empty() => {
+                vec!["Only nodes of another cluster answer".to_owned()]
+            }
             Level::Disconnected => vec!["No node answers".to_owned()],
             Level::Stale => vec!["The node sends no data".to_owned()],
             Level::Unknown => vec![match view.cluster.isolated_viewer(view.now_ms) {

@@ -86,7 +86,12 @@ impl Change {
             || format::bytes(value.bytes() as u64),
             |(_, text)| format::truncate(&text, PREVIEW_MAX, "…"),
         );
-        let text = format!("restores {} {expiry}: {preview}", quoted(&key));
+        let doubt = if has_expired && !is_intact {
+            "the key has expired, or another client has deleted it; "
+        } else {
+            ""
+        };
+        let text = format!("{doubt}restores {} {expiry}: {preview}", quoted(&key));
         let put = DataOp::Put {
             key,
             value,
