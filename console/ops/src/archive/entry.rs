@@ -269,7 +269,7 @@ mod tests {
             (r#"{"key":"k","siblings":[{}]}"#, "either"),
             (r#"{"key":"k","base64":"A"}"#, "base64"),
             (r#"{"key":"k","value":1,"ttl":5}"#, "unknown field"),
-            (r#"{"key":"k","value":1,"expires_at":""}"#, "no time"),
+            (r#"{"key":"k","value":1,"expires_at":""}"#, "RFC 3339"),
             (
                 r#"{"key":"k","value":1,"expires_at":"2027-01-05T10:30:00"}"#,
                 "offset",
