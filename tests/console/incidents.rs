@@ -60,7 +60,7 @@ async fn a_dead_node_is_the_first_row_and_is_taken_out_of_the_ring() {
     for console in &mut consoles {
         console.wait_for("the dead node, selected", GENEROUS, |s| {
             s.lines()
-                .any(|l| l.contains("│▸") && l.contains("node-4") && l.contains("dead"))
+                .any(|l| l.contains("│▌") && l.contains("node-4") && l.contains("dead"))
         });
     }
     let [_, later] = &mut consoles;

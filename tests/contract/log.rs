@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use reqwest::Method;
-use ringmaster_shared::{api::log::LogResponse, event::EventCode};
+use ringmaster_shared::api::log::LogResponse;
 use serde_json::json;
 use test_support::{
     cluster::Cluster,
@@ -14,7 +14,7 @@ async fn a_node_in_standby_shows_its_log_with_numbers_from_1() {
     // the format of the log does not matter
     let cluster = Cluster::start_with(1, &[("RINGD_LOG_FORMAT", "json")]).await;
     // a node serves a moment before it logs its start
-    cluster.nodes[0].logs(EventCode::NodeStarted).await;
+    cluster.nodes[0].prints("NODE_STARTED").await;
     let api = cluster.api(0);
     let before: LogResponse = api.get("/api/v1/log?limit=1000").await.expect("its log");
     assert_eq!(before.lines[0].number, 1);
