@@ -102,6 +102,10 @@ impl Mixed {
                 resume_unwind(error.into_panic());
             }
             needed.retain(|name| !locked(&self.store.counts).contains_key(name));
+            if needed == [COLLECTED] {
+                // on a fast machine, only the keys that were replaced rest for longer than the grace period
+                self.store.read_all(&self.store.keys()).await;
+            }
             holds(needed.is_empty(), format!("it lacks {needed:?}"))
         })
         .await;
@@ -110,7 +114,7 @@ impl Mixed {
     /// Call it after the crowd has stopped. Reads each key once more, and prints what the load contained.
     pub async fn stop(self) -> History {
         self.clients.join_all().await;
-        let keys: Vec<String> = locked(&self.store.history).keys.keys().cloned().collect();
+        let keys = self.store.keys();
         self.store.read_all(&keys).await;
         let mut history = std::mem::take(&mut *locked(&self.store.history));
         history.watches = self.watchers.stop_now().await;
@@ -125,6 +129,10 @@ impl Mixed {
 impl Store {
     fn next_number(&self) -> u64 {
         self.counter.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn keys(&self) -> Vec<String> {
+        locked(&self.history).keys.keys().cloned().collect()
     }
 
     fn count(&self, name: &str) {
