@@ -1,4 +1,4 @@
-//! Encrypts and decrypts TLS records with `ring`, for [`super::provider`]: RFC 8446 section 5.2, and RFC 5288.
+//! Encrypts and decrypts TLS records with `ring`, for the provider: RFC 8446 section 5.2, and RFC 5288.
 
 use ring::aead::{self, Aad, LessSafeKey, UnboundKey};
 use tokio_rustls::rustls::{
