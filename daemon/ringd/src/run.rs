@@ -181,7 +181,7 @@ async fn start_and_wait(
     }
 }
 
-/// For the operator who has started this node by hand.
+/// Helps an operator with a node that was started by hand.
 async fn log_next_step(node: &SharedNode) {
     let mut lifecycle = node.lifecycle.watch();
     let serves = lifecycle.wait_for(|now| now.lifecycle == Lifecycle::Serving);
