@@ -26,7 +26,10 @@ use ringmaster_ops::{
     backup::restore,
     connect,
     format::plural,
-    procedure::{Gate, clean::gates::agreed},
+    procedure::{
+        Gate,
+        clean::gates::{agreed, seen_up},
+    },
     snapshot::{Target, ask_each},
 };
 use ringmaster_shared::id::NodeId;
@@ -311,6 +314,10 @@ async fn all_agree(client: &Client, targets: &[Target]) -> Gate {
     let ids: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();
     let views = ask_each(client, targets, Node::members).await;
     match agreed(&ids, &views) {
+        Gate::Met(_) => {}
+        waiting => return waiting,
+    }
+    match seen_up(&views) {
         Gate::Met(_) => ring_is_settled(client, targets).await,
         waiting => waiting,
     }

@@ -176,7 +176,14 @@ fn out_of_reach(
                 format!("{id} does not consider {unseen} alive yet")
             })
         } else {
-            None
+            // `check` would fail on such a view
+            let members = all
+                .iter()
+                .filter_map(|id| view.members.cluster_members.get_key_value(id));
+            let joining = members.filter(|(_, member)| member.lifecycle == Lifecycle::Joining);
+            let joining: Vec<&NodeId> = joining.map(|(id, _)| id).collect();
+            (all.len() - joining.len() < wanted.min(all.len()))
+                .then(|| format!("{id} does not see {} serve yet", names(&joining)))
         }
     };
     serving.iter().filter_map(of).collect()
