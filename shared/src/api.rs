@@ -5,6 +5,7 @@
 //! other times are RFC 3339 in UTC. `feature` lists what some release does not accept.
 
 pub mod admin;
+pub mod background;
 pub mod data;
 pub mod engine;
 pub mod expiry;

@@ -232,6 +232,7 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
         },
         gossip: Some(GossipHealth::default()),
         access: None,
+        background: None,
         timestamp: utc().as_second(),
     }
 }

@@ -19,6 +19,7 @@ pub mod events;
 pub mod failure;
 pub mod fixture;
 pub mod format;
+pub mod jobs;
 pub mod key_lines;
 pub mod keyring;
 pub mod lifetime;

@@ -330,7 +330,9 @@ pub enum BatchVerb {
     /// Merge a cluster into another one after a split brain: its nodes push their data and join
     Adopt(AdoptArgs),
     /// Start to compare and repair the replicas on all members
-    Repair(OutputArgs),
+    Repair(RepairArgs),
+    /// Show the background jobs of all members, or set their share of the time
+    Jobs(JobsArgs),
     /// Accept the loss when several replicas lost their data, so that they can recover
     Refill(RefillArgs),
     /// Manage the keys that encrypt gossip
@@ -360,6 +362,24 @@ pub struct WaitArgs {
     /// How long to wait; then exit 1, or 3 if no endpoint answered
     #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(READY_SECONDS))]
     pub timeout: Timeout,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct RepairArgs {
+    /// Wait until each member has finished; exit 1 if one could not compare everything
+    #[arg(long)]
+    pub wait: bool,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+#[derive(Debug, Clone, Args)]
+pub struct JobsArgs {
+    /// Set the share of each member until it restarts
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub share: Option<u8>,
     #[command(flatten)]
     pub output: OutputArgs,
 }

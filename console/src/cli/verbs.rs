@@ -18,6 +18,7 @@ mod get;
 mod import;
 pub mod init;
 pub mod install;
+mod jobs;
 mod keyring;
 mod list;
 mod lock;
@@ -146,7 +147,9 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Start(args) => changes(orders::start(client, args)),
         V::Change(args) => changes_if(args.flags().yes, change::run(client, args)),
         V::Adopt(args) => changes_if(args.yes, adopt::run(client, args)),
+        V::Repair(args) if args.wait => changes(repair::run(client, args)).interruptible(),
         V::Repair(args) => changes(repair::run(client, args)),
+        V::Jobs(args) => changes_if(args.share.is_some(), jobs::run(client, args)),
         V::Refill(args) => changes_if(args.yes, refill::run(client, args)),
         V::Keyring(args) => {
             let shows = matches!(args, KeyringVerb::List(_) | KeyringVerb::Generate);

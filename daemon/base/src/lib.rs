@@ -1,4 +1,4 @@
-//! What every part of a node builds on: clock, events, lifecycle and durable identity.
+//! What every part of a node builds on: clock, events, background jobs, lifecycle and durable identity.
 
 pub mod address;
 pub mod backoff;
@@ -8,6 +8,7 @@ pub mod events;
 pub mod failpoints;
 pub mod failure;
 pub mod identity;
+pub mod jobs;
 pub mod large;
 pub mod lifecycle;
 pub mod list;

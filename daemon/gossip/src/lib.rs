@@ -58,7 +58,10 @@ use ringmaster_shared::{
     id::{ClusterId, Generation, NodeId},
     member::{Lifecycle, Load, MemberStatus, RingStamp},
 };
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot, watch},
+    task::{JoinError, JoinHandle},
+};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -130,6 +133,7 @@ struct Shared {
     traffic: Arc<Traffic>,
     /// Limits concurrent push/pull requests.
     serving: Semaphore,
+    engine: std::sync::Mutex<Option<JoinHandle<()>>>,
 }
 
 /// [`GossipParts`], with TCP behind a trait.
@@ -216,7 +220,7 @@ impl GossipHandle {
             foreign: watch::Sender::new(None),
         });
         let traffic = Arc::new(Traffic::default());
-        match async_socket(parts.socket) {
+        let engine = match async_socket(parts.socket) {
             Ok(socket) => {
                 let driver = Driver {
                     core,
@@ -233,14 +237,15 @@ impl GossipHandle {
                     stop: parts.stop,
                     round_trips: parts.round_trips,
                 };
-                tokio::spawn(driver.run());
+                Some(tokio::spawn(driver.run()))
             }
             Err(error) => {
                 let text = format!("cannot use the gossip UDP socket, stopping this node: {error}");
                 parts.events.error(EventCode::NodeStopping, None, text);
                 parts.stop.cancel();
+                None
             }
-        }
+        };
         let shared = Shared {
             config: parts.config,
             node,
@@ -251,9 +256,22 @@ impl GossipHandle {
             published,
             traffic,
             serving: Semaphore::new(SERVING_MAX),
+            engine: engine.into(),
         };
         Self {
             shared: Arc::new(shared),
+        }
+    }
+
+    /// Ends when the engine does, and panics if it has. For one caller.
+    pub fn supervise(&self) -> impl Future<Output = ()> + use<> {
+        let engine = self.shared.engine.lock().ok().and_then(|mut e| e.take());
+        async move {
+            if let Some(engine) = engine
+                && let Err(Ok(panic)) = engine.await.map_err(JoinError::try_into_panic)
+            {
+                std::panic::resume_unwind(panic);
+            }
         }
     }
 

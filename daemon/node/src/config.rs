@@ -94,6 +94,8 @@ pub struct Limits {
     pub watches: WatchLimits,
     /// Threads that serve requests; `None`: by the number of processors.
     pub threads: Option<usize>,
+    /// Percent of the time for background jobs while clients keep the node busy.
+    pub background_share: u8,
     /// For a request's head to arrive.
     pub header_timeout: Duration,
     pub body_timeout: Duration,
@@ -316,6 +318,7 @@ fn limits(layers: &Layers) -> Result<Limits, Failure> {
         threads: layers
             .optional("limits.threads", |t| whole(t, 1, 512))?
             .map(|n| n as usize),
+        background_share: layers.required("limits.background_share", |t| whole(t, 1, 100))? as u8,
         value_bytes: layers.required("limits.value_bytes", |t| bytes(t, 1, VALUE_BYTES_MAX))?
             as usize,
         body_bytes_total: layers

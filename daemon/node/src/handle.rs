@@ -13,6 +13,7 @@ use ringd_base::{
     events::Events,
     failure::Failure,
     identity::IdentityStore,
+    jobs::Jobs,
     lifecycle::{
         Control, LifecycleHandle,
         facts::{ProcessPhase, introduced},
@@ -75,6 +76,7 @@ pub struct Node {
     /// The restart procedure this node takes part in.
     pub leases: Leases,
     pub events: Events,
+    pub jobs: Jobs,
     pub metrics: Arc<Metrics>,
     pub orders: OrderSender,
     /// Of data requests.
@@ -137,6 +139,7 @@ impl Node {
             value_bytes: limits.value_bytes,
             timeout: limits.request_timeout,
         };
+        let jobs = Jobs::new(limits.background_share);
         let admission = Admission::new(bounds, events.clone());
         let look = NodeSnapshot {
             now: facts.start_time,
@@ -146,6 +149,7 @@ impl Node {
             members: None,
             store: None,
             overloaded: false,
+            background: jobs.status(),
             gossip: None,
             refill_blocked: None,
             copying: None,
@@ -178,6 +182,7 @@ impl Node {
             lifecycle,
             leases: Leases::default(),
             events,
+            jobs,
             metrics: Arc::default(),
             orders,
             admission,
@@ -211,9 +216,15 @@ impl Node {
         self.stage.store(Arc::new(stage));
     }
 
-    /// Runs `task` in the background. It is dropped at whatever it awaits when the node stops.
-    pub(crate) fn spawn_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+    /// Runs `task` under the supervisor. It is dropped at whatever it awaits when the node stops.
+    pub(crate) fn spawn_worker(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let task = self.stop.clone().run_until_cancelled_owned(task);
+        self.jobs
+            .spawn_worker(name, async { task.await.unwrap_or_default() });
     }
 
     /// Gives this process an order. That fails only when the node has stopped already.
@@ -249,6 +260,7 @@ impl Node {
             copying: repair.copying,
             votes_forgotten: self.topology.acceptor_state_lost(),
             overloaded: self.admission.pressure().overloaded,
+            background: self.jobs.status(),
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),

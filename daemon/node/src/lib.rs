@@ -5,7 +5,6 @@
 
 pub mod access;
 pub mod admission;
-pub mod backup_pace;
 mod build_info;
 pub mod config;
 pub mod data_dir;

@@ -14,11 +14,10 @@ mod tests;
 use std::sync::{Arc, Weak};
 
 use axum::{extract::Request as HttpRequest, http::HeaderMap, response::Response as HttpResponse};
-use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
+use ringd_base::{events::Events, identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle};
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    single_writes::SingleWrites,
 };
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
@@ -50,7 +49,7 @@ pub struct PeerServer {
     pub clock: HybridClock,
     pub promises: Promises,
     pub incoming_hints: IncomingHints,
-    pub single_writes: SingleWrites,
+    pub jobs: Jobs,
     /// The keys that the coordinator is writing.
     pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.

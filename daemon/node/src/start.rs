@@ -16,7 +16,6 @@ use ringd_replication::{
     coordinator::{Coordinator, CoordinatorParts},
     incoming_hints::IncomingHints,
     promises::Promises,
-    single_writes::SingleWrites,
 };
 use ringd_rpc::{names, peers::Peers};
 use ringd_storage::Store;
@@ -50,10 +49,10 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// Starts the tasks that run in every stage, in standby too. `reloads`: requests to read certificates and tokens again.
 pub fn spawn_watchers(node: &SharedNode, reloads: watch::Receiver<()>) {
-    node.spawn_until_stopped(poller::run(node.clone()));
-    node.spawn_until_stopped(load_log::keep_saving(node.clone()));
-    node.spawn_until_stopped(announce::lifecycle(node.clone()));
-    node.spawn_until_stopped(access::watch(node.clone(), reloads));
+    node.spawn_worker("status", poller::run(node.clone()));
+    node.spawn_worker("load_history", load_log::keep_saving(node.clone()));
+    node.spawn_worker("lifecycle", announce::lifecycle(node.clone()));
+    node.spawn_worker("access_files", access::watch(node.clone(), reloads));
 }
 
 pub async fn start(
@@ -123,7 +122,7 @@ pub async fn start(
     gossip_started.send_replace(Some(gossip.clone()));
     let running = run(node, opened, gossip);
     if step == Step::Return {
-        node.spawn_until_stopped(contact_seeds(node.clone(), running, seeds));
+        node.spawn_worker("seed_contact", contact_seeds(node.clone(), running, seeds));
     }
     Ok(Started::Runs)
 }
@@ -238,7 +237,7 @@ pub(crate) fn accept_peers(
         topology: node.topology.clone(),
         promises: Promises::of_this_node(&node.identity),
         incoming_hints: IncomingHints::default(),
-        single_writes: SingleWrites::default(),
+        jobs: node.jobs.clone(),
         own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
@@ -294,11 +293,13 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         gossip: gossip.clone(),
         ring: RingAddresses(node.topology.clone()),
     }));
-    node.topology.spawn_driver(DriverParts {
+    node.jobs.spawn_worker("gossip", gossip.supervise());
+    let topology = node.topology.driver(DriverParts {
         gossip: gossip.clone(),
         peers: peers.clone(),
         stop: node.stop.clone(),
     });
+    node.jobs.spawn_worker("topology", topology);
     let coordinator = Coordinator::start(CoordinatorParts {
         node_id: node.facts.id.clone(),
         identity: node.identity.clone(),
@@ -311,7 +312,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         clock: server.clock.clone(),
         promises: server.promises.clone(),
         incoming_hints: server.incoming_hints.clone(),
-        single_writes: server.single_writes.clone(),
+        jobs: server.jobs.clone(),
         own_writes: server.own_writes.clone(),
         repair: repair_settings(node),
         stop: node.stop.clone(),
@@ -325,16 +326,37 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     first_quorum::spawn(node, &running);
     // the lifecycle may have changed since gossip started
     running.gossip.set_lifecycle(node.lifecycle.get());
-    node.spawn_until_stopped(announce::ring(node.clone(), running.clone()));
-    node.spawn_until_stopped(departure::watch(node.clone(), running.clone()));
-    node.spawn_until_stopped(duplicates::watch_directory(node.clone(), running.clone()));
-    node.spawn_until_stopped(duplicates::keep_introducing(node.clone(), running.clone()));
-    node.spawn_until_stopped(duplicates::resolve_contests(node.clone(), running.clone()));
-    node.spawn_until_stopped(remembered::persist(node.clone(), running.clone()));
-    node.spawn_until_stopped(figures::keep_current(node.clone(), running.clone()));
-    node.spawn_until_stopped(prober::run(node.clone(), running.clone()));
-    node.spawn_until_stopped(reached::wait(node.clone(), running.clone()));
-    node.spawn_until_stopped(auto_merge::watch_foreign(node.clone(), running.clone()));
+    node.spawn_worker(
+        "ring_announcement",
+        announce::ring(node.clone(), running.clone()),
+    );
+    node.spawn_worker("departure", departure::watch(node.clone(), running.clone()));
+    node.spawn_worker(
+        "directory_check",
+        duplicates::watch_directory(node.clone(), running.clone()),
+    );
+    node.spawn_worker(
+        "introduction",
+        duplicates::keep_introducing(node.clone(), running.clone()),
+    );
+    node.spawn_worker(
+        "duplicate_names",
+        duplicates::resolve_contests(node.clone(), running.clone()),
+    );
+    node.spawn_worker(
+        "remembered_members",
+        remembered::persist(node.clone(), running.clone()),
+    );
+    node.spawn_worker(
+        "figures",
+        figures::keep_current(node.clone(), running.clone()),
+    );
+    node.spawn_worker("path_probes", prober::run(node.clone(), running.clone()));
+    node.spawn_worker("reachability", reached::wait(node.clone(), running.clone()));
+    node.spawn_worker(
+        "cluster_merge",
+        auto_merge::watch_foreign(node.clone(), running.clone()),
+    );
     let message = format!(
         "{} runs at {} (version {}, generation {})",
         node.facts.id, node.facts.address, node.facts.build.version, node.facts.generation

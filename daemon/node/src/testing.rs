@@ -70,6 +70,7 @@ pub fn look(topology: Option<Topology>, members: Option<Vec<MemberView>>) -> Nod
         members: members.map(Arc::new),
         store: None,
         overloaded: false,
+        background: ringd_base::jobs::Jobs::default().status(),
         gossip: None,
         refill_blocked: None,
         copying: None,

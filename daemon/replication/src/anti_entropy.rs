@@ -26,7 +26,11 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::Rng;
-use ringd_base::{failpoints::broken, plural::plural};
+use ringd_base::{
+    failpoints::broken,
+    jobs::{Job, Jobs},
+    plural::plural,
+};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
     event::{EventCode, Severity},
@@ -42,7 +46,6 @@ use self::{
     record_repair::RecordRepair,
 };
 use super::context::ReplicationContext;
-use crate::settings::Job;
 
 /// Interval between rounds; up to a quarter is added at random.
 const EVERY: Duration = Duration::from_secs(60);
@@ -67,6 +70,7 @@ struct Clean {
 pub struct AntiEntropy {
     state: Arc<Mutex<AntiEntropyState>>,
     wake: Arc<Notify>,
+    jobs: Jobs,
 }
 
 #[derive(Default)]
@@ -95,21 +99,21 @@ impl AntiEntropy {
         let handle = Self {
             state: Arc::default(),
             wake: Arc::default(),
+            jobs: ctx.jobs().clone(),
         };
         ctx.clone()
             .spawn_job(Job::AntiEntropy, handle.clone().run(ctx, record_repair));
         handle
     }
 
-    /// Starts a round now; `false` if one is running or queued.
-    pub fn now(&self) -> bool {
+    /// Starts a round now, and returns the number of its run. `None` if one is running or queued.
+    pub fn now(&self) -> Option<u64> {
         let mut state = self.lock();
-        let idle = state.phase == Phase::Idle;
-        if idle {
+        (state.phase == Phase::Idle).then(|| {
             state.phase = Phase::Queued;
             self.wake.notify_one();
-        }
-        idle
+            self.jobs.runs(Job::AntiEntropy) + 1
+        })
     }
 
     /// Schedules a round that starts with this member, which is known to be behind.
@@ -182,8 +186,14 @@ impl AntiEntropy {
                 state.phase = Phase::Running;
                 std::mem::take(&mut state.urgent)
             };
+            self.jobs.advance(Job::AntiEntropy, 0, None);
             let ended = round(&ctx, &urgent, &mut record_repair).await;
-            self.lock().phase = Phase::Idle;
+            {
+                // together, so that a new round can be requested as soon as this one is reported
+                let mut state = self.lock();
+                self.jobs.finish(Job::AntiEntropy, ended.incomplete);
+                state.phase = Phase::Idle;
+            }
             next = Instant::now();
             if !ended.more_damaged {
                 next += interval();
@@ -242,6 +252,17 @@ struct ComparisonOutcome {
     clean: Option<Clean>,
     /// Damaged records were repaired and more remain: the next round starts at once.
     more_damaged: bool,
+    /// Why some partitions were not compared with all their replicas, or are still damaged.
+    incomplete: Option<String>,
+}
+
+impl ComparisonOutcome {
+    fn skipped(why: &str) -> Self {
+        Self {
+            incomplete: Some(why.to_owned()),
+            ..Self::default()
+        }
+    }
 }
 
 /// Repairs damaged local records, then compares with each reachable node that shares partitions.
@@ -251,26 +272,36 @@ async fn round(
     record_repair: &mut RecordRepair,
 ) -> ComparisonOutcome {
     let Some(topology) = ctx.replica.topology.current() else {
-        return ComparisonOutcome::default();
+        return ComparisonOutcome::skipped("this node has no ring yet");
     };
     if broken("no-repair") || !ctx.replica.lifecycle.get().replicates() {
-        return ComparisonOutcome::default();
+        return ComparisonOutcome::skipped("this node does not replicate");
     }
     ctx.report_damaged();
     let more_damaged = record_repair.round(ctx, &topology).await;
-    let clean = compare_all(ctx, &topology, urgent).await;
+    let mut gaps = Vec::new();
+    let clean = compare_all(ctx, &topology, urgent, &mut gaps).await;
+    if topology.transition.is_some() {
+        gaps.push("moving partitions are not compared during a ring change".to_owned());
+    }
+    match ctx.replica.store.damaged() {
+        0 => {}
+        damaged => gaps.push(format!("{} still damaged", plural(damaged, "record"))),
+    }
     ComparisonOutcome {
         // a clean result would delay the next round
         clean: clean.filter(|_| !more_damaged),
         more_damaged,
+        incomplete: (!gaps.is_empty()).then(|| gaps.join("; ")),
     }
 }
 
-/// Returns a result only if all peers responded and nothing differed.
+/// Returns a result only if all peers responded and nothing differed. `gaps` gets a reason for each peer that failed.
 async fn compare_all(
     ctx: &ReplicationContext,
     topology: &Topology,
     urgent: &BTreeSet<NodeId>,
+    gaps: &mut Vec<String>,
 ) -> Option<Clean> {
     let found = Clean {
         at: Instant::now(),
@@ -284,14 +315,16 @@ async fn compare_all(
         .collect();
     let mut all_same = topology.transition.is_none() && dirty.is_empty();
     let shared = shared_with(topology, ctx.me());
+    let mut later: usize = shared.values().map(Vec::len).sum();
     for (peer, partitions) in in_order(shared, &dirty, urgent) {
+        later -= partitions.len();
         if !ctx.client.is_reachable(&peer) {
+            gaps.push(format!("{peer} is unreachable"));
             all_same = false;
             continue;
         }
-        // must precede the first read (see `compare`)
-        let issued = ctx.issued();
-        let mut comparison = Comparison::new(ctx, &peer, topology.epoch, issued);
+        let mut comparison = Comparison::new(ctx, &peer, topology.epoch);
+        comparison.later = later;
         let ended = comparison.run(&partitions).await;
         let (tally, clean) = (comparison.tally, comparison.clean);
         all_same &= ended.is_ok() && partitions.iter().all(|p| clean.contains(p));
@@ -300,6 +333,7 @@ async fn compare_all(
         }
         if let Err(why) = ended {
             tracing::debug!(peer = %peer, "comparison failed: {why}");
+            gaps.push(format!("the comparison with {peer} failed: {why}"));
         }
         let marked = dirty.get(&peer).map_or(&[][..], Vec::as_slice);
         let cleaned: Vec<PartitionId> = marked
@@ -514,12 +548,13 @@ mod tests {
         let handle = AntiEntropy {
             state: Arc::default(),
             wake: Arc::default(),
+            jobs: Jobs::default(),
         };
-        assert!(handle.now());
-        assert!(!handle.now(), "queued");
+        assert_eq!(handle.now(), Some(1));
+        assert_eq!(handle.now(), None, "queued");
         handle.lock().phase = Phase::Running;
-        assert!(!handle.now(), "running");
+        assert_eq!(handle.now(), None, "running");
         handle.lock().phase = Phase::Idle;
-        assert!(handle.now());
+        assert!(handle.now().is_some());
     }
 }

@@ -4,18 +4,21 @@ mod reports;
 
 use std::{collections::HashMap, sync::Arc};
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
-use ringd_base::{events::Events, identity::IdentityError, time::unix_ms};
+use ringd_base::{
+    events::Events,
+    identity::IdentityError,
+    jobs::{Job, Jobs},
+    time::unix_ms,
+};
 use ringmaster_shared::{clock::Hlc, event::EventCode, id::NodeId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    clock::bound_to_store,
-    network::Network,
-    replica::LocalReplica,
-    replica_client::ReplicaClient,
-    settings::{Job, RepairSettings},
+    clock::bound_to_store, network::Network, replica::LocalReplica, replica_client::ReplicaClient,
+    settings::RepairSettings,
 };
 
 pub use reports::UnrepairedRecords;
@@ -50,8 +53,22 @@ impl ReplicationContext {
     /// Runs a background job until the node stops.
     pub fn spawn_job(&self, job: Job, work: impl Future<Output = ()> + Send + 'static) {
         if self.settings.jobs.contains(&job) {
-            tokio::spawn(self.stop.clone().run_until_cancelled_owned(work));
+            self.spawn_worker(job.name(), work);
         }
+    }
+
+    /// Runs a task under the node's supervisor until the node stops.
+    pub fn spawn_worker(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let work = self.stop.clone().run_until_cancelled_owned(work);
+        self.jobs().spawn_worker(name, work.map(drop));
+    }
+
+    pub fn jobs(&self) -> &Jobs {
+        &self.replica.jobs
     }
 
     pub fn me(&self) -> &NodeId {

@@ -42,7 +42,7 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
+use ringd_base::{events::Events, identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle};
 use ringd_gossip::GossipHandle;
 use ringd_rpc::peers::Peers;
 use ringd_storage::Store;
@@ -77,7 +77,6 @@ use super::{
     promises::Promises,
     replica::LocalReplica,
     settings::RepairSettings,
-    single_writes::SingleWrites,
     tombstones::{self, Collector},
     traffic::Traffic,
     transfer::{
@@ -172,7 +171,7 @@ pub struct CoordinatorParts {
     /// Shared with the server for other nodes.
     pub incoming_hints: IncomingHints,
     /// Shared with the server for other nodes.
-    pub single_writes: SingleWrites,
+    pub jobs: Jobs,
     /// Shared with the server for other nodes.
     pub own_writes: Arc<KeyLocks>,
     pub repair: RepairSettings,
@@ -232,7 +231,7 @@ impl Coordinator {
             clock: parts.clock,
             promises: parts.promises,
             incoming_hints: parts.incoming_hints,
-            single_writes: parts.single_writes,
+            jobs: parts.jobs,
             own_writes: parts.own_writes,
             grace_ms: parts.repair.grace_ms(),
         };
@@ -410,8 +409,8 @@ impl Coordinator {
         self.inner.replicas(key, timeout).await
     }
 
-    /// Starts a round of anti-entropy; `false` when one is running or about to start.
-    pub fn repair_now(&self) -> bool {
+    /// Starts a round of anti-entropy, and returns the number of its run. `None` when one is running or about to start.
+    pub fn repair_now(&self) -> Option<u64> {
         self.repair.now()
     }
 

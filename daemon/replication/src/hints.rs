@@ -2,7 +2,7 @@
 //!
 //! - Hints are durable, and bounded in bytes (by the store) and in age. Dropping one durably marks
 //!   its partition as dirty for the target, so that anti-entropy repairs it.
-//! - Replay is throttled. A hint is deleted only after the target has confirmed it.
+//! - Replay is paced. A hint is deleted only after the target has confirmed it.
 //! - Replay is a merge, so a late or duplicate hint is harmless. The target ignores a hint below its
 //!   GC watermark.
 
@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use ringd_base::{backoff::Backoff, failpoints::broken, plural::plural, time::unix_ms};
+use ringd_base::{backoff::Backoff, failpoints::broken, jobs::Job, plural::plural, time::unix_ms};
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -38,16 +38,15 @@ use super::{
     replica::{fits_frame, weight},
     traffic::Traffic,
 };
-use crate::settings::Job;
 
-/// Hints per read from the store.
+/// Hints per read from the store, at most.
 const BATCH_KEYS: usize = 256;
+/// The size that a step assumes for a hint before it is read.
+const HINT_BYTES: usize = 1024;
 /// Maximum bytes of records per message.
 const BATCH_BYTES: usize = 1024 * 1024;
 /// Refused hints after which a replay stops. The next one continues after the last of them.
 const REFUSED_MAX: usize = 64;
-/// Pause between batches, so that replay does not starve clients.
-const BATCH_PAUSE: Duration = Duration::from_millis(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between replays when the member list does not change.
 const TICK: Duration = Duration::from_secs(3);
@@ -122,10 +121,8 @@ impl Hints {
             dirty: Arc::default(),
             marks: Arc::default(),
         };
-        let (worker, marker, stop) = (hints.clone(), hints.clone(), ctx.stop.clone());
-        tokio::spawn(async move {
-            stop.run_until_cancelled(marker.store_marks()).await;
-        });
+        let worker = hints.clone();
+        ctx.spawn_worker("dirty_marks", hints.clone().store_marks());
         ctx.spawn_job(Job::HintReplay, async move { worker.replay_all().await });
         hints
     }
@@ -364,6 +361,8 @@ impl Hints {
             }
             (Ok(()), _, None) => None,
         };
+        let error = stopped.as_ref().map(|(why, _)| format!("{target}: {why}"));
+        self.ctx.jobs().finish(Job::HintReplay, error);
         if let Some((why, after)) = stopped {
             return Err(Stopped { why, after });
         }
@@ -379,10 +378,14 @@ impl Hints {
         refused: &mut HintRefused,
         sent: &mut usize,
     ) -> Result<(), String> {
-        let store = &self.ctx.replica.store;
+        let (store, jobs) = (&self.ctx.replica.store, self.ctx.jobs());
+        let pending = || store.pending_hints().get(target).copied().or(Some(0));
+        jobs.advance(Job::HintReplay, 0, pending());
         loop {
+            let step = jobs.step(Job::HintReplay).await;
+            let keys = (jobs.step_bytes() as usize / HINT_BYTES).min(BATCH_KEYS);
             let page = store
-                .hints_after(target, after.as_ref(), BATCH_KEYS)
+                .hints_after(target, after.as_ref(), keys)
                 .map_err(|e| e.to_string())?;
             if page.last.is_none() {
                 return Ok(());
@@ -399,9 +402,11 @@ impl Hints {
                 .into_iter()
                 .partition(|(key, record)| fits_frame(key, record));
             self.drop_large(target, &large).await?;
+            drop(step);
             for part in split_into_messages(due) {
+                let (_step, before) = (jobs.step(Job::HintReplay).await, *sent);
                 self.send_each(target, &part, refused, sent).await?;
-                tokio::time::sleep(BATCH_PAUSE).await;
+                jobs.advance(Job::HintReplay, (*sent - before) as u64, pending());
             }
         }
     }
@@ -518,6 +523,7 @@ impl Hints {
         let store = &self.ctx.replica.store;
         let mut dropped = 0;
         loop {
+            let _step = self.ctx.jobs().step(Job::HintReplay).await;
             let page = store.hints_after(target, None, BATCH_KEYS)?;
             if page.last.is_none() {
                 return Ok(dropped);

@@ -20,7 +20,6 @@ pub mod replica;
 mod replica_client;
 mod rounds;
 pub mod settings;
-pub mod single_writes;
 pub mod testing;
 #[cfg(test)]
 #[path = "../tests/cluster/mod.rs"]

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use ringd_base::jobs::Job;
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -21,7 +22,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     context::ReplicationContext, coordinator::round::FailureKind, replica_client::AskError, rounds,
-    settings::Job,
 };
 
 const EVERY: Duration = Duration::from_secs(1);

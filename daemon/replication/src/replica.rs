@@ -9,13 +9,14 @@ mod batches;
 mod changes;
 mod format;
 mod listing;
+pub mod paced_scans;
 mod refusals;
 pub(crate) mod rules;
 mod votes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use ringd_base::{identity::IdentityStore, lifecycle::LifecycleHandle, time::unix_ms};
+use ringd_base::{identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_rpc::frames::{FRAME_BYTES_MAX, Held, KeyAnswer, RefusalCode, Request, Response};
 use ringd_storage::{BRANCHES, StorageError, Store};
 use ringd_topology::{EpochGuard, TopologyHandle};
@@ -25,6 +26,7 @@ use ringmaster_shared::{
     key::Key,
     version::Record,
 };
+use tokio::time::Instant;
 
 #[cfg(test)]
 pub(crate) use self::batches::BATCH_ANSWER_BYTES;
@@ -34,7 +36,7 @@ use self::{
 };
 use super::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    single_writes::SingleWrites, traffic::wire_bytes,
+    traffic::wire_bytes,
 };
 
 /// Maximum bytes of records per response; a single larger record is still sent.
@@ -60,8 +62,8 @@ pub struct LocalReplica {
     pub promises: Promises,
     /// From other nodes; clones share them.
     pub incoming_hints: IncomingHints,
-    /// From all coordinators; clones share them.
-    pub single_writes: SingleWrites,
+    /// Of this node; clones share them.
+    pub jobs: Jobs,
     /// The keys that this node's coordinator is writing.
     pub own_writes: Arc<KeyLocks>,
     /// `storage.tombstone_grace`, ms.
@@ -127,17 +129,22 @@ impl LocalReplica {
                 issued,
             } => {
                 self.must_know_topology()?;
-                self.single_writes.arrived();
+                let (clients, began) = (self.jobs.clients(), Instant::now());
+                clients.single_write_arrived(began);
                 // held until the record is synced, so that the epoch cannot settle before
                 let guard = self.topology.guard(epoch)?;
                 self.must_hold(&guard, guard.topology.partition_of(&key))?;
                 self.must_not_be_far_ahead(record.max_hlc())?;
                 self.store.merge_issued(key, record, issued).await?;
                 drop(guard);
+                clients.served(began.elapsed());
                 Ok(Response::Done)
             }
             Request::WriteBatch { entries, issued } => {
-                self.write_batch(epoch, entries, issued).await
+                let began = Instant::now();
+                let written = self.write_batch(epoch, entries, issued).await;
+                self.jobs.clients().served(began.elapsed());
+                written
             }
             Request::Prepare { key, ballot, whole } => {
                 self.prepare(epoch, &key, ballot, whole).await

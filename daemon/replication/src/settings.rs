@@ -2,33 +2,8 @@
 
 use std::time::Duration;
 
+use ringd_base::jobs::Job;
 use ringmaster_shared::clock::Hlc;
-
-/// A background job of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Job {
-    HintReplay,
-    AntiEntropy,
-    PromiseRepair,
-    /// Bootstrap and re-replication.
-    Transfer,
-    TombstoneGc,
-    /// Finishes conditional writes that their coordinators left open.
-    OpenProposals,
-    ExpirySweep,
-}
-
-impl Job {
-    pub const ALL: &[Self] = &[
-        Self::HintReplay,
-        Self::AntiEntropy,
-        Self::PromiseRepair,
-        Self::Transfer,
-        Self::TombstoneGc,
-        Self::OpenProposals,
-        Self::ExpirySweep,
-    ];
-}
 
 /// See the settings of the same names (`storage.tombstone_grace`, `storage.hint_max_age`).
 #[derive(Debug, Clone, Copy)]

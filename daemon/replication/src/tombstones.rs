@@ -6,7 +6,7 @@
 //! raised with the drop and refuses older values that arrive late.
 //!
 //! The first replica of a partition collects its tombstones, in cycles that take all of them. It works on one
-//! page at a time and rests between pages. The decisions are in `schedule`, `cycle` and `rules`.
+//! page at a time. The decisions are in `schedule`, `cycle` and `rules`.
 
 mod cycle;
 mod rules;
@@ -24,7 +24,7 @@ use std::{
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::Rng;
-use ringd_base::{failpoints::broken, time::unix_ms};
+use ringd_base::{failpoints::broken, jobs::Job, time::unix_ms};
 use ringd_rpc::{
     UnexpectedResponse, expect_response,
     frames::{Request, Response},
@@ -46,7 +46,6 @@ use self::{
     schedule::Schedule,
 };
 use super::{anti_entropy::AntiEntropy, context::ReplicationContext, traffic::Traffic};
-use crate::settings::Job;
 
 /// Maximum time between rounds; a short grace period shortens it.
 const TICK_MAX: Duration = Duration::from_secs(5);
@@ -121,6 +120,7 @@ pub fn start(ctx: &Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         shown: collector.clone(),
         spell: BlockedPeriod::default(),
         nudged: None,
+        reported: 0,
         without_acks: skips_checks(),
         repair,
         ctx: ctx.clone(),
@@ -142,6 +142,8 @@ struct Worker {
     shown: Collector,
     spell: BlockedPeriod,
     nudged: Option<Instant>,
+    /// The partition up to which the progress of this round is reported.
+    reported: PartitionId,
     without_acks: bool,
 }
 
@@ -154,12 +156,14 @@ impl Worker {
             self.shown.begin_round();
             self.round().await;
             self.shown.end_round();
+            self.ctx.jobs().finish(Job::TombstoneGc, None);
             self.show();
         }
     }
 
     /// Runs the passes that are due in the partitions whose first replica is this node.
     async fn round(&mut self) {
+        self.reported = 0;
         for partition in 0.. {
             // anew for each partition, because a round can take minutes
             let Some(topology) = self.ctx.replica.topology.current() else {
@@ -203,11 +207,13 @@ impl Worker {
             return false;
         }
         let mut pass = self.schedule.begin(partition, tombstones, unix_ms());
+        let jobs = self.ctx.jobs().clone();
+        let done = partition - std::mem::replace(&mut self.reported, partition);
+        let left = topology.partition_count() - partition;
+        jobs.advance(Job::TombstoneGc, done.into(), Some(left.into()));
         while !pass.is_over() {
-            let began = Instant::now();
+            let _step = jobs.step(Job::TombstoneGc).await;
             self.next_page(topology, partition, &mut pass).await;
-            // leaves at least half of the time to clients, and slows down with the members
-            tokio::time::sleep(began.elapsed().min(TICK_MAX)).await;
         }
         let ends_cycle = pass.is_second();
         self.schedule.end(partition, pass, tombstones, unix_ms());

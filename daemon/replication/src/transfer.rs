@@ -23,7 +23,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use ringd_base::{backoff::Backoff, list, plural::plural};
+use ringd_base::{backoff::Backoff, jobs::Job, list, plural::plural};
 use ringmaster_shared::{
     event::EventCode,
     id::{Epoch, NodeId, PartitionId},
@@ -38,7 +38,6 @@ use self::{
     dropping::drop_moved_partitions,
 };
 use super::context::ReplicationContext;
-use crate::settings::Job;
 
 /// Partitions copied concurrently.
 const AT_ONCE: usize = 4;
@@ -163,7 +162,9 @@ async fn run(ctx: &ReplicationContext, decision: &DataRecovery, scans: &Scans) {
     loop {
         let topology = topologies.borrow_and_update().clone();
         if let Some(topology) = topology {
-            match perform(ctx, &topology, &mut settled_since, decision, scans).await {
+            let performed = perform(ctx, &topology, &mut settled_since, decision, scans).await;
+            ctx.jobs().finish(Job::Transfer, performed.clone().err());
+            match performed {
                 Ok(()) => {
                     retries = 0;
                     logged = None;
@@ -334,6 +335,8 @@ async fn scan_all(
     scans: &Scans,
 ) -> Result<usize, String> {
     scans.begin(topology, recovery.is_some(), partitions.len());
+    let mut left = partitions.len() as u64;
+    ctx.jobs().advance(Job::Transfer, 0, Some(left));
     // replicas that failed once are skipped for the rest of this attempt
     let unavailable = Mutex::default();
     let unavailable = &unavailable;
@@ -346,6 +349,8 @@ async fn scan_all(
     while let Some(result) = done.next().await {
         let Err(failed) = result else {
             scans.copied();
+            left -= 1;
+            ctx.jobs().advance(Job::Transfer, 1, Some(left));
             continue;
         };
         // always the lowest partition, so that retries report the same reason

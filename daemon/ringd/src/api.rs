@@ -9,6 +9,7 @@ mod admin;
 #[cfg(test)]
 mod admission_tests;
 mod audit;
+mod background;
 mod body;
 mod browser_guard;
 mod data;
@@ -111,7 +112,8 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))
-        .routes(routes!(admin::repair))
+        .routes(routes!(background::repair))
+        .routes(routes!(background::background))
         .routes(routes!(paths::paths))
         .routes(routes!(admin::drain))
         .routes(routes!(admin::resume))

@@ -13,11 +13,15 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
+use ringd_base::jobs::{Job, Jobs};
 
 use crate::{
     core::Core,
     space::guard::Guard,
-    table::{TableError, compaction::Compaction},
+    table::{
+        TableError,
+        compaction::{Compaction, STEP_BYTES},
+    },
 };
 
 const MIB: u64 = 1 << 20;
@@ -73,6 +77,7 @@ impl Trigger {
 pub(super) struct Compactor {
     core: Arc<Core>,
     guard: Arc<Guard>,
+    jobs: Jobs,
     interval: Duration,
     ended: AtomicBool,
     sleeping: Mutex<()>,
@@ -88,10 +93,11 @@ struct Watch {
 }
 
 impl Compactor {
-    pub fn new(core: Arc<Core>, guard: Arc<Guard>, quiet: Duration) -> Self {
+    pub fn new(core: Arc<Core>, guard: Arc<Guard>, quiet: Duration, jobs: Jobs) -> Self {
         Self {
             core,
             guard,
+            jobs,
             interval: quiet / CHECKS,
             ended: AtomicBool::new(false),
             sleeping: Mutex::new(()),
@@ -107,7 +113,10 @@ impl Compactor {
             // sled may panic on a damaged page; that is no reason to stop the writes of other keys
             let checked = catch_unwind(AssertUnwindSafe(|| self.check(&mut watch)));
             let panicked = |_| Err(TableError::Damaged("sled panicked".to_owned()));
-            match checked.unwrap_or_else(panicked) {
+            let checked = checked.unwrap_or_else(panicked);
+            let error = checked.as_ref().err().map(|error| error.why().to_string());
+            self.jobs.finish(Job::Compaction, error);
+            match checked {
                 Ok(()) => pause = 1,
                 Err(e) => {
                     if let TableError::Damaged(_) = e {
@@ -204,6 +213,7 @@ impl Compactor {
         let temporary = self.guard.temporary();
         let mut compaction = Compaction::begin(&self.core.table.db)?;
         temporary.set(compaction.file());
+        let mut left = self.core.table.db.live_bytes().unwrap_or(0);
         let mut is_complete = false;
         loop {
             if self.is_stopped() {
@@ -215,7 +225,15 @@ impl Compactor {
             if self.room()? == 0 {
                 return Err(TableError::Full("the disk is nearly full".to_owned()));
             }
+            // a pause would prolong a read-only state, or let writes overtake the copy
+            if !self.guard.is_read_only() && !compaction.is_behind() {
+                self.sleep(self.jobs.pause(Job::Compaction));
+            }
+            let _step = self.jobs.begin_step(Job::Compaction);
             is_complete = compaction.step()?;
+            left = left.saturating_sub(STEP_BYTES as u64);
+            self.jobs
+                .advance(Job::Compaction, STEP_BYTES as u64, Some(left));
         }
         let switched = compaction.switch()?;
         temporary.set(switched.file());

@@ -54,6 +54,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use ringd_base::jobs::Jobs;
 use ringmaster_shared::{
     clock::Hlc,
     id::PartitionId,
@@ -105,6 +106,8 @@ pub struct StoreConfig {
     pub min_free_bytes: u64,
     /// After so long without writes, the store prepares for a quick start after a crash.
     pub quiet: Duration,
+    /// Paces the compaction.
+    pub jobs: Jobs,
 }
 
 /// Requests that may wait for the committer.

@@ -3,6 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use bytes::Bytes;
+use ringd_base::jobs::Jobs;
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
@@ -22,6 +23,7 @@ impl super::StoreConfig {
             reserve_bytes: 0,
             min_free_bytes: 0,
             quiet: Duration::from_secs(3600),
+            jobs: Jobs::default(),
         }
     }
 }
@@ -56,7 +58,7 @@ impl super::Store {
     #[cfg(test)]
     pub(crate) fn compact(&self) -> Result<bool, super::TableError> {
         let (core, guard) = (self.inner.core.clone(), self.inner.guard.clone());
-        super::compactor::Compactor::new(core, guard, Duration::MAX).compact()
+        super::compactor::Compactor::new(core, guard, Duration::MAX, Jobs::default()).compact()
     }
 
     pub fn flush_table(&self) {

@@ -44,6 +44,7 @@ pub(super) fn start(
         Arc::clone(core),
         Arc::clone(guard),
         config.quiet,
+        config.jobs.clone(),
     ));
     let committer = Committer::new(Parts {
         core: Arc::clone(core),

@@ -280,8 +280,8 @@ impl TopologyHandle {
         slot.as_ref().and_then(|a| a.promised.clone())
     }
 
-    /// Starts the task that drives ring changes and catches up with later epochs, until `stop`.
-    pub fn spawn_driver(&self, parts: DriverParts) {
+    /// The task that drives ring changes and catches up with later epochs, until `stop`.
+    pub fn driver(&self, parts: DriverParts) -> impl Future<Output = ()> + use<> {
         let environment = driver::LiveCluster {
             gossip: parts.gossip,
             peers: parts.peers,
@@ -294,10 +294,10 @@ impl TopologyHandle {
         self.set_proposer(Some(proposing));
         let guard = ProposerGuard(self.clone());
         let driver = driver::Driver::new(self.clone(), environment, parts.stop);
-        tokio::spawn(async move {
+        async move {
             let _guard = guard;
             driver.run().await;
-        });
+        }
     }
 
     fn set_proposer(&self, proposing: Option<Proposing<driver::LiveCluster>>) {

@@ -128,4 +128,8 @@ pub struct PathsResponse {
 pub struct RepairResponse {
     pub started: bool,
     pub message: String,
+    /// The round has ended when `runs` of the job `anti_entropy` has reached this number. Absent if no round was
+    /// started, and from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<u64>,
 }

@@ -40,6 +40,7 @@ features! {
     FIGURES: "get /api/v1/figures", "report the figures of all members";
     LOG: "get /api/v1/log", "show its log";
     PATHS: "post /api/v1/admin/paths", "test its connections";
+    BACKGROUND: "post /api/v1/admin/background", "pace its background jobs";
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";

@@ -8,7 +8,7 @@ use strum::{EnumString, IntoStaticStr};
 use utoipa::ToSchema;
 
 use crate::{
-    api::procedure::ProcedureStatus,
+    api::{background::BackgroundStatus, procedure::ProcedureStatus},
     event::Severity,
     id::{Epoch, Generation, NodeId},
     member::{Lifecycle, MemberStatus},
@@ -28,6 +28,9 @@ pub struct StatusResponse {
     /// Absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<AccessStatus>,
+    /// Absent from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub background: Option<BackgroundStatus>,
     /// Unix seconds.
     pub timestamp: i64,
 }
@@ -468,6 +471,8 @@ pub enum ProblemCode {
     /// The node lost its acceptor state, and abstains from ring changes.
     VotesForgotten,
     Overloaded,
+    /// A background job has panicked.
+    JobFailed,
     /// The node listens to the network, and does not enforce TLS.
     OpenToNetwork,
     /// The node does not use a new certificate or token file.

@@ -96,6 +96,7 @@ pub enum AdminCommand {
     Merge,
     Refill,
     Repair,
+    SetBackgroundShare,
     ExchangeMembers,
     ChangeRing,
     ChangeKeys,

@@ -8,6 +8,7 @@ use ringmaster_shared::{
             AdoptOrder, ClearGossipResponse, DrainOrder, EventsResponse, OrderResponse,
             PathsResponse, RefillOrder, RepairResponse, RestartOrder, StandbyOrder, StartOrder,
         },
+        background::{BackgroundOrder, BackgroundStatus},
         feature::Feature,
         figures::FiguresResponse,
         health::StatusResponse,
@@ -207,6 +208,13 @@ impl Node<'_> {
     /// Starts anti-entropy for all partitions of the node.
     pub async fn repair(self) -> Result<RepairResponse> {
         self.post("/api/v1/repair", &json!({})).await
+    }
+
+    /// Sets the percentage of the time that background jobs get beside clients, until the node restarts.
+    pub async fn set_background_share(self, share: u8) -> Result<BackgroundStatus> {
+        let order = BackgroundOrder { share };
+        let response = self.post("/api/v1/admin/background", &order).await;
+        self.using(Feature::BACKGROUND, response).await
     }
 
     pub async fn keyring(self) -> Result<KeysResponse> {

@@ -1,4 +1,4 @@
-//! Problems that the connected node reports and no other rule covers, such as those of a later release.
+//! Problems that no other rule covers: failed jobs of any node, and what else the connected node reports.
 
 use ringmaster_shared::api::health::{Problem, ProblemCode};
 
@@ -9,6 +9,14 @@ use super::{
 };
 
 pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    for (id, problem) in case.reporting(ProblemCode::JobFailed) {
+        let finding = Finding::new(problem.severity, Code::Reported, &problem.message)
+            .explain(format!("{id} reports this with code {}.", problem.code))
+            .advise(format!(
+                "Save `ringmaster logs {id}`, then run `ringmaster restart {id} --yes`."
+            ));
+        found.push(finding.since(problem.since));
+    }
     let Some(status) = &case.cluster.status else {
         return;
     };
@@ -34,6 +42,7 @@ fn is_covered(found: &[Finding], problem: &Problem) -> bool {
         // their rules also know when there is nothing to report; the header shows an open node
         Some(
             P::HintsOwed
+            | P::JobFailed
             | P::MemberDead
             | P::MemberDraining
             | P::MemberRecovering

@@ -149,7 +149,12 @@ impl Kind {
             A::Start | A::ClearGossip | A::Resume => Self::StartOrder,
             A::ChangeRing => Self::Plan,
             A::ChangeKeys => Self::KeyOrder,
-            A::Merge | A::Refill | A::Repair | A::ExchangeMembers | A::Unknown => Self::Plain,
+            A::Merge
+            | A::Refill
+            | A::Repair
+            | A::SetBackgroundShare
+            | A::ExchangeMembers
+            | A::Unknown => Self::Plain,
         }
     }
 }

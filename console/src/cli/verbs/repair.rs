@@ -2,25 +2,33 @@
 //! round.
 
 use ringmaster_client::Client;
-use ringmaster_ops::repair;
+use ringmaster_ops::{jobs, repair};
 
 use crate::{
     cli::{
-        args::OutputArgs,
+        args::RepairArgs,
         error::Result,
         table::{Align, Table},
     },
     exit::{self, Exit},
+    output::report,
 };
 
-pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
-    let results = repair::start(client).await?;
+pub async fn run(client: &Client, args: &RepairArgs) -> Result<Exit> {
+    let results = if args.wait {
+        repair::complete(client, |node, progress| {
+            report!("{node}: {}", jobs::describe(progress));
+        })
+        .await?
+    } else {
+        repair::start(client).await?
+    };
     let ok = results.iter().all(|t| t.ok);
     let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
     for t in &results {
         table.row([t.node_id.to_string(), t.message.clone()]);
     }
     let document = serde_json::json!({"ok": ok, "nodes": results});
-    args.output.print(&document, table.lines())?;
+    args.output.output.print(&document, table.lines())?;
     Ok(exit::ok_if(ok))
 }

@@ -275,6 +275,14 @@ pub static SETTINGS: &[Setting] = &[
     .remark("Storage and gossip have threads of their own"),
     setting(
         LIMITS,
+        "limits.background_share",
+        "N",
+        Some("10"),
+        "Percent of the time for background jobs while clients keep the node busy",
+    )
+    .remark("`ringmaster jobs --share` changes it at run time"),
+    setting(
+        LIMITS,
         "limits.value_bytes",
         "BYTES",
         Some("1048576"),

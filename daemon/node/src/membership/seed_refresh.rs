@@ -25,7 +25,7 @@ pub fn spawn(node: &SharedNode, configured: Vec<String>) -> Result<Option<Arc<Lo
         node_id: node.facts.id.clone(),
         address: node.facts.address.clone(),
     });
-    node.spawn_until_stopped(poll(node.clone(), lookup.clone(), configured));
+    node.spawn_worker("discovery", poll(node.clone(), lookup.clone(), configured));
     Ok(Some(lookup))
 }
 

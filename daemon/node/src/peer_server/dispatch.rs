@@ -36,6 +36,8 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 const RESTART_TIME: SignedDuration = SignedDuration::from_secs(60);
 /// A node that has just started finds the running members within this time.
 const DISCOVERY_TIME: Duration = Duration::from_millis(SETTLE_MS);
+/// What a replica's read of one key costs with its messages. Measuring it would add to that.
+const READ_COST: Duration = Duration::from_micros(30);
 /// Limits concurrent responses that list all members, a few MiB each in the largest clusters. Nodes
 /// of this cluster have their own limit, so that strangers cannot block them. A refused node
 /// retries.
@@ -59,7 +61,7 @@ impl Dispatch {
             clock: node.clock.clone(),
             promises: node.promises.clone(),
             incoming_hints: node.incoming_hints.clone(),
-            single_writes: node.single_writes.clone(),
+            jobs: node.jobs.clone(),
             own_writes: node.own_writes.clone(),
             grace_ms: node.grace_ms,
         };
@@ -125,6 +127,16 @@ impl Handler for Dispatch {
             Request::Observe { marks } => node.observe(&marks),
             Request::Figures => node.figures(),
             Request::Formation(request) => Box::pin(node.formation(request)).await,
+            Request::Scan {
+                partition,
+                after,
+                max_bytes,
+            } => {
+                let scan = self
+                    .replica
+                    .serve_paced_scan(epoch, partition, after, max_bytes);
+                for_caller(caller, Box::pin(scan).await)
+            }
             request => for_caller(caller, self.replica.serve(epoch, request).await),
         }
     }
@@ -149,6 +161,7 @@ impl Handler for Dispatch {
         ) {
             return None;
         }
+        self.node.jobs.clients().served(READ_COST);
         self.refusal(caller, request)
             .or_else(|| self.replica.read_now(epoch, request))
             .map(|response| for_caller(caller, response))

@@ -7,6 +7,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::{
     events::Events,
     identity::IdentityStore,
+    jobs::Jobs,
     lifecycle::{LifecycleHandle, facts::ProcessPhase},
     time::unix_ms,
 };
@@ -20,7 +21,6 @@ use ringd_replication::{
     clock::HybridClock,
     incoming_hints::IncomingHints,
     promises::Promises,
-    single_writes::SingleWrites,
     testing::lab::{TestCluster, settled},
 };
 use ringd_rpc::{
@@ -190,7 +190,7 @@ async fn start_node_in(
         clock: HybridClock::default(),
         promises: Promises::of_this_node(&identity),
         incoming_hints: IncomingHints::default(),
-        single_writes: SingleWrites::default(),
+        jobs: Jobs::default(),
         own_writes: Arc::default(),
         grace_ms: 600_000,
         gossip: watch::channel(Some(handle.clone())).1,

@@ -1,6 +1,6 @@
 //! Join requests to a whole server without gossip: valid ones are answered with `NotReady`.
 
-use ringd_base::time::unix_ms;
+use ringd_base::{jobs::Jobs, time::unix_ms};
 use ringd_gossip::encryption::Verify;
 use ringd_replication::testing::id;
 use ringd_rpc::{
@@ -53,7 +53,7 @@ impl TestServer {
             clock: HybridClock::default(),
             promises,
             incoming_hints: IncomingHints::default(),
-            single_writes: SingleWrites::default(),
+            jobs: Jobs::default(),
             own_writes: Arc::default(),
             grace_ms: 600_000,
             gossip: tokio::sync::watch::channel(None).1,

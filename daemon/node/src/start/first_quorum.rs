@@ -19,7 +19,7 @@ pub fn spawn(node: &SharedNode, running: &Running) {
         facts.waiting_for = missing;
     });
     let shared = node.clone();
-    node.spawn_until_stopped(async move {
+    node.spawn_worker("first_quorum", async move {
         find(&shared.control, members, || shared.views().quorum.awaited()).await;
     });
 }

@@ -58,6 +58,7 @@ pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
         reserve_bytes: node.config.storage.reserve_bytes,
         min_free_bytes: node.config.storage.min_free_bytes,
         quiet: STORE_QUIET,
+        jobs: node.jobs.clone(),
     };
     let dir = config.dir.clone();
     let opened = tokio::task::spawn_blocking(move || Store::open(config)).await;

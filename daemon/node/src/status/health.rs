@@ -14,7 +14,10 @@ use jiff::Timestamp;
 use ringd_base::{lifecycle::LifecycleState, list, plural::plural};
 use ringd_gossip::MemberView;
 use ringmaster_shared::{
-    api::health::ProblemCode,
+    api::{
+        background::{BackgroundStatus, JobState},
+        health::ProblemCode,
+    },
     event::Severity,
     id::NodeId,
     member::{Lifecycle, MemberStatus},
@@ -42,6 +45,7 @@ pub struct HealthInput<'a> {
     pub read_only: Option<&'a str>,
     /// Client requests were refused within the last seconds.
     pub overloaded: bool,
+    pub background: &'a BackgroundStatus,
     /// Why re-replication of lost data needs a decision of the operator.
     pub refill_blocked: Option<&'a str>,
     /// Why this node abstains from ring changes.
@@ -76,6 +80,7 @@ pub fn available(members: &[MemberView]) -> BTreeSet<NodeId> {
 pub fn findings(input: &HealthInput) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(of_this_node(input));
+    found.extend(of_jobs(input));
     found.extend(of_quorum(input));
     for member in input.members {
         found.extend(of_member(input, member));
@@ -156,6 +161,22 @@ fn of_this_node(input: &HealthInput) -> Vec<Finding> {
         ..finding(code, severity, message)
     });
     found
+}
+
+fn of_jobs(input: &HealthInput) -> Option<Finding> {
+    let jobs = input.background.jobs.iter();
+    let failed = jobs.filter(|(_, job)| job.state == JobState::Failed);
+    let failed: Vec<&String> = failed.map(|(name, _)| name).collect();
+    (!failed.is_empty()).then(|| {
+        let (id, names) = (input.node_id, list::with_commas(failed));
+        let message = format!(
+            "{id} runs without {names} after a panic; restart the node, and report the bug with its log"
+        );
+        Finding {
+            subject: Some(id.clone()),
+            ..finding(ProblemCode::JobFailed, Severity::Error, message)
+        }
+    })
 }
 
 fn of_quorum(input: &HealthInput) -> Option<Finding> {
@@ -347,6 +368,7 @@ mod tests {
             poisoned: None,
             read_only: None,
             overloaded: false,
+            background: &BackgroundStatus::default(),
             refill_blocked: None,
             votes_forgotten: None,
             access: &AccessSnapshot::default(),

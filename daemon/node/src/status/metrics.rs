@@ -3,6 +3,7 @@
 //! All other metrics are read from the parts of the node for each request: [`scrape`] has a row for each.
 
 mod gossip;
+mod jobs;
 pub mod rates;
 mod rows;
 pub mod scrape;

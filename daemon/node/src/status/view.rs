@@ -17,6 +17,7 @@ use ringd_rpc::frames::MemberState;
 use ringd_storage::StoreStats;
 use ringmaster_shared::{
     api::{
+        background::BackgroundStatus,
         health::{
             ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, PathFault,
             Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
@@ -106,6 +107,7 @@ pub struct NodeSnapshot {
     pub store: Option<StoreSnapshot>,
     /// Requests were refused within the last seconds.
     pub overloaded: bool,
+    pub background: BackgroundStatus,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
     /// Why lost data cannot be recovered before an operator decides, if so.
@@ -255,6 +257,7 @@ fn status(
         poisoned: store.poisoned.as_deref(),
         read_only: store.stats.read_only.as_deref(),
         overloaded: look.overloaded,
+        background: &look.background,
         refill_blocked: look.refill_blocked.as_deref(),
         votes_forgotten: look.votes_forgotten.as_deref(),
         access: &look.access,
@@ -289,6 +292,7 @@ fn status(
             ..gossip
         }),
         access: Some(look.access.status.clone()),
+        background: Some(look.background.clone()),
         timestamp: look.now.as_second(),
     }
 }

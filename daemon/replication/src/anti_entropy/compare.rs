@@ -1,7 +1,7 @@
 //! Compares partitions with one peer, from the digest roots down to the records.
 //!
-//! Every request carries the epoch in which the comparison began, and every merge the timestamp
-//! issued before its first read. So a value read before its tombstone was collected cannot be merged
+//! Every request carries the epoch in which the comparison began, and every merge a timestamp
+//! issued before its records were read. So a value read before its tombstone was collected cannot be merged
 //! afterwards.
 
 use std::{
@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use ringd_base::jobs::Job;
 use ringd_rpc::{
     UnexpectedResponse, expect_response,
     frames::{Request, Response},
@@ -35,8 +36,6 @@ const WASTED_MAX: Duration = Duration::from_secs(20);
 const FETCH_KEYS: usize = 128;
 /// Leaves per request for versions. Each request scans the partition's heads once on both sides.
 const LEAVES_AT_ONCE: usize = 256;
-/// Pause between messages that carry records.
-const PAUSE: Duration = Duration::from_millis(5);
 
 /// What one comparison exchanged.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +51,10 @@ pub(super) struct Comparison<'a> {
     ctx: &'a ReplicationContext,
     peer: &'a NodeId,
     epoch: Epoch,
+    /// Renewed for each partition, so that GC watermarks do not overtake a long comparison.
     issued: Hlc,
+    /// Partitions that the round compares with other peers afterwards, for its progress.
+    pub later: usize,
     pub tally: Tally,
     /// A record that could not be read or stored on either side; the others are still exchanged.
     unreadable: Option<String>,
@@ -61,12 +63,13 @@ pub(super) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(ctx: &'a ReplicationContext, peer: &'a NodeId, epoch: Epoch, issued: Hlc) -> Self {
+    pub fn new(ctx: &'a ReplicationContext, peer: &'a NodeId, epoch: Epoch) -> Self {
         Self {
             ctx,
             peer,
             epoch,
-            issued,
+            issued: ctx.issued(),
+            later: 0,
             tally: Tally::default(),
             unreadable: None,
             clean: BTreeSet::new(),
@@ -77,7 +80,10 @@ impl<'a> Comparison<'a> {
     pub async fn run(&mut self, partitions: &[PartitionId]) -> Result<(), String> {
         let differing = self.roots(partitions).await?;
         let (mut failure, mut wasted) = (None, Duration::ZERO);
-        for partition in &differing {
+        for (done, partition) in differing.iter().enumerate() {
+            let left = (differing.len() - done + self.later) as u64;
+            let jobs = self.ctx.jobs();
+            jobs.advance(Job::AntiEntropy, u64::from(done > 0), Some(left));
             let (pulled, pushed) = (self.tally.pulled, self.tally.pushed);
             let began = Instant::now();
             if let Err(why) = self.partition(*partition).await {
@@ -124,9 +130,12 @@ impl<'a> Comparison<'a> {
     }
 
     async fn partition(&mut self, partition: PartitionId) -> Result<(), String> {
-        self.unreadable = None;
+        (self.unreadable, self.issued) = (None, self.ctx.issued());
+        let step = self.ctx.jobs().step(Job::AntiEntropy).await;
         let leaves = self.leaves(partition).await?;
+        drop(step);
         for leaves in leaves.chunks(LEAVES_AT_ONCE) {
+            let step = self.ctx.jobs().step(Job::AntiEntropy).await;
             let request = Request::LeavesVersions {
                 partition,
                 leaves: leaves.to_vec(),
@@ -137,6 +146,7 @@ impl<'a> Comparison<'a> {
             let read = move |store: &Store| store.leaves_versions(partition, &wanted);
             let ours = off_thread(self.ctx, partition, read).await?;
             let plan = Exchange::of(&ours, theirs);
+            drop(step);
             self.pull(&plan.pull).await?;
             self.push(partition, &plan).await?;
         }
@@ -175,6 +185,7 @@ impl<'a> Comparison<'a> {
             let mut rest = chunk;
             // a response ends when it is full: request the keys after its last one again
             while !rest.is_empty() {
+                let _step = self.ctx.jobs().step(Job::AntiEntropy).await;
                 let request = Request::FetchRecords {
                     keys: rest.to_vec(),
                 };
@@ -199,7 +210,6 @@ impl<'a> Comparison<'a> {
                     }
                     Err(error) => return Err(error.to_string()),
                 }
-                tokio::time::sleep(PAUSE).await;
             }
         }
         Ok(())
@@ -207,6 +217,7 @@ impl<'a> Comparison<'a> {
 
     async fn push(&mut self, partition: PartitionId, plan: &Exchange) -> Result<(), String> {
         for chunk in plan.push.chunks(FETCH_KEYS) {
+            let _step = self.ctx.jobs().step(Job::AntiEntropy).await;
             let wanted = chunk.to_vec();
             let (mut entries, unreadable) = off_thread(self.ctx, partition, move |store| {
                 let mut entries: Vec<(Key, Record)> = Vec::new();
@@ -252,7 +263,6 @@ impl<'a> Comparison<'a> {
                     Err(error) if error.is_storage_error() => self.unreadable = Some(error.why()),
                     Err(error) => return Err(error.why()),
                 }
-                tokio::time::sleep(PAUSE).await;
             }
         }
         Ok(())

@@ -87,7 +87,7 @@ async fn a_damaged_row_does_not_block_other_partitions() {
             (0..PARTITIONS).collect(),
         ];
         for (n, order) in orders.iter().enumerate() {
-            let mut comparison = Comparison::new(ctx, &peer, 1, ctx.issued());
+            let mut comparison = Comparison::new(ctx, &peer, 1);
             let ended = comparison.run(order).await;
             assert!(
                 ended.is_err(),
@@ -99,7 +99,7 @@ async fn a_damaged_row_does_not_block_other_partitions() {
             let mut more = entries(0, 7, 3 + n as u64);
             more.retain(|(k, _)| *k != spoiled);
             store(&lab, "a", more).await;
-            let again = Comparison::new(ctx, &peer, 1, ctx.issued());
+            let again = Comparison::new(ctx, &peer, 1);
             finish(again, &others).await;
         }
         for partition in rest() {
@@ -200,7 +200,7 @@ async fn an_unrecoverable_record_does_not_block_its_partition() {
             store(&lab, at, vec![(key.clone(), record(1))]).await;
         }
         let (ctx, peer) = (lab.node("a"), id("b"));
-        let mut comparison = Comparison::new(ctx, &peer, 1, ctx.issued());
+        let mut comparison = Comparison::new(ctx, &peer, 1);
         let ended = comparison.run(&[partition]).await;
         assert!(ended.is_err() && comparison.clean.is_empty());
         for at in ["a", "b"] {
@@ -392,7 +392,7 @@ async fn a_lost_body_found_by_a_push_is_reported_as_a_damaged_record() {
     store(&lab, "a", vec![(k.clone(), large("w"))]).await;
     lab.node("a").replica.store.delete_body(&k);
     let (ctx, peer) = (lab.node("a"), id("b"));
-    let mut comparison = Comparison::new(ctx, &peer, 1, ctx.issued());
+    let mut comparison = Comparison::new(ctx, &peer, 1);
     let ended = comparison.run(&[k.partition(PARTITIONS)]).await;
     assert!(ended.is_err());
     let events = ctx.events.newest(1000);

@@ -59,7 +59,7 @@ async fn waits_for_its_format(record: Record) {
     let all: Vec<u16> = (0..PARTITIONS).collect();
     for (epoch, is_stored) in [(1, false), (2, true)] {
         let peer = id("b");
-        let mut comparison = Comparison::new(behind, &peer, epoch, behind.issued());
+        let mut comparison = Comparison::new(behind, &peer, epoch);
         let compared = comparison.run(&all).await;
         assert_eq!(compared.is_ok(), is_stored, "{compared:?}");
         let hint = Request::Merge {

@@ -14,6 +14,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use ringd_base::jobs::Job;
 use ringd_rpc::{
     expect_response,
     frames::{Request, Response},
@@ -29,8 +30,6 @@ use crate::{
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Records per round.
 const KEYS_MAX: usize = 1000;
-/// Pause between records, so that repair does not starve clients.
-const PAUSE: Duration = Duration::from_millis(2);
 
 /// Progress across rounds.
 pub(super) struct RecordRepair {
@@ -77,6 +76,7 @@ impl RecordRepair {
         let mut left: Option<UnrepairedRecords> = None;
         let mut repaired = 0_usize;
         for key in self.next(ctx, topology) {
+            let _step = ctx.jobs().step(Job::AntiEntropy).await;
             match repair(ctx, topology, &key, &mut failed).await {
                 Ok(()) => repaired += 1,
                 Err(NotRepaired { why, away }) => {
@@ -88,7 +88,6 @@ impl RecordRepair {
                     }
                 }
             }
-            tokio::time::sleep(PAUSE).await;
         }
         if repaired > 0 {
             tracing::info!(

@@ -38,8 +38,7 @@ async fn store(lab: &PassiveCluster, at: &str, entries: Vec<(Key, Record)>) {
 async fn compare(lab: &PassiveCluster) -> Tally {
     let ctx = lab.node("a");
     let peer = id("b");
-    let issued = ctx.issued();
-    let mut comparison = Comparison::new(ctx, &peer, 1, issued);
+    let mut comparison = Comparison::new(ctx, &peer, 1);
     let all: Vec<u16> = (0..PARTITIONS).collect();
     comparison.run(&all).await.expect("compared");
     assert_eq!(comparison.clean.len(), all.len(), "partitions still differ");
@@ -120,7 +119,7 @@ async fn a_record_with_a_hint_is_transferred_once() {
     let (first, rest) = missed.split_at(5);
     replay(first).await;
     let (ctx, peer) = (lab.node("a"), id("b"));
-    let mut comparison = Comparison::new(ctx, &peer, 1, ctx.issued());
+    let mut comparison = Comparison::new(ctx, &peer, 1);
     let all: Vec<u16> = (0..PARTITIONS).collect();
     let refused = comparison.run(&all).await;
     assert_eq!(comparison.tally.pushed, 0, "{refused:?}");

@@ -12,7 +12,6 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use parking_lot::Mutex;
 use ringmaster_shared::{api::data::Consistency, key::Key, version::Record};
 use tokio::time::Instant;
 
@@ -47,8 +46,6 @@ pub struct ExpiryCounters {
     renewals_refused: AtomicU64,
     renewals_failed: AtomicU64,
     pub lag_ms: AtomicU64,
-    /// When this node last refused a client for its load.
-    pub overloaded_at: Mutex<Option<Instant>>,
 }
 
 impl Coordinator {
@@ -108,11 +105,6 @@ impl Coordinator {
         };
         counter.fetch_add(1, Relaxed);
         result
-    }
-
-    /// This node has refused a client for its load, so the sweep gives way for a moment.
-    pub fn note_overload(&self) {
-        *self.inner.expiries.overloaded_at.lock() = Some(Instant::now());
     }
 
     pub fn expiry_stats(&self) -> ExpiryStats {

@@ -5,11 +5,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use ringd_base::jobs::Job;
 use ringmaster_shared::key::Key;
 use tokio::time::sleep;
 
 use super::{Inner, drive};
-use crate::settings::Job;
 
 /// A coordinator decides sooner, unless it is gone or keeps being outbid.
 const OLD: Duration = Duration::from_secs(5);
@@ -31,7 +31,14 @@ pub fn start(inner: &Arc<Inner>) {
 async fn round(inner: &Arc<Inner>) {
     let is_due = |_, _: &Key, since: std::time::Instant| since.elapsed() >= OLD;
     let open = inner.ctx.replica.store.open_proposals(A_ROUND, is_due);
+    if open.is_empty() {
+        return;
+    }
+    let jobs = inner.ctx.jobs();
+    jobs.advance(Job::OpenProposals, 0, None);
     let finishing = open.into_iter().map(|key| async {
+        let _step = jobs.step(Job::OpenProposals).await;
+        jobs.advance(Job::OpenProposals, 1, None);
         if let Err(why) = drive::finish_proposal(inner.clone(), key, TIMEOUT).await {
             tracing::debug!("a conditional write is still open: {why}");
         }
@@ -40,4 +47,5 @@ async fn round(inner: &Arc<Inner>) {
         .buffer_unordered(AT_ONCE)
         .collect::<()>()
         .await;
+    jobs.finish(Job::OpenProposals, None);
 }

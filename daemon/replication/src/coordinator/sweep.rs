@@ -10,21 +10,18 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
+use ringd_base::jobs::Job;
 use ringd_storage::{Deadline, Store};
 use ringmaster_shared::id::PartitionId;
 use tokio::time::{Instant, sleep};
 
 use super::{Inner, ReplicationError, interrupted};
-use crate::settings::Job;
 
 const EVERY: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys that one pass takes of a partition.
 const PAGE: usize = 32;
 const AT_ONCE: usize = 32;
-/// For a second after this node has refused a client.
-const AT_ONCE_OVERLOADED: usize = 4;
-const OVERLOADED_FOR: Duration = Duration::from_secs(1);
 /// The second replica waits so long for the first, and the third twice as long.
 const TAKEOVER: Duration = Duration::from_secs(3);
 /// A read-only store misses most renewals and may refuse expiries, so its copies stay due. It tries again after so long.
@@ -41,6 +38,7 @@ pub fn start(inner: &Arc<Inner>) {
             let has_more =
                 has_more.inspect_err(|why| tracing::debug!("the sweep is delayed: {why}"));
             if !has_more.unwrap_or(false) {
+                sweep.inner.ctx.jobs().finish(Job::ExpirySweep, None);
                 sleep(EVERY).await;
             }
         }
@@ -97,16 +95,13 @@ impl Sweep {
             }
         }
         let has_more = own.iter().any(|page| page.len() == PAGE);
-        let overloaded_at = *inner.expiries.overloaded_at.lock();
-        let at_once = match overloaded_at {
-            Some(at) if at.elapsed() < OVERLOADED_FOR => AT_ONCE_OVERLOADED,
-            _ => AT_ONCE,
-        };
         let (counter, mut expiring) = (&inner.expiries.by_sweep, Vec::new());
         let before = counter.load(Relaxed);
         for (_, key) in own.into_iter().flatten() {
             let inner = &inner;
             expiring.push(async move {
+                let _step = inner.ctx.jobs().step(Job::ExpirySweep).await;
+                inner.ctx.jobs().advance(Job::ExpirySweep, 1, None);
                 if let Err(why) = inner
                     .expire(key, now, Instant::now() + TIMEOUT, counter)
                     .await
@@ -116,7 +111,7 @@ impl Sweep {
             });
         }
         stream::iter(expiring)
-            .buffer_unordered(at_once)
+            .buffer_unordered(AT_ONCE)
             .collect::<()>()
             .await;
         Ok(has_more && counter.load(Relaxed) > before)

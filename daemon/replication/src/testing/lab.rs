@@ -12,7 +12,9 @@ use std::{
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use ringd_base::{events::Events, identity::IdentityStore, lifecycle::LifecycleHandle};
+use ringd_base::{
+    events::Events, identity::IdentityStore, jobs::Job, jobs::Jobs, lifecycle::LifecycleHandle,
+};
 use ringd_gossip::{MemberView, Members};
 use ringd_rpc::{
     frames::{FRAME_BYTES_MAX, MemberState, Request, Response},
@@ -42,8 +44,7 @@ use crate::{
     network::{Call, Network},
     promises::Promises,
     replica::LocalReplica,
-    settings::{Job, RepairSettings},
-    single_writes::SingleWrites,
+    settings::RepairSettings,
     testing::{id, key, number},
     traffic::wire_bytes,
     transfer,
@@ -299,7 +300,7 @@ fn open_replica(
         clock: HybridClock::default(),
         promises,
         incoming_hints: IncomingHints::default(),
-        single_writes: SingleWrites::default(),
+        jobs: Jobs::default(),
         own_writes: Arc::default(),
         grace_ms: settings.grace_ms(),
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringd_base::failpoints::broken;
+use ringd_base::{failpoints::broken, jobs::Job};
 use ringd_rpc::{
     UnexpectedResponse,
     frames::{Request, Response},
@@ -16,10 +16,10 @@ use ringmaster_shared::{
 };
 use tokio::time::Instant;
 
-use crate::{context::ReplicationContext, replica_client::AskError};
+use crate::{
+    context::ReplicationContext, replica::paced_scans::exempt_if_trivial, replica_client::AskError,
+};
 
-/// Bytes of records per page.
-const PAGE_BYTES: u32 = 1024 * 1024;
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) struct ScanError {
@@ -73,10 +73,11 @@ pub(super) async fn scan(
     let mut after = None;
     let mut keys = 0;
     loop {
+        let step = ctx.jobs().step(Job::Transfer).await;
         let request = Request::Scan {
             partition,
             after: after.clone(),
-            max_bytes: PAGE_BYTES,
+            max_bytes: ctx.jobs().step_bytes(),
         };
         let deadline = Instant::now() + CALL_TIMEOUT;
         let ask = ctx
@@ -109,7 +110,8 @@ pub(super) async fn scan(
         {
             return Err("holds versions stamped more than a year in the future".into());
         }
-        if !entries.is_empty() {
+        let records = entries.len();
+        if records > 0 {
             let merged = ctx.replica.store.merge_many_issued(entries, issued).await;
             let merged = merged.map_err(|error| ScanError {
                 partition_only: matches!(error, StorageError::Read { .. }),
@@ -120,6 +122,7 @@ pub(super) async fn scan(
                 return Err("tombstones were dropped during the scan; restarting it".into());
             }
         }
+        exempt_if_trivial(step, records, next.as_ref());
         match next {
             // a cursor that does not advance would never end
             Some(next) if after.as_ref().is_some_and(|last| *last >= next) => {

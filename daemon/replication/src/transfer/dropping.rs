@@ -1,7 +1,7 @@
 //! Drops partitions that this node does not hold any more, and old copies of those that it gains again.
 
 use futures_util::future::try_join_all;
-use ringd_base::{plural::plural, time::unix_ms};
+use ringd_base::{jobs::Job, plural::plural, time::unix_ms};
 use ringd_storage::Store;
 use ringd_topology::BeforeGaining;
 use ringmaster_shared::{id::PartitionId, topology::Topology};
@@ -47,7 +47,12 @@ pub async fn drop_moved_partitions(
     .await
     .map_err(|error| error.to_string())?;
     let mut dropped = 0_usize;
-    for partition in candidates {
+    for (at, &partition) in candidates.iter().enumerate() {
+        let left = (candidates.len() - at) as u64;
+        replica
+            .jobs
+            .advance(Job::Transfer, u64::from(at > 0), Some(left));
+        let _step = replica.jobs.step(Job::Transfer).await;
         let current = replica.topology.current().map(|t| t.epoch);
         if current != Some(topology.epoch) || replica.topology.settled_epoch() < topology.epoch {
             break;

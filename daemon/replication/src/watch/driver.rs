@@ -95,8 +95,8 @@ impl Watches {
             singles: Semaphore::new(SINGLES_AT_ONCE),
         });
         let running = shared.clone();
-        let stop = shared.coordinator.context().stop.clone();
-        tokio::spawn(async move { stop.run_until_cancelled(running.run()).await });
+        let context = shared.coordinator.context();
+        context.spawn_worker("watches", async move { running.run().await });
         Self(shared)
     }
 

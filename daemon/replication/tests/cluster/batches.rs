@@ -84,7 +84,8 @@ async fn beside_single_writes_a_batch_goes_in_turns_and_a_stalled_one_holds_up_n
     let (lab, keys) = (three(), names(140));
     let (stalled, other) = keys.split_at(100);
     lab.hold(|_, request| matches!(request, Request::WriteBatch { entries, .. } if entries[0].0 == key("k1")));
-    lab.node("a").replica.single_writes.arrived();
+    let clients = lab.node("a").replica.jobs.clients();
+    clients.single_write_arrived(tokio::time::Instant::now());
     let beside = async {
         until("its records are under way", || lab.held() > 0).await;
         write_all(&lab, "a", puts(other, 0)).await;

@@ -1,6 +1,6 @@
 //! Lost bodies that are first read by a bootstrap, a recovery or a hint replay.
 
-use ringd_base::time::unix_ms;
+use ringd_base::{jobs::Job, time::unix_ms};
 use ringmaster_shared::{
     clock::Hlc,
     event::EventCode,
@@ -11,7 +11,6 @@ use ringmaster_shared::{
 };
 
 use super::ring_changes::joining;
-use crate::settings::Job;
 use crate::testing::{
     alone, dot, id, key,
     lab::{TestCluster, Wire, settled, until},

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::future::join_all;
-use ringd_base::time::unix_ms;
+use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::{Request, Response, TombstoneState};
 use ringmaster_shared::{
     api::data::Consistency, clock::MAX_DRIFT_MS, id::Epoch, proposal::WriteBallot,
@@ -13,7 +13,6 @@ use tokio::task::JoinHandle;
 
 use crate::{
     coordinator::{Condition, ReplicationError, WriteOutcome, WriteRequest},
-    settings::Job,
     testing::{
         found, key,
         lab::{PATIENCE, TestCluster, Wire, settled, until},

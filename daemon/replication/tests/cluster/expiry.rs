@@ -1,6 +1,6 @@
 //! Expiry with the real driver and real stores: clocks, the sweep, and every kind of request that meets a due value.
 
-use ringd_base::time::unix_ms;
+use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::Request;
 use ringmaster_shared::{
     api::data::Consistency, event::EventCode, member::MemberStatus, version::Presence,
@@ -8,7 +8,6 @@ use ringmaster_shared::{
 
 use crate::{
     coordinator::{Condition, ReplicationError, WriteRequest},
-    settings::Job,
     testing::{
         found, id, key,
         lab::{PATIENCE, TestCluster, Wire, plain, settled, until},

@@ -1,13 +1,12 @@
 //! Hints, anti-entropy and read repair between real stores.
 
 use bytes::Bytes;
-use ringd_base::time::unix_ms;
+use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::Request;
 use ringmaster_shared::{clock::Hlc, event::EventCode, member::MemberStatus, version::Value};
 
 use ringmaster_shared::version::Record;
 
-use crate::settings::Job;
 use crate::testing::{
     alone, dot, head, id, key,
     lab::{TestCluster, Wire, settled, until},
@@ -59,7 +58,7 @@ async fn anti_entropy_repairs_differences_between_replicas() {
         assert!(merged.expect("stored"));
     }
     until("a round can be started", || {
-        lab.node("a").coordinator.repair_now()
+        lab.node("a").coordinator.repair_now().is_some()
     })
     .await;
     let keys: Vec<String> = (0..90).map(|n| format!("k{n}")).collect();

@@ -1,5 +1,6 @@
 //! Bootstrap, recovery, and service during ring changes.
 
+use ringd_base::jobs::Job;
 use ringd_rpc::frames::{RefusalCode, Request, Response};
 use ringmaster_shared::{
     clock::{Hlc, MAX_DRIFT_MS},
@@ -9,7 +10,6 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    settings::Job,
     testing::{
         alone, dot, head, id, key,
         lab::{TestCluster, Wire, ring_member, settled, until},

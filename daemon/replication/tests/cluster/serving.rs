@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::FutureExt;
 use linearizability::{Action, Operation, check};
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use ringd_base::jobs::Job;
 use ringmaster_shared::{
     api::data::Consistency,
     clock::Hlc,
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 
 use crate::{
     coordinator::{Condition, ListRequest, ReplicationError, WriteRequest},
-    settings::Job,
     testing::{
         alone, dot, found, head, id, key,
         lab::{TestCluster, Wire, settled, until},

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use ringd_base::jobs::Job;
 use ringd_rpc::frames::{Request, Response};
 use ringmaster_shared::{
     clock::Hlc,
@@ -12,7 +13,6 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    settings::Job,
     settings::RepairSettings,
     testing::{
         alone, dot_of, head, id, key,

@@ -16,8 +16,8 @@ use ringd_node::{
 };
 use ringmaster_shared::{
     api::admin::{
-        AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder, RepairResponse,
-        RestartOrder, STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
+        AdoptOrder, ClearGossipResponse, DrainOrder, OrderResponse, RefillOrder, RestartOrder,
+        STANDBY_SECONDS_MAX, StandbyOrder, StartOrder,
     },
     error::ErrorCode,
     event::AdminCommand,
@@ -327,28 +327,6 @@ pub async fn refill(
         &format!("refill, accepting loss ({why})"),
     );
     Ok(done(&node, StatusCode::ACCEPTED, &what))
-}
-
-/// Compares all partitions with the other replicas now.
-#[utoipa::path(post, path = "/api/v1/repair", tag = "operating", security(("token" = ["operate"])),
-    responses((status = 202, body = RepairResponse), (status = 503, description = "The store is not open yet")))]
-pub async fn repair(
-    State(node): State<SharedNode>,
-    _: NoQuery,
-) -> ApiResult<(StatusCode, Json<RepairResponse>)> {
-    let coordinator = &running(&node)?.coordinator;
-    log_request(&node, AdminCommand::Repair, "repair");
-    let started = coordinator.repair_now();
-    let message = if started {
-        "a repair round has begun"
-    } else {
-        "a repair round is already running"
-    };
-    let body = RepairResponse {
-        started,
-        message: message.to_owned(),
-    };
-    Ok((StatusCode::ACCEPTED, Json(body)))
 }
 
 /// Refuses an order after which this node would not come back.

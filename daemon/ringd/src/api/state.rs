@@ -6,10 +6,10 @@ use std::{
 };
 
 use axum::extract::FromRef;
-use ringd_node::{SharedNode, backup_pace::BackupPace, keys::MemberKeyring};
+use ringd_node::{SharedNode, keys::MemberKeyring};
 use ringd_replication::watch::Watches;
 use ringmaster_shared::api::figures::FiguresResponse;
-use tokio::sync::Semaphore;
+use tokio::sync::{Mutex, Semaphore};
 
 use super::{
     body::{BodyBudget, ORDER_BYTES_MAX},
@@ -38,7 +38,8 @@ pub struct Api {
     pub orders: BodyBudget,
     /// Of values on their way to clients.
     pub answers: BodyBudget,
-    pub backup: BackupPace,
+    /// Backups read one page at a time.
+    pub backup_turn: Mutex<()>,
     pub feeds: Arc<Semaphore>,
     /// Started by the first watcher.
     pub watches: OnceLock<Watches>,
@@ -57,7 +58,7 @@ impl ApiState {
             bodies: bodies(),
             orders: BodyBudget::new(ORDERS_BYTES_TOTAL, limits.body_timeout),
             answers: bodies(),
-            backup: BackupPace::default(),
+            backup_turn: Mutex::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
             watches: OnceLock::new(),
             observations: Rounds::new(ROUND_MAX_AGE),

@@ -39,7 +39,7 @@ pub(crate) const DIRECTORY: &str = "compaction";
 /// The complete copy in the table's directory, until it has replaced `db`.
 pub(crate) const SUCCESSOR: &str = "db.new";
 /// Live bytes that one step copies from the scan.
-const STEP_BYTES: usize = 256 << 10;
+pub(crate) const STEP_BYTES: usize = 256 << 10;
 /// Live bytes that one step copies for changed keys: more, so that the queue drains.
 const CATCH_UP_BYTES: usize = 4 * STEP_BYTES;
 /// With more bytes in the queue of changes, the compaction is aborted.
@@ -64,6 +64,7 @@ pub(crate) struct Compaction<'a> {
     copy: Instance,
     /// The scan goes on in this one of [`TREES`], after this key.
     cursor: (usize, Option<IVec>),
+    is_behind: bool,
     cleanup: Cleanup<'a>,
 }
 
@@ -115,6 +116,7 @@ impl<'a> Compaction<'a> {
         Ok(Self {
             copy,
             cursor: (0, None),
+            is_behind: false,
             cleanup,
         })
     }
@@ -124,14 +126,19 @@ impl<'a> Compaction<'a> {
         &self.copy.file
     }
 
+    /// Whether the last step left changed keys in the queue.
+    pub fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
     /// Copies some more. `true`: the copy is ready for [`Self::switch`].
     pub fn step(&mut self) -> Result<bool, TableError> {
         let source = self.cleanup.database.current();
-        let caught_up = self.catch_up(&source)?;
+        self.is_behind = !self.catch_up(&source)?;
         self.scan(&source)?;
         // sled buffers without limit if the disk is slower than the copy
         self.copy.db.flush()?;
-        Ok(caught_up && self.cursor.0 == TREES.len())
+        Ok(!self.is_behind && self.cursor.0 == TREES.len())
     }
 
     fn scan(&mut self, source: &Instance) -> Result<(), TableError> {

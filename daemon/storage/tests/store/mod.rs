@@ -34,6 +34,7 @@ pub(super) fn config(dir: &Path) -> StoreConfig {
         reserve_bytes: 1 << 20,
         min_free_bytes: 4 << 20,
         quiet: Duration::from_secs(3600),
+        jobs: ringd_base::jobs::Jobs::default(),
     }
 }
 

@@ -25,7 +25,7 @@ use ringmaster_shared::{
 };
 
 use super::{
-    Metrics, gossip,
+    Metrics, gossip, jobs,
     rows::{
         Rows,
         Samples::{Counters, Gauges},
@@ -63,6 +63,9 @@ impl Collector for Scrape {
         self.expiries(rows)?;
         self.sums(rows)?;
         self.watches(rows)?;
+        if let Some(background) = &self.status.background {
+            jobs::encode(rows, background)?;
+        }
         gossip::encode(
             rows,
             gossip,

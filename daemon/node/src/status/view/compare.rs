@@ -12,6 +12,8 @@ pub fn same_status(a: &StatusResponse, b: &StatusResponse) -> bool {
         s.timestamp = 0;
         s.node.uptime_seconds = 0;
         s.replication.copying = None;
+        // a failed job is also a problem
+        s.background = None;
         s.node.pauses = None;
         s.node.usage = None;
         // they change with each request

@@ -223,7 +223,7 @@ pub async fn change_in_place(
 
 /// Writes each key, and returns the results in their order. The keys differ, and the timeouts are equal.
 pub async fn write_batch(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
-    let mut results = if inner.ctx.replica.single_writes.are_recent() {
+    let mut results = if inner.ctx.replica.jobs.clients().has_single_writes() {
         let write = |some| write_free_keys(inner, some);
         inner.waiting.turns.write(&requests, write).await
     } else {

@@ -1,5 +1,7 @@
 //! `GET /api/v1/data`: one page of keys and folders.
 
+use std::time::Instant;
+
 use axum::{Extension, Json, extract::State, http::Uri};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ringd_node::{SharedNode, access::tokens::Need};
@@ -66,10 +68,12 @@ pub async fn list(
     };
     let service = DataService::open(&node)?;
     let _slot = service.admission_slot()?;
+    let began = Instant::now();
     let found = service
         .coordinator()
         .list(&request, service.timeout())
         .await?;
+    node.jobs.clients().served(began.elapsed());
     Ok(Json(ListResponse {
         keys: found.keys.iter().map(ToString::to_string).collect(),
         sizes: found.sizes,

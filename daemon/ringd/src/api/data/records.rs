@@ -6,8 +6,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
-use ringd_base::time::timestamp_of_ms;
+use ringd_base::{jobs::Job, time::timestamp_of_ms};
 use ringd_node::{SharedNode, access::tokens::Need};
+use ringd_replication::replica::paced_scans::exempt_if_trivial;
 use ringmaster_shared::{
     api::data::RecordsResponse,
     id::PartitionId,
@@ -81,13 +82,15 @@ pub async fn records(
     // a client that does not know deadlines would make such values permanent
     let expiring = page.expiring;
     let is_wanted = |value: &Value| expiring || value.deadline().is_none();
-    let read = |max_bytes| async move {
-        let _slot = service.admission_slot()?;
-        let (coordinator, timeout) = (service.coordinator(), service.timeout());
-        let page = coordinator.records(page.partition, page.after, max_bytes, timeout);
-        ApiResult::Ok(page.await?)
-    };
-    let found = api.backup.read(&node.metrics.rates, read).await?;
+    let turn = api.backup_turn.lock().await;
+    let step = node.jobs.step(Job::Backup).await;
+    let slot = service.admission_slot()?;
+    let (max_bytes, timeout) = (node.jobs.step_bytes(), service.timeout());
+    let reading = service
+        .coordinator()
+        .records(page.partition, page.after, max_bytes, timeout);
+    let found = reading.await?;
+    drop(slot);
     let winner_is_wanted = |record: &Record| {
         record
             .winner()
@@ -104,7 +107,10 @@ pub async fn records(
             .collect::<ApiResult<_>>()?,
         after: found.after,
     };
-    api.answers.answer(Json(answer).into_response()).await
+    let response = Json(&answer).into_response();
+    exempt_if_trivial(step, answer.records.len(), answer.after.as_ref());
+    drop(turn);
+    api.answers.answer(response).await
 }
 
 fn answer(

@@ -66,15 +66,7 @@ impl<'a> DataService<'a> {
     }
 
     fn enter(&self, bytes: usize) -> ApiResult<AdmissionSlot> {
-        self.admitted(self.node.admission.enter(bytes))
-    }
-
-    fn admitted(
-        &self,
-        slot: Result<AdmissionSlot, impl Into<ApiError>>,
-    ) -> ApiResult<AdmissionSlot> {
-        slot.inspect_err(|_| self.coordinator().note_overload())
-            .map_err(Into::into)
+        Ok(self.node.admission.enter(bytes)?)
     }
 
     pub async fn read(&self, key: &Key, level: Consistency) -> ApiResult<ReadOutcome> {
@@ -154,7 +146,7 @@ impl<'a> DataService<'a> {
         keys: &[Key],
         level: Consistency,
     ) -> ApiResult<Vec<Option<ApiResult<ReadOutcome>>>> {
-        let slot = self.admitted(self.node.admission.enter_batch(keys.len(), 0))?;
+        let slot = self.node.admission.enter_batch(keys.len(), 0)?;
         let began = Instant::now();
         let reading = self
             .coordinator()
@@ -179,7 +171,7 @@ impl<'a> DataService<'a> {
     ) -> ApiResult<Vec<ApiResult<WriteOutcome>>> {
         let values = requests.iter().filter_map(|request| request.value.as_ref());
         let bytes = values.map(Value::len).sum();
-        let slot = self.admitted(self.node.admission.enter_batch(requests.len(), bytes))?;
+        let slot = self.node.admission.enter_batch(requests.len(), bytes)?;
         let began = Instant::now();
         let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
         let ended = move |results: &[WriteResult]| {
@@ -210,6 +202,7 @@ impl<'a> DataService<'a> {
         errors: impl Iterator<Item = Option<&'e ReplicationError>>,
     ) {
         let (now_s, took) = (time::unix_ms() / 1000, began.elapsed());
+        self.node.jobs.clients().served(took);
         for _ in errors.filter(|error| error.is_none_or(is_answer)) {
             self.node.metrics.rates.record(now_s, kind, took);
         }
