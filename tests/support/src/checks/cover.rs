@@ -60,6 +60,8 @@ impl Written<'_> {
             return false;
         }
         match (&self.write.sent, &self.write.returned, other.dot()) {
+            // a tombstone that has lost to a concurrent value fails no `If-Match`; K10 checks the other deletes
+            (Some(sent), _, _) if sent.is_condition && other.write.deletes => true,
             (Some(sent), _, Some(dot)) => sent.clock.covers(dot),
             (Some(sent), _, None) => {
                 sent.shown.contains(&other.write.id) || other.op.called < sent.at

@@ -147,6 +147,23 @@ mod tests {
     }
 
     #[test]
+    fn only_a_condition_supersedes_a_concurrent_delete_that_it_has_not_seen() {
+        for is_condition in [true, false] {
+            let mut last = with_context(put(3, 6, 7, "a", 2, &[]), &[1], &[("a", 1)], 5);
+            if let OpKind::Write(write) = &mut last.kind {
+                write.sent.as_mut().expect("a context").is_condition = is_condition;
+            }
+            let ops = [
+                put(1, 0, 5, "a", 1, &[]),
+                delete(2, 0, 5, "b", 1, &[]),
+                last,
+            ];
+            let end = final_state(&[3], &[("a", 2), ("b", 1)]);
+            assert_eq!(violated(&history(ops), &end), !is_condition);
+        }
+    }
+
+    #[test]
     fn reads_during_the_run_must_not_miss_a_write() {
         let mut ops = vec![put(1, 0, 1, "a", 1, &[]), read(&[], &[], 2, 3)];
         ops.push(put(2, 8, 9, "b", 1, &[("a", 1)]));
