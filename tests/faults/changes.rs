@@ -195,7 +195,7 @@ async fn a_dead_node_is_removed_under_load() {
         cannot_start_again(&mut cluster, 1).await;
         only_running_nodes_remain(&mut cluster).await;
     };
-    let (history, ()) = run_during(removing, nodes, "remove", clients(2)).await;
+    let (history, ()) = Box::pin(run_during(removing, nodes, "remove", clients(2))).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }
@@ -391,7 +391,7 @@ async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
         cluster.nodes[0].start(&seed);
         only_running_nodes_remain(&mut cluster).await;
     };
-    let (history, ()) = run_during(stuck, nodes, "stuck", clients(5)).await;
+    let (history, ()) = Box::pin(run_during(stuck, nodes, "stuck", clients(5))).await;
     history.assert_linearizable(50, 50);
     all_kept(&mut cluster).await;
 }

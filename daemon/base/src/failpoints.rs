@@ -194,6 +194,8 @@ mod active {
         "reuse-actor",
         // no hinted handoff, no read repair and no anti-entropy
         "no-repair",
+        // the job that replays hints panics
+        "hint-replay-panics",
         // writes supersede all siblings, whatever their context covers
         "ignore-context",
         // writes without context supersede nothing

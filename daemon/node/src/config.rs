@@ -125,7 +125,8 @@ pub struct AccessConfig {
 
 #[derive(Debug, Clone)]
 pub struct StorageConfig {
-    pub cache_bytes: u64,
+    /// `None`: a part of the memory.
+    pub cache_bytes: Option<u64>,
     pub segment_bytes: u64,
     pub hint_bytes_max: u64,
     pub reserve_bytes: u64,
@@ -211,7 +212,7 @@ impl Config {
             limits: limits(layers)?,
             storage: StorageConfig {
                 cache_bytes: layers
-                    .required("storage.cache_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?,
+                    .optional("storage.cache_bytes", |t| bytes(t, 1 << 20, BYTES_MAX))?,
                 segment_bytes: layers
                     .required("storage.segment_bytes", |t| bytes(t, 1 << 16, BYTES_MAX))?,
                 hint_bytes_max: layers

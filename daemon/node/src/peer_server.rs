@@ -18,6 +18,7 @@ use ringd_base::{events::Events, identity::IdentityStore, jobs::Jobs, lifecycle:
 use ringd_gossip::{GossipHandle, encryption::Encryption};
 use ringd_replication::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
+    watched_keys::WatchedKeys,
 };
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
@@ -49,6 +50,7 @@ pub struct PeerServer {
     pub clock: HybridClock,
     pub promises: Promises,
     pub incoming_hints: IncomingHints,
+    pub watched: WatchedKeys,
     pub jobs: Jobs,
     /// The keys that the coordinator is writing.
     pub own_writes: Arc<KeyLocks>,

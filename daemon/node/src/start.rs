@@ -1,5 +1,6 @@
 //! From an open port to a running member: store, cluster, gossip, coordinator.
 
+mod cache_size;
 mod first_quorum;
 mod store;
 
@@ -16,6 +17,7 @@ use ringd_replication::{
     coordinator::{Coordinator, CoordinatorParts},
     incoming_hints::IncomingHints,
     promises::Promises,
+    watched_keys::WatchedKeys,
 };
 use ringd_rpc::{names, peers::Peers};
 use ringd_storage::Store;
@@ -237,6 +239,7 @@ pub(crate) fn accept_peers(
         topology: node.topology.clone(),
         promises: Promises::of_this_node(&node.identity),
         incoming_hints: IncomingHints::default(),
+        watched: WatchedKeys::default(),
         jobs: node.jobs.clone(),
         own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
@@ -312,6 +315,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         clock: server.clock.clone(),
         promises: server.promises.clone(),
         incoming_hints: server.incoming_hints.clone(),
+        watched: server.watched.clone(),
         jobs: server.jobs.clone(),
         own_writes: server.own_writes.clone(),
         repair: repair_settings(node),

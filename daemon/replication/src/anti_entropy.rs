@@ -265,6 +265,11 @@ impl ComparisonOutcome {
     }
 }
 
+#[cfg(test)]
+pub(crate) async fn run_once(ctx: &ReplicationContext) {
+    round(ctx, &BTreeSet::new(), &mut RecordRepair::default()).await;
+}
+
 /// Repairs damaged local records, then compares with each reachable node that shares partitions.
 async fn round(
     ctx: &ReplicationContext,

@@ -4,8 +4,8 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `operation`, `election`, `write`, `read`, `round`, `batch` and `shared_round` decide without I/O; `drive` runs them;
-//! `listing` lists keys and `records` reads whole partitions, both through `gather`.
+//! `operation`, `election`, `write`, `read`, `round`, `batch`, `groups` and `shared_round` decide without I/O;
+//! `drive` runs them; `listing` lists keys and `records` reads whole partitions, both through `gather`.
 //! `expiry` and `sweep` remove values that are due, by the time of `cluster_time`.
 
 mod batch;
@@ -18,6 +18,7 @@ mod error;
 mod expiry;
 mod finishing;
 mod gather;
+mod groups;
 mod in_place;
 mod latency;
 mod listing;
@@ -31,6 +32,8 @@ mod shared_round;
 #[cfg(test)]
 #[path = "../tests/coordinator_simulation/mod.rs"]
 mod simulation;
+#[cfg(test)]
+mod steps;
 mod sweep;
 mod unresolved;
 mod wire;
@@ -83,6 +86,7 @@ use super::{
         self, Scans,
         data_recovery::{BlockedRecovery, DataRecovery},
     },
+    watched_keys::WatchedKeys,
 };
 
 pub use self::batch_parts::batch_parts;
@@ -171,6 +175,8 @@ pub struct CoordinatorParts {
     /// Shared with the server for other nodes.
     pub incoming_hints: IncomingHints,
     /// Shared with the server for other nodes.
+    pub watched: WatchedKeys,
+    /// Shared with the server for other nodes.
     pub jobs: Jobs,
     /// Shared with the server for other nodes.
     pub own_writes: Arc<KeyLocks>,
@@ -231,6 +237,7 @@ impl Coordinator {
             clock: parts.clock,
             promises: parts.promises,
             incoming_hints: parts.incoming_hints,
+            watched: parts.watched,
             jobs: parts.jobs,
             own_writes: parts.own_writes,
             grace_ms: parts.repair.grace_ms(),

@@ -264,7 +264,17 @@ impl Hints {
         self.recovered.lock().insert(target.clone());
     }
 
+    #[cfg(test)]
+    pub(crate) async fn replay_once(&self) -> bool {
+        let mut is_complete = true;
+        for target in self.ctx.replica.store.pending_hints().into_keys() {
+            is_complete &= self.replay_or_drop(&target, None).await.is_ok();
+        }
+        is_complete
+    }
+
     async fn replay_all(self) {
+        assert!(!broken("hint-replay-panics"), "on purpose");
         let mut members = self.ctx.client.network.watch();
         let mut waiting: BTreeMap<NodeId, Retry> = BTreeMap::new();
         let mut aged = BTreeMap::new();

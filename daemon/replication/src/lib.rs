@@ -28,5 +28,6 @@ pub mod tombstones;
 mod traffic;
 pub mod transfer;
 pub mod watch;
+pub mod watched_keys;
 
 pub use reach::is_reachable;

@@ -57,6 +57,11 @@ impl Promises {
         self.locks.lock(key).await
     }
 
+    /// As [`Self::lock`], unless another request holds the lock.
+    pub fn try_lock(&self, key: &Key) -> Option<KeyGuard> {
+        self.locks.try_lock(key)
+    }
+
     /// Promises `ballot`, or returns the later one that was promised. Fails if the promise cannot be made to
     /// outlast this process.
     pub fn promise(

@@ -36,7 +36,7 @@ use self::{
 };
 use super::{
     clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    traffic::wire_bytes,
+    traffic::wire_bytes, watched_keys::WatchedKeys,
 };
 
 /// Maximum bytes of records per response; a single larger record is still sent.
@@ -62,6 +62,8 @@ pub struct LocalReplica {
     pub promises: Promises,
     /// From other nodes; clones share them.
     pub incoming_hints: IncomingHints,
+    /// By any node; clones share them.
+    pub watched: WatchedKeys,
     /// Of this node; clones share them.
     pub jobs: Jobs,
     /// The keys that this node's coordinator is writing.
@@ -146,6 +148,26 @@ impl LocalReplica {
                 self.jobs.clients().served(began.elapsed());
                 written
             }
+            Request::WriteGroup {
+                entries,
+                issued,
+                is_background: true,
+            } => self.write_batch(epoch, entries, issued).await,
+            Request::WriteGroup {
+                entries, issued, ..
+            } => {
+                let (clients, began) = (self.jobs.clients(), Instant::now());
+                clients.single_write_arrived(began);
+                let requests = entries.len() as u32;
+                let written = self.write_batch(epoch, entries, issued).await;
+                clients.served(began.elapsed() * requests);
+                written
+            }
+            Request::PrepareGroup { entries } => self.prepare_group(epoch, &entries),
+            Request::ProposeGroup { entries, issued } => {
+                let replica = self.clone();
+                to_its_end(async move { replica.accept_group(epoch, entries, issued).await }).await
+            }
             Request::Prepare { key, ballot, whole } => {
                 self.prepare(epoch, &key, ballot, whole).await
             }
@@ -154,13 +176,8 @@ impl LocalReplica {
                 proposal,
                 issued,
             } => {
-                // in a task of its own: the locks must be held until it is stored, even if the caller
-                // is gone
                 let replica = self.clone();
-                let accepting =
-                    tokio::spawn(async move { replica.accept(epoch, key, proposal, issued).await });
-                let interrupted = |_| refusal(RefusalCode::Storage, "the request was interrupted");
-                accepting.await.map_err(interrupted)?
+                to_its_end(async move { replica.accept(epoch, key, proposal, issued).await }).await
             }
             Request::PromiseAll { round } => self.promise_all(epoch, round),
             Request::Merge { entries, issued } => self.merge(epoch, entries, issued).await,
@@ -500,6 +517,14 @@ impl LocalReplica {
             )),
         }
     }
+}
+
+/// Runs a request in a task of its own, so that it holds its locks until it is stored, even if the caller is gone.
+async fn to_its_end(
+    request: impl Future<Output = Result<Response, ReplicaRefusal>> + Send + 'static,
+) -> Result<Response, ReplicaRefusal> {
+    let interrupted = |_| refusal(RefusalCode::Storage, "the request was interrupted");
+    tokio::spawn(request).await.map_err(interrupted)?
 }
 
 const SKEWED: &str = "the record is stamped more than a year in the future; set the clock of the node that wrote it, or of this one";

@@ -192,6 +192,16 @@ async fn run(ctx: &ReplicationContext, decision: &DataRecovery, scans: &Scans) {
     }
 }
 
+#[cfg(test)]
+pub(crate) async fn run_once(
+    ctx: &ReplicationContext,
+    decision: &DataRecovery,
+    scans: &Scans,
+) -> Result<(), String> {
+    let topology = ctx.replica.topology.current().expect("a topology");
+    perform(ctx, &topology, &mut None, decision, scans).await
+}
+
 async fn perform(
     ctx: &ReplicationContext,
     topology: &Arc<Topology>,

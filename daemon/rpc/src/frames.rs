@@ -240,6 +240,21 @@ pub enum Request {
     PromiseAll {
         round: u64,
     },
+    /// A `Prepare` of each entry, with whole records. Only for nodes whose handshake offers groups.
+    PrepareGroup {
+        entries: Vec<(Key, WriteBallot)>,
+    },
+    /// A `Propose` of each entry, with one sync. Only for nodes whose handshake offers groups.
+    ProposeGroup {
+        entries: Vec<(Key, WriteBallot, Arc<Record>)>,
+        issued: Hlc,
+    },
+    /// As `WriteBatch`, for single requests or for a background job. Only for nodes whose handshake offers groups.
+    WriteGroup {
+        entries: Vec<(Key, Arc<Record>)>,
+        issued: Hlc,
+        is_background: bool,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -375,7 +390,7 @@ pub enum Response {
         takes_deletes: bool,
         answer: Box<KeyAnswer>,
     },
-    /// One for each key of a `ReadBatch` or `WriteBatch`, in their order.
+    /// One for each key of a batch or group, in their order.
     Batch {
         answers: Vec<BatchAnswer>,
     },

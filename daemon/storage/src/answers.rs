@@ -57,6 +57,8 @@ pub struct StoreStats {
     pub data_bytes: u64,
     /// Disk space that the store takes, with spare segments and the ballast.
     pub bytes_on_disk: u64,
+    /// The limit of the table's page cache.
+    pub cache_bytes: u64,
     /// Syncs of the commit log so far.
     pub log_syncs: u64,
     /// Their total time, microseconds.

@@ -21,6 +21,8 @@ use crate::{
 const ENTRY_BYTES: usize = 64;
 /// Room for several of the longest keys.
 const WINDOW_BYTES_MIN: usize = 8 * 1024;
+/// A window with so many due keys needs no scan yet, however large it is.
+const DUE_BYTES_ENOUGH: usize = 16 * 1024;
 
 /// The earliest deadline of a record, and its key.
 pub type Deadline = (u64, Key);
@@ -63,7 +65,12 @@ impl Window {
 
     /// It does not wait for the last due key, which may be one that cannot expire.
     fn needs_scan(&self, now: u64, bytes_max: usize) -> bool {
-        self.missing_from <= now && self.due(now).map(size).sum::<usize>() < bytes_max / 4
+        let mut due_bytes = 0;
+        let is_enough = |entry| {
+            due_bytes += size(entry);
+            due_bytes >= (bytes_max / 4).min(DUE_BYTES_ENOUGH)
+        };
+        self.missing_from <= now && !self.due(now).any(is_enough)
     }
 }
 
@@ -154,6 +161,13 @@ impl Store {
     /// The records of a partition in which a value has a deadline. No lock.
     pub fn expiring_in(&self, partition: PartitionId) -> u64 {
         self.inner.core.expiring_in(partition)
+    }
+
+    /// Passes the due keys that are known without a scan to `each`, the earliest first. Writes of the partition's
+    /// deadlines wait until it returns.
+    pub fn visit_due(&self, partition: PartitionId, now: u64, mut each: impl FnMut(&Key)) {
+        let window = self.inner.core.deadlines.of(partition).lock();
+        window.due(now).for_each(|(_, key)| each(key));
     }
 
     /// Up to `limit` records of a partition with a value that is due at `now`, about the earliest first. It may scan

@@ -389,6 +389,11 @@ impl Store {
         .await
     }
 
+    /// Waits until the small writes that are queued already are applied.
+    pub async fn catch_up(&self) -> Result<(), StorageError> {
+        self.raise_gc_watermarks(Vec::new()).await
+    }
+
     /// Removes those of these records whose fingerprint is unchanged, and raises the partition's
     /// tombstone GC watermark, in one durable step.
     pub async fn forget_tombstones(

@@ -2,7 +2,8 @@
 //!
 //! They are in a tree of their own, beside the records, so reads, hints, digests and repair do not see
 //! them. An index in memory says which keys have one. A proposal is removed when a record is applied that
-//! was decided in its round or later.
+//! was decided in its round or later. Most are removed within milliseconds, so they stay in a memtable, and
+//! reach sled only if a checkpoint finds them there.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -21,9 +22,10 @@ use ringmaster_shared::{
 };
 
 use super::{
-    StorageError, Store,
+    MergeResult, StorageError, Store,
     committer::request::Request,
     core::{Core, split_item_key},
+    record,
     table::TableError,
     weight,
 };
@@ -169,6 +171,13 @@ impl Core {
         wrapper.as_ref().map(proposal_in).transpose()
     }
 
+    /// An open proposal may have a body, which a head in the memtable must not hide.
+    pub(super) fn is_proposal_for_memtable(&self, key: &Key, proposal: &Proposal) -> bool {
+        !self.proposals.is_open(key)
+            && record::is_inline(&proposal.record)
+            && self.table.proposals.memtable_bytes() < self.memtable_bytes_max / 8
+    }
+
     pub(super) fn apply_proposal(
         &self,
         key: &Key,
@@ -182,9 +191,12 @@ impl Core {
         {
             return Ok(());
         }
-        self.table
-            .proposals
-            .put(&item, &to_record(proposal)?, lsn)?;
+        let (tree, wrapper) = (&self.table.proposals, to_record(proposal)?);
+        if self.is_proposal_for_memtable(key, proposal) && record::is_inline(&wrapper) {
+            tree.put_in_memtable(&item, &wrapper, lsn)?;
+        } else {
+            tree.put(&item, &wrapper, lsn)?;
+        }
         let partition = key.partition(self.partition_count);
         self.proposals.insert(partition, key, proposal.ballot);
         Ok(())
@@ -230,15 +242,30 @@ impl Store {
         proposal: Proposal,
         issued: Hlc,
     ) -> Result<(), StorageError> {
-        self.core()?;
-        let bytes = 2 * weight(&key, &proposal.record);
-        self.ask(bytes, |reply| Request::Propose {
-            key,
-            proposal: Box::new(proposal),
-            issued,
-            reply,
-        })
-        .await
+        let mut results = self.propose_each(vec![(key, proposal)], issued).await;
+        results.pop().unwrap_or_else(|| Err(self.gone())).map(drop)
+    }
+
+    /// [`Self::propose`] for different keys, with one sync. Returns a result for each, in their order.
+    pub async fn propose_each(
+        &self,
+        entries: Vec<(Key, Proposal)>,
+        issued: Hlc,
+    ) -> Vec<MergeResult> {
+        let count = entries.len();
+        let proposing = async {
+            self.core()?;
+            let weights = entries.iter().map(|(key, open)| weight(key, &open.record));
+            let bytes = 2 * weights.sum::<usize>();
+            let request = |reply| Request::Propose {
+                entries,
+                issued,
+                reply,
+            };
+            self.ask(bytes, request).await
+        };
+        let results = proposing.await;
+        results.unwrap_or_else(|error| vec![Err(error); count])
     }
 
     /// The open proposal of a key. To learn whether it is decided, read the record **afterwards**.

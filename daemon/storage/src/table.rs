@@ -137,7 +137,9 @@ impl Table {
     }
 
     fn make_durable(&self, lsn: u64) -> Result<(), TableError> {
-        self.records.flush_through(lsn)?;
+        for tree in self.trees() {
+            tree.flush_through(lsn)?;
+        }
         self.db
             .tree(DEFAULT_TREE)?
             .insert(MARKER, &lsn.to_le_bytes())?;
@@ -149,13 +151,19 @@ impl Table {
 
     /// What the flusher and sled do in time: hands all data to the kernel and syncs no bodies.
     pub fn flush(&self) {
-        self.records.flush_through(u64::MAX).expect("flushed");
+        for tree in self.trees() {
+            tree.flush_through(u64::MAX).expect("flushed");
+        }
         self.db.current().db.flush().expect("flushed");
     }
 
     /// Whether an orphaned body could not be removed.
     pub fn is_littered(&self) -> bool {
         self.trees().iter().any(|tree| tree.has_orphans())
+    }
+
+    pub fn cache_bytes(&self) -> u64 {
+        self.db.cache_bytes
     }
 
     pub fn size_on_disk(&self) -> Option<u64> {

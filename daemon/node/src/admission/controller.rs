@@ -12,7 +12,7 @@
 //! once, because a queue would delay everything.
 //!
 //! Guarantees: each lane admits at least one operation when none is in flight, whatever the limits, and
-//! never more than the maximum.
+//! never more than the maximum. Batches never take the last quarter of the limit from single operations.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -63,21 +63,21 @@ pub enum Lane {
 pub struct Cost {
     lane: Lane,
     units: usize,
+    is_batch: bool,
 }
 
 impl Cost {
     /// For an operation with a value of so many bytes.
     pub fn of_bytes(bytes: usize) -> Self {
-        if bytes <= LARGE_BYTES {
-            Self {
-                lane: Lane::Small,
-                units: 1,
-            }
+        let (lane, units) = if bytes <= LARGE_BYTES {
+            (Lane::Small, 1)
         } else {
-            Self {
-                lane: Lane::Large,
-                units: bytes,
-            }
+            (Lane::Large, bytes)
+        };
+        Self {
+            lane,
+            units,
+            is_batch: false,
         }
     }
 
@@ -87,7 +87,12 @@ impl Cost {
         Self {
             lane: Lane::Small,
             units: units.max(bytes.div_ceil(LARGE_BYTES)).max(1),
+            is_batch: true,
         }
+    }
+
+    fn batch_units(self) -> usize {
+        if self.is_batch { self.units } else { 0 }
     }
 
     /// The time of one unit, for an operation that took so long.
@@ -127,6 +132,8 @@ struct ControllerState {
     maximum: usize,
     step: usize,
     in_use: usize,
+    /// The part of `in_use` that batches have.
+    in_batches: usize,
     /// Highest use since the last adjustment.
     peak: usize,
     samples: Vec<Duration>,
@@ -138,8 +145,12 @@ struct ControllerState {
 }
 
 impl ControllerState {
-    fn fits(&self, units: usize) -> bool {
-        self.in_use == 0 || self.in_use + units <= self.limit
+    fn fits(&self, cost: Cost) -> bool {
+        let mut used = self.in_use;
+        if !cost.is_batch {
+            used -= self.in_batches.saturating_sub(self.limit * 3 / 4);
+        }
+        used == 0 || used + cost.units <= self.limit
     }
 
     fn sample(&mut self, took: Duration) {
@@ -213,6 +224,7 @@ impl Controller {
                 maximum,
                 step,
                 in_use: 0,
+                in_batches: 0,
                 peak: 0,
                 samples: Vec::with_capacity(SAMPLES_MAX),
                 medians: VecDeque::with_capacity(MEDIANS_KEPT),
@@ -253,7 +265,7 @@ impl Controller {
                 limit: self.maximum,
             });
         }
-        if self.lane(cost.lane).fits(cost.units) {
+        if self.lane(cost.lane).fits(cost) {
             return Ok(());
         }
         Err(match cost.lane {
@@ -275,6 +287,7 @@ impl Controller {
         self.in_flight += 1;
         let lane = self.lane_mut(cost.lane);
         lane.in_use += cost.units;
+        lane.in_batches += cost.batch_units();
         lane.peak = lane.peak.max(lane.in_use);
         Ok(())
     }
@@ -285,6 +298,7 @@ impl Controller {
         self.in_flight = self.in_flight.saturating_sub(1);
         let lane = self.lane_mut(cost.lane);
         lane.in_use = lane.in_use.saturating_sub(cost.units);
+        lane.in_batches = lane.in_batches.saturating_sub(cost.batch_units());
         if let Some(took) = took {
             lane.sample(cost.sample(took));
         }

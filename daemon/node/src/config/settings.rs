@@ -328,9 +328,10 @@ pub static SETTINGS: &[Setting] = &[
         STORAGE,
         "storage.cache_bytes",
         "BYTES",
-        Some("67108864"),
-        "Page cache of the table. Its memtable takes up to an eighth more, and its Bloom filters a quarter",
-    ),
+        None,
+        "Page cache of the table [default: an eighth of the memory, at least 64 MiB]",
+    )
+    .remark("The memory is that of the machine, or the limit of the process or its cgroup"),
     setting(
         STORAGE,
         "storage.segment_bytes",

@@ -58,7 +58,7 @@ mod tests {
             ("1.5GiB", 3 << 29),
         ] {
             let storage = with("storage.cache_bytes", text).storage;
-            assert_eq!(storage.cache_bytes, wants, "{text}");
+            assert_eq!(storage.cache_bytes, Some(wants), "{text}");
         }
         assert_eq!(
             with("limits.value_bytes", "2MiB").limits.value_bytes,

@@ -61,6 +61,7 @@ impl Dispatch {
             clock: node.clock.clone(),
             promises: node.promises.clone(),
             incoming_hints: node.incoming_hints.clone(),
+            watched: node.watched.clone(),
             jobs: node.jobs.clone(),
             own_writes: node.own_writes.clone(),
             grace_ms: node.grace_ms,

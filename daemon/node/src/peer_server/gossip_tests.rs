@@ -22,6 +22,7 @@ use ringd_replication::{
     incoming_hints::IncomingHints,
     promises::Promises,
     testing::lab::{TestCluster, settled},
+    watched_keys::WatchedKeys,
 };
 use ringd_rpc::{
     accept::PEER_PATH,
@@ -190,6 +191,7 @@ async fn start_node_in(
         clock: HybridClock::default(),
         promises: Promises::of_this_node(&identity),
         incoming_hints: IncomingHints::default(),
+        watched: WatchedKeys::default(),
         jobs: Jobs::default(),
         own_writes: Arc::default(),
         grace_ms: 600_000,

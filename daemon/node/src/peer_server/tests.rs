@@ -53,6 +53,7 @@ impl TestServer {
             clock: HybridClock::default(),
             promises,
             incoming_hints: IncomingHints::default(),
+            watched: ringd_replication::watched_keys::WatchedKeys::default(),
             jobs: Jobs::default(),
             own_writes: Arc::default(),
             grace_ms: 600_000,

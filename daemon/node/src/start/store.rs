@@ -7,6 +7,7 @@ use ringd_replication::{settings::RepairSettings, transfer::dropping::drop_old_c
 use ringd_storage::{Store, StoreConfig};
 use ringmaster_shared::{event::EventCode, key::PARTITION_COUNT_DEFAULT};
 
+use super::cache_size;
 use crate::{
     SharedNode,
     data_dir::{STORE_DIR, mark_data_lost, on_disk, set_store_aside},
@@ -49,11 +50,12 @@ async fn set_outdated_store_aside(node: &SharedNode) -> Result<(), Failure> {
 
 pub async fn open_store(node: &SharedNode) -> Result<Store, Failure> {
     set_outdated_store_aside(node).await?;
+    let cache_bytes = node.config.storage.cache_bytes;
     let config = StoreConfig {
         dir: node.config.data_dir.join(STORE_DIR),
         partition_count: partition_count(node),
         segment_bytes: node.config.storage.segment_bytes,
-        cache_bytes: node.config.storage.cache_bytes,
+        cache_bytes: cache_bytes.unwrap_or_else(cache_size::default_bytes),
         hint_bytes_max: node.config.storage.hint_bytes_max,
         reserve_bytes: node.config.storage.reserve_bytes,
         min_free_bytes: node.config.storage.min_free_bytes,

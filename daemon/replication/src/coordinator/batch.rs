@@ -10,12 +10,22 @@ use ringmaster_shared::{clock::Hlc, id::NodeId, key::Key};
 
 use super::round::{ReplicaFailure, ReplicaRequest, ReplicaResponse};
 
+/// Whose keys a batch has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Source {
+    /// Each key is a client's request: see [`groups`](super::groups).
+    SingleRequests,
+    /// All keys are of one request.
+    Batch,
+    Background,
+}
+
 /// The next input for the state machine of a key.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Input {
     Response(NodeId, ReplicaResponse),
     Failed(NodeId, ReplicaFailure),
-    /// A replica does not answer this read within a batch. Unless it is a final query, the key begins again alone.
+    /// A replica does not answer this read or ballot within a batch. Unless it is a final query, the key continues alone.
     Skipped,
     /// A later topology was adopted. Names the replica that refused the old epoch, if it did nothing.
     TopologyChanged(Option<NodeId>),

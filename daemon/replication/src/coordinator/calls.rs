@@ -18,7 +18,7 @@ pub type CallOutcome = Result<Vec<Input>, AskError>;
 
 pub struct Answer {
     pub envelope: Envelope,
-    /// When the message was sent, if it is a single read of another node.
+    /// When the message was sent, if it has reads of single requests for another node.
     pub read_since: Option<Instant>,
     pub outcome: CallOutcome,
 }
@@ -71,7 +71,7 @@ impl Calls {
         !self.pending.is_empty() && self.replicas().all(|id| replicas.contains(id))
     }
 
-    /// Other nodes with a pending single read.
+    /// Other nodes with a pending read of a single request.
     pub fn reads(&self) -> impl Iterator<Item = &NodeId> {
         let reads = self.pending.iter().filter(|call| call.read_since.is_some());
         reads.map(|call| &call.envelope.to)

@@ -5,6 +5,7 @@
 //! share; their own steps, and the work left after the client has its answer, are in [`writing`]
 //! and [`reading`]. Except for the locks of keys, no lock is held across an await.
 
+mod grouping;
 mod locking;
 mod reading;
 mod sending;
@@ -28,7 +29,7 @@ use tokio::{
 
 use super::{
     Inner, ReplicationError,
-    batch::{Batch, Envelope, Input},
+    batch::{Batch, Envelope, Input, Source},
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
     replica_selector::Quorums,
@@ -50,6 +51,7 @@ const TOPOLOGY_CHANGES_MAX: u32 = 16;
 struct Drive {
     inner: Arc<Inner>,
     batch: Batch,
+    source: Source,
     deadline: Instant,
     quorums: Arc<Quorums>,
     /// For the replicas of all keys. So the keys prefer the same ones, which saves messages.
@@ -71,6 +73,7 @@ impl Drive {
     fn new(
         inner: Arc<Inner>,
         keys: impl IntoIterator<Item = Key>,
+        source: Source,
         deadline: Instant,
     ) -> Result<Self, ReplicationError> {
         let topology = inner.topology()?;
@@ -80,6 +83,7 @@ impl Drive {
             quorums: inner.selector.quorums(topology),
             inner,
             batch,
+            source,
             deadline,
             calls: Calls::default(),
             hedge_at: None,
@@ -89,6 +93,23 @@ impl Drive {
             has_hedged: false,
             issued: None,
         })
+    }
+
+    /// A driver for one of the keys, with what this one knows of the replicas. Its key must begin a new attempt.
+    fn split_off(&self, at: usize) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+            batch: Batch::new([self.batch.key(at).clone()], Hlc::default()),
+            quorums: Arc::clone(&self.quorums),
+            reach: self.reach.clone(),
+            calls: Calls::default(),
+            hedge_at: None,
+            read_only: self.read_only.clone(),
+            silent: self.silent.clone(),
+            has_hedged: false,
+            issued: None,
+            ..*self
+        }
     }
 
     fn is_single(&self) -> bool {
@@ -174,7 +195,7 @@ impl Drive {
         } else if self.hedge_at.is_none() {
             let asked: Vec<NodeId> = self.calls.reads().cloned().collect();
             let patience = if asked.is_empty() {
-                // latencies are measured on single reads only; syncs and batches take longer
+                // latencies are measured on the reads of single requests only; syncs and batches take longer
                 HEDGE_MAX
             } else {
                 self.inner.selector.hedge_delay(&asked)
@@ -226,6 +247,8 @@ impl Drive {
     fn record_latency(&self, answer: &Answer) {
         let (selector, replica) = (&self.inner.selector, &answer.envelope.to);
         match (answer.read_since, &answer.outcome) {
+            // the replica may not have got the message
+            (Some(_), Ok(inputs)) if inputs.first() == Some(&Input::Skipped) => {}
             (Some(since), Ok(_)) => selector.answered(replica, since.elapsed()),
             (Some(_), Err(AskError::Failed(_))) => selector.late(replica),
             _ => {}

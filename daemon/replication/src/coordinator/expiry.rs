@@ -17,7 +17,9 @@ use tokio::time::Instant;
 
 use super::{
     Condition, Coordinator, Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE, WriteRequest,
-    WriteResult, drive,
+    WriteResult,
+    batch::Source,
+    drive,
     in_place::{AfterRead, InPlace},
     operation::without_client,
     write::AGAIN_MAX,
@@ -92,7 +94,8 @@ impl Coordinator {
                 time,
                 ..without_client(key.clone())
             };
-            drive::change_in_place(inner, request, InPlace::Renewal { deadline }, until)
+            let renewal = InPlace::Renewal { deadline };
+            drive::change_in_place(inner, request, renewal, Source::SingleRequests, until)
         };
         let first = attempt(inner.remembered_time()).await;
         let result = inner.repeat_while_due(&key, first, until, attempt).await;
@@ -128,10 +131,14 @@ impl Inner {
         key: Key,
         now: u64,
         until: Instant,
-        counter: &AtomicU64,
+        source: Source,
     ) -> Result<Arc<Record>, ReplicationError> {
         let expiry = InPlace::Expiry { now };
-        match drive::change_in_place(self, without_client(key), expiry, until).await {
+        let counter = match source {
+            Source::Background => &self.expiries.by_sweep,
+            Source::SingleRequests | Source::Batch => &self.expiries.by_request,
+        };
+        match drive::change_in_place(self, without_client(key), expiry, source, until).await {
             Ok(outcome) => {
                 counter.fetch_add(outcome.fence.is_some().into(), Relaxed);
                 Ok(outcome.record)
@@ -164,7 +171,7 @@ impl Inner {
             };
             let now = self.ask_time(until).await?.earlier;
             if deadline <= now {
-                self.expire(key.clone(), now, until, &self.expiries.by_request)
+                self.expire(key.clone(), now, until, Source::SingleRequests)
                     .await?;
             }
             result = attempt(Some(now)).await;
@@ -222,8 +229,7 @@ impl Inner {
         result: &mut ReadResult,
     ) {
         match (
-            self.expire(key, now, until, &self.expiries.by_request)
-                .await,
+            self.expire(key, now, until, Source::SingleRequests).await,
             &mut *result,
         ) {
             (Ok(record), Ok(found)) => found.record = record,

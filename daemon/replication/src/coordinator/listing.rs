@@ -137,7 +137,7 @@ impl Inner {
     fn listed_partitions(&self, topology: &Topology, allows_partial: bool) -> Vec<PartitionId> {
         let all = 0..topology.partition_count();
         if allows_partial {
-            let unreachable = self.off(topology);
+            let unreachable = self.unreachable_members(topology);
             let ids = topology.members.iter().map(|member| member.id.clone());
             let reachable: Vec<_> = ids.filter(|id| !unreachable.contains_key(id)).collect();
             let has_quorum = |p: &_| topology.requirement(*p, Access::Read).is_met_by(&reachable);
@@ -170,7 +170,7 @@ impl Inner {
             groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
-        let reach = self.off(topology).into_iter().collect();
+        let reach = self.unreachable_members(topology).into_iter().collect();
         let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         require_quorums(topology, listed, round.waiting(), round.missing())?;
         let request = |id: &NodeId| Request::ListKeys {
@@ -257,7 +257,7 @@ impl Inner {
             groups.extend_from_slice(&need.groups);
         }
         let replicas: Vec<NodeId> = wanted.keys().cloned().collect();
-        let reach = self.off(&topology).into_iter().collect();
+        let reach = self.unreachable_members(&topology).into_iter().collect();
         let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         let request = |id: &NodeId| Request::FetchRecords {
             keys: wanted[id].clone(),
@@ -296,7 +296,7 @@ impl Inner {
             return (0, Vec::new());
         };
         let partition = topology.partition_of(key);
-        let off = self.off(&topology);
+        let off = self.unreachable_members(&topology);
         let deadline = Instant::now() + timeout;
         let views = topology.all_replicas(partition).into_iter().map(|id| {
             let off = off.get(&id).cloned();
@@ -322,7 +322,7 @@ impl Inner {
     }
 
     /// Unreachable ring members, with the reason.
-    pub(super) fn off(&self, topology: &Topology) -> BTreeMap<NodeId, String> {
+    pub(super) fn unreachable_members(&self, topology: &Topology) -> BTreeMap<NodeId, String> {
         let ids: Vec<NodeId> = topology.members.iter().map(|m| m.id.clone()).collect();
         reach::unreachable(
             &self.ctx.client.network.members(),

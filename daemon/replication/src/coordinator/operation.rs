@@ -69,7 +69,7 @@ pub enum Step {
     Attempt,
     /// As `Attempt`, after a random pause: another coordinator holds a ballot.
     BackOff,
-    /// `None` for [`WriteOperation::finishing`], and after [`WriteOperation::on_skipped`].
+    /// `None` for [`WriteOperation::finishing`].
     Done(Option<Written>),
     Failed(OperationFailure),
 }

@@ -1,37 +1,42 @@
-//! Expires the values that no request meets.
+//! Removes expired values in the background, in [groups](super::groups) that share their elections' messages.
 //!
 //! The first reachable replica of a partition sweeps it. Another one takes a page when the oldest due value has stayed
 //! for some seconds, which also repairs its own copy. Two that sweep one key only outbid each other.
+//! While more is due than one step takes, the keys that clients watch go first.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
-use futures_util::{StreamExt, stream};
+use futures_util::future::join_all;
 use ringd_base::jobs::Job;
 use ringd_storage::{Deadline, Store};
-use ringmaster_shared::id::PartitionId;
-use tokio::time::{Instant, sleep};
+use ringmaster_shared::{id::PartitionId, key::Key};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 
-use super::{Inner, ReplicationError, interrupted};
+use super::{Inner, ReplicationError, batch::Source, interrupted};
 
-const EVERY: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Keys that one pass takes of a partition.
 const PAGE: usize = 32;
-const AT_ONCE: usize = 32;
+/// What an expiry counts towards the bytes of a step.
+const KEY_BYTES: usize = 1024;
+const STEP_KEYS_MAX: usize = 256;
+/// The surveys of a large backlog take at most this part of the time.
+const SURVEY_PARTS: u32 = 20;
 /// The second replica waits so long for the first, and the third twice as long.
 const TAKEOVER: Duration = Duration::from_secs(3);
 /// A read-only store misses most renewals and may refuse expiries, so its copies stay due. It tries again after so long.
 const READ_ONLY_PAUSE: Duration = Duration::from_secs(60);
 
 pub fn start(inner: &Arc<Inner>) {
-    let mut sweep = Sweep {
-        inner: inner.clone(),
-        oldest: HashMap::new(),
-    };
+    let mut sweep = Sweep::new(inner);
     inner.ctx.spawn_job(Job::ExpirySweep, async move {
         loop {
             let has_more = sweep.pass().await;
@@ -39,15 +44,24 @@ pub fn start(inner: &Arc<Inner>) {
                 has_more.inspect_err(|why| tracing::debug!("the sweep is delayed: {why}"));
             if !has_more.unwrap_or(false) {
                 sweep.inner.ctx.jobs().finish(Job::ExpirySweep, None);
-                sleep(EVERY).await;
+                sweep.left = None;
+                sleep(INTERVAL).await;
             }
         }
     });
 }
 
-struct Sweep {
+/// A partition with deadlines, and the number of reachable replicas before this node.
+type Ranked = (PartitionId, u32);
+
+pub(super) struct Sweep {
     inner: Arc<Inner>,
     oldest: HashMap<PartitionId, Oldest>,
+    /// The last step could not take all that was due.
+    has_backlog: bool,
+    next_survey: Instant,
+    /// Due keys that this node sweeps, as far as the last survey knew them.
+    left: Option<u64>,
 }
 
 /// The oldest due value of a partition.
@@ -59,34 +73,110 @@ struct Oldest {
 }
 
 impl Sweep {
-    /// Takes one page of each partition. `true`: it has expired values, and more are due.
-    async fn pass(&mut self) -> Result<bool, ReplicationError> {
-        let (inner, ranks) = (self.inner.clone(), self.ranks());
-        if ranks.is_empty() {
-            self.note_oldest(&[], 0);
-            return Ok(false);
+    pub fn new(inner: &Arc<Inner>) -> Self {
+        Self {
+            inner: inner.clone(),
+            oldest: HashMap::new(),
+            has_backlog: false,
+            next_survey: Instant::now(),
+            left: None,
         }
-        let now = inner.ask_time(Instant::now() + TIMEOUT).await?.earlier;
-        let limit = |&(partition, rank): &(PartitionId, u32)| {
-            (
-                partition,
-                if self.is_its_turn(partition, rank) {
-                    PAGE
-                } else {
-                    1
-                },
-            )
+    }
+
+    /// Takes one page of each partition. `true`: it has expired values, and more are due.
+    pub async fn pass(&mut self) -> Result<bool, ReplicationError> {
+        let (inner, ranks) = (self.inner.clone(), self.ranks());
+        let is_ranked = |p: &PartitionId| ranks.binary_search_by_key(p, |(p, _)| *p).is_ok();
+        self.oldest.retain(|partition, _| is_ranked(partition));
+        if ranks.is_empty() {
+            inner.expiries.lag_ms.store(0, Relaxed);
+        }
+        let before = inner.expiries.by_sweep.load(Relaxed);
+        let (mut rest, mut has_full_page) = (&ranks[..], false);
+        while !rest.is_empty() {
+            let step = inner.ctx.jobs().step(Job::ExpirySweep).await;
+            let now = inner.ask_time(Instant::now() + TIMEOUT).await?.earlier;
+            let mut keys = self.survey(&ranks, now).await?;
+            for page in self.next_pages(&mut rest, now).await? {
+                has_full_page |= page.len() == PAGE;
+                keys.extend(page.into_iter().map(|(_, key)| key));
+            }
+            self.has_backlog = has_full_page || !rest.is_empty();
+            if keys.is_empty() {
+                step.was_trivial();
+            } else {
+                self.expire(keys, now).await;
+            }
+        }
+        Ok(has_full_page && inner.expiries.by_sweep.load(Relaxed) > before)
+    }
+
+    async fn expire(&mut self, keys: BTreeSet<Key>, now: u64) {
+        let (inner, count, until) = (&self.inner, keys.len() as u64, Instant::now() + TIMEOUT);
+        let expire = |key| async move {
+            if let Err(why) = inner.expire(key, now, until, Source::Background).await {
+                tracing::debug!("a due value has not expired: {why}");
+            }
         };
-        let (store, limits): (_, Vec<_>) = (
-            inner.ctx.replica.store.clone(),
-            ranks.iter().map(limit).collect(),
-        );
-        let pages = tokio::task::spawn_blocking(move || due_pages(&store, &limits, now));
+        join_all(keys.into_iter().map(expire)).await;
+        // the other replicas may have been the quorum, and the next step would find these keys again
+        let _ = inner.ctx.replica.store.catch_up().await;
+        self.left = self.left.map(|left| left.saturating_sub(count));
+        inner.ctx.jobs().advance(Job::ExpirySweep, count, self.left);
+    }
+
+    /// From time to time during a backlog: counts it, and returns the due keys that clients watch.
+    async fn survey(
+        &mut self,
+        ranks: &[Ranked],
+        now: u64,
+    ) -> Result<BTreeSet<Key>, ReplicationError> {
+        let began = Instant::now();
+        if !self.has_backlog || began < self.next_survey {
+            return Ok(BTreeSet::new());
+        }
+        let replica = &self.inner.ctx.replica;
+        let (store, mut selection) = (replica.store.clone(), replica.watched.selection());
+        let own = ranks.iter().filter(|(_, rank)| *rank == 0);
+        let own: Vec<PartitionId> = own.map(|(partition, _)| *partition).collect();
+        let surveying = spawn_blocking(move || {
+            let (mut due, mut watched) = (0, BTreeSet::new());
+            for partition in own {
+                store.visit_due(partition, now, |key| {
+                    due += 1;
+                    if watched.len() < STEP_KEYS_MAX && selection.takes(key) {
+                        watched.insert(key.clone());
+                    }
+                });
+            }
+            (due, watched)
+        });
+        let (due, watched) = surveying.await.map_err(|_| interrupted())?;
+        self.left = Some(due);
+        self.next_survey = began + INTERVAL.max(began.elapsed() * SURVEY_PARTS);
+        Ok(watched)
+    }
+
+    /// Looks at the first partitions of `rest`, until it has the keys of one step. Returns the pages that this node
+    /// sweeps, and leaves the other partitions in `rest`.
+    async fn next_pages(
+        &mut self,
+        rest: &mut &[Ranked],
+        now: u64,
+    ) -> Result<Vec<Vec<Deadline>>, ReplicationError> {
+        let ctx = &self.inner.ctx;
+        let wanted = (ctx.jobs().step_bytes() as usize / KEY_BYTES).min(STEP_KEYS_MAX);
+        let turn = |&(partition, rank): &Ranked| (partition, self.is_its_turn(partition, rank));
+        let turns: Vec<_> = rest.iter().map(turn).collect();
+        let store = ctx.replica.store.clone();
+        let pages = spawn_blocking(move || due_pages(&store, &turns, now, wanted));
         let pages = pages.await.map_err(|_| interrupted())?;
-        // the first replica may have gone on during the last pass
-        self.note_oldest(&pages, now);
+        let (visited, later) = rest.split_at(pages.len());
+        *rest = later;
         let mut own = Vec::new();
-        for ((partition, page), (_, rank)) in pages.into_iter().zip(ranks) {
+        for (&(partition, rank), page) in visited.iter().zip(pages) {
+            // the first replica may have continued since the last pass
+            self.note_oldest(partition, page.first());
             if self.is_its_turn(partition, rank)
                 && let Some(oldest) = self.oldest.get_mut(&partition)
             {
@@ -94,31 +184,14 @@ impl Sweep {
                 own.push(page);
             }
         }
-        let has_more = own.iter().any(|page| page.len() == PAGE);
-        let (counter, mut expiring) = (&inner.expiries.by_sweep, Vec::new());
-        let before = counter.load(Relaxed);
-        for (_, key) in own.into_iter().flatten() {
-            let inner = &inner;
-            expiring.push(async move {
-                let _step = inner.ctx.jobs().step(Job::ExpirySweep).await;
-                inner.ctx.jobs().advance(Job::ExpirySweep, 1, None);
-                if let Err(why) = inner
-                    .expire(key, now, Instant::now() + TIMEOUT, counter)
-                    .await
-                {
-                    tracing::debug!("a due value has not expired: {why}");
-                }
-            });
-        }
-        stream::iter(expiring)
-            .buffer_unordered(AT_ONCE)
-            .collect::<()>()
-            .await;
-        Ok(has_more && counter.load(Relaxed) > before)
+        let first = self.oldest.values().map(|oldest| oldest.deadline.0).min();
+        let lag = first.map_or(0, |deadline| now.saturating_sub(deadline));
+        self.inner.expiries.lag_ms.store(lag, Relaxed);
+        Ok(own)
     }
 
-    /// The partitions with deadlines, each with the number of reachable replicas before this node.
-    fn ranks(&self) -> Vec<(PartitionId, u32)> {
+    /// In the order of the partitions.
+    fn ranks(&self) -> Vec<Ranked> {
         let (ctx, Ok(topology)) = (&self.inner.ctx, self.inner.topology()) else {
             return Vec::new();
         };
@@ -128,7 +201,7 @@ impl Sweep {
         if partitions.peek().is_none() || !ctx.replica.lifecycle.get().replicates() {
             return Vec::new();
         }
-        let unreachable = self.inner.off(&topology);
+        let unreachable = self.inner.unreachable_members(&topology);
         let rank = |partition| {
             let mut replicas = topology.replicas(partition);
             replicas.retain(|id| !unreachable.contains_key(id));
@@ -151,38 +224,40 @@ impl Sweep {
             && !(has_tried && self.inner.ctx.replica.store.is_read_only())
     }
 
-    fn note_oldest(&mut self, pages: &[(PartitionId, Vec<Deadline>)], now: u64) {
-        let mut before = std::mem::take(&mut self.oldest);
-        for (partition, page) in pages {
-            if let Some(deadline) = page.first() {
-                let same = before
-                    .remove(partition)
-                    .filter(|known| known.deadline == *deadline);
-                let oldest = same.unwrap_or_else(|| Oldest {
-                    deadline: deadline.clone(),
-                    since: Instant::now(),
-                    tried_at: None,
-                });
-                self.oldest.insert(*partition, oldest);
-            }
-        }
-        let first = self.oldest.values().map(|oldest| oldest.deadline.0).min();
-        let lag = first.map_or(0, |deadline| now - deadline);
-        self.inner.expiries.lag_ms.store(lag, Relaxed);
+    fn note_oldest(&mut self, partition: PartitionId, deadline: Option<&Deadline>) {
+        let before = self.oldest.remove(&partition);
+        let Some(deadline) = deadline else {
+            return;
+        };
+        let same = before.filter(|known| known.deadline == *deadline);
+        let oldest = same.unwrap_or_else(|| Oldest {
+            deadline: deadline.clone(),
+            since: Instant::now(),
+            tried_at: None,
+        });
+        self.oldest.insert(partition, oldest);
     }
 }
 
+/// A page of each partition whose turn it is, until they have `wanted` keys, and the oldest due value of the others.
 /// A partition that cannot be read holds up no other.
 fn due_pages(
     store: &Store,
-    limits: &[(PartitionId, usize)],
+    turns: &[(PartitionId, bool)],
     now: u64,
-) -> Vec<(PartitionId, Vec<Deadline>)> {
-    let page = |&(partition, limit): &(PartitionId, usize)| {
-        let due = store.due(partition, now, limit);
+    wanted: usize,
+) -> Vec<Vec<Deadline>> {
+    let (mut pages, mut keys) = (Vec::new(), 0);
+    for &(partition, is_its_turn) in turns {
+        let due = store.due(partition, now, if is_its_turn { PAGE } else { 1 });
         let due =
             due.inspect_err(|why| tracing::debug!(partition, "cannot find the due values: {why}"));
-        (partition, due.unwrap_or_default())
-    };
-    limits.iter().map(page).collect()
+        let page = due.unwrap_or_default();
+        keys += if is_its_turn { page.len() } else { 0 };
+        pages.push(page);
+        if keys >= wanted {
+            break;
+        }
+    }
+    pages
 }

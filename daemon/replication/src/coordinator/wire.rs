@@ -5,24 +5,45 @@ use std::sync::Arc;
 use ringd_rpc::frames::{Held, Request, Response};
 use ringmaster_shared::{clock::Hlc, key::Key, proposal::Proposal, version::Record};
 
-use super::round::{Promise, ReplicaRequest, ReplicaResponse};
+use super::{
+    batch::Source,
+    round::{Promise, ReplicaRequest, ReplicaResponse},
+};
 
-/// One request for all of these, which are of one kind. Only reads and records travel in batches.
-pub(super) fn batch_request(requests: Vec<(Key, ReplicaRequest)>, issued: Hlc) -> Request {
-    let whole = match requests.first() {
-        Some((_, ReplicaRequest::Version)) => false,
-        Some((_, ReplicaRequest::Record)) => true,
-        _ => {
-            let entry = |(key, request)| match request {
-                ReplicaRequest::Store(record) => (key, record),
-                _ => unreachable!("a batch holds no elections"),
-            };
-            let entries = requests.into_iter().map(entry).collect();
-            return Request::WriteBatch { entries, issued };
+/// One request for all of these, which are of one kind.
+pub(super) fn batch_request(
+    requests: Vec<(Key, ReplicaRequest)>,
+    issued: Hlc,
+    source: Source,
+) -> Request {
+    let (mut keys, mut whole) = (Vec::new(), false);
+    let (mut records, mut ballots, mut proposals) = (Vec::new(), Vec::new(), Vec::new());
+    for (key, request) in requests {
+        whole = matches!(request, ReplicaRequest::Record);
+        match request {
+            ReplicaRequest::Version | ReplicaRequest::Record => keys.push(key),
+            ReplicaRequest::Store(record) => records.push((key, record)),
+            ReplicaRequest::Prepare { ballot } => ballots.push((key, ballot)),
+            ReplicaRequest::Propose { ballot, record } => proposals.push((key, ballot, record)),
         }
-    };
-    let keys = requests.into_iter().map(|(key, _)| key).collect();
-    Request::ReadBatch { keys, whole }
+    }
+    if !keys.is_empty() {
+        Request::ReadBatch { keys, whole }
+    } else if !ballots.is_empty() {
+        Request::PrepareGroup { entries: ballots }
+    } else if !proposals.is_empty() {
+        let entries = proposals;
+        Request::ProposeGroup { entries, issued }
+    } else if source == Source::Batch {
+        let entries = records;
+        Request::WriteBatch { entries, issued }
+    } else {
+        Request::WriteGroup {
+            entries: records,
+            issued,
+            is_background: source == Source::Background,
+        }
+    }
 }
 
 impl ReplicaRequest {

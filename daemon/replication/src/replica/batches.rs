@@ -1,17 +1,29 @@
 //! Serves the requests about several keys. Each key gets the answer of its single request, but the epoch is checked
 //! once, and the records are synced together.
+//!
+//! No key waits for a lock. A ballot whose key is busy with another one is refused as outbid, which is always safe.
 
 use std::sync::Arc;
 
 use ringd_rpc::frames::{BatchAnswer, Held, KeyAnswer, RefusalCode, Response};
+use ringd_storage::MergeResult;
 use ringd_topology::EpochGuard;
-use ringmaster_shared::{api::data::BATCH_MAX, clock::Hlc, id::Epoch, key::Key, version::Record};
+use ringmaster_shared::{
+    api::data::BATCH_MAX,
+    clock::Hlc,
+    id::Epoch,
+    key::Key,
+    proposal::{Proposal, WriteBallot},
+    version::Record,
+};
 
 use super::{
     LocalReplica,
     refusals::{ReplicaRefusal, refusal},
+    votes::outbid,
     weight,
 };
+use crate::key_locks::KeyGuard;
 
 /// Bytes of records in the answer to a batch. The other keys are skipped, which bounds the memory of a batch.
 pub const BATCH_ANSWER_BYTES: usize = 1024 * 1024;
@@ -29,29 +41,66 @@ impl LocalReplica {
         keys: &[Key],
         whole: bool,
     ) -> Result<Response, ReplicaRefusal> {
-        must_be_bounded(keys.len())?;
+        self.answer_each(epoch, keys, |guard, key| {
+            Ok(KeyAnswer::Read(self.held(guard, key, whole)?))
+        })
+    }
+
+    pub(super) fn prepare_group(
+        &self,
+        epoch: Epoch,
+        entries: &[(Key, WriteBallot)],
+    ) -> Result<Response, ReplicaRefusal> {
+        self.answer_each(epoch, entries, |guard, (key, ballot)| {
+            let _lock = self.lock_for_ballot(guard, key, *ballot)?;
+            self.prepare_locked(guard, key, *ballot, true)
+        })
+    }
+
+    /// Skips the entries beyond [`BATCH_ANSWER_BYTES`].
+    fn answer_each<T>(
+        &self,
+        epoch: Epoch,
+        entries: &[T],
+        read: impl Fn(&EpochGuard, &T) -> Result<KeyAnswer, ReplicaRefusal>,
+    ) -> Result<Response, ReplicaRefusal> {
+        let guard = self.guard_batch(epoch, entries.len())?;
+        let mut bytes = 0;
+        let answer = |entry| {
+            if bytes > BATCH_ANSWER_BYTES {
+                return BatchAnswer::Skipped;
+            }
+            let answer = match read(&guard, entry) {
+                Ok(answer) => answer,
+                Err(refusal) => return refusal.into(),
+            };
+            bytes += answer_weight(&answer);
+            if bytes > BATCH_ANSWER_BYTES {
+                return BatchAnswer::Skipped;
+            }
+            self.respond(answer).into()
+        };
+        let answers = entries.iter().map(answer).collect();
+        Ok(Response::Batch { answers })
+    }
+
+    /// For a batch that reads or votes.
+    fn guard_batch(&self, epoch: Epoch, keys: usize) -> Result<EpochGuard, ReplicaRefusal> {
+        must_be_bounded(keys)?;
         self.must_replicate()?;
         let guard = self.topology.guard(epoch)?;
         self.must_have_data()?;
-        let mut bytes = 0;
-        let answer = |key| {
-            if bytes > BATCH_ANSWER_BYTES {
-                return BatchAnswer::Skipped;
-            }
-            let held = match self.held(&guard, key, whole) {
-                Ok(held) => held,
-                Err(refusal) => return refusal.into(),
-            };
-            if let Held::Record(Some(record)) = &held {
-                bytes += weight(record);
-            }
-            if bytes > BATCH_ANSWER_BYTES {
-                return BatchAnswer::Skipped;
-            }
-            self.respond(KeyAnswer::Read(held)).into()
-        };
-        let answers = keys.iter().map(answer).collect();
-        Ok(Response::Batch { answers })
+        Ok(guard)
+    }
+
+    fn lock_for_ballot(
+        &self,
+        guard: &EpochGuard,
+        key: &Key,
+        ballot: WriteBallot,
+    ) -> Result<KeyGuard, ReplicaRefusal> {
+        self.must_hold(guard, guard.topology.partition_of(key))?;
+        self.promises.try_lock(key).ok_or_else(|| outbid(ballot))
     }
 
     fn held(&self, guard: &EpochGuard, key: &Key, whole: bool) -> Result<Held, ReplicaRefusal> {
@@ -73,25 +122,73 @@ impl LocalReplica {
         self.must_know_topology()?;
         // held until the records are synced, so that the epoch cannot settle before
         let guard = self.topology.guard(epoch)?;
-        let mut answers = vec![BatchAnswer::Done; entries.len()];
-        let (mut places, mut accepted) = (Vec::new(), Vec::with_capacity(entries.len()));
-        for (at, (key, record)) in entries.into_iter().enumerate() {
-            let held = self.must_hold(&guard, guard.topology.partition_of(&key));
-            if let Err(refusal) = held.and_then(|()| self.must_not_be_far_ahead(record.max_hlc())) {
-                answers[at] = refusal.into();
-                continue;
-            }
-            places.push(at);
-            accepted.push((key, Arc::unwrap_or_clone(record)));
-        }
+        let (answers, accepted) = screen(entries, |(key, record)| {
+            self.must_hold(&guard, guard.topology.partition_of(&key))?;
+            self.must_not_be_far_ahead(record.max_hlc())?;
+            Ok((key, Arc::unwrap_or_clone(record)))
+        });
         let merged = self.store.merge_each(accepted, issued).await;
-        for (at, result) in places.into_iter().zip(merged) {
-            if let Err(error) = result {
-                answers[at] = ReplicaRefusal::from(error).into();
-            }
-        }
-        Ok(Response::Batch { answers })
+        Ok(with_results(answers, merged))
     }
+
+    pub(super) async fn accept_group(
+        &self,
+        epoch: Epoch,
+        entries: Vec<(Key, WriteBallot, Arc<Record>)>,
+        issued: Hlc,
+    ) -> Result<Response, ReplicaRefusal> {
+        self.must_know_topology()?;
+        let guard = self.guard_batch(epoch, entries.len())?;
+        let mut locks = Vec::with_capacity(entries.len());
+        let (answers, accepted) = screen(entries, |(key, ballot, record)| {
+            let lock = self.lock_for_ballot(&guard, &key, ballot)?;
+            let record = Arc::unwrap_or_clone(record);
+            let proposal = Proposal { ballot, record };
+            self.vote_locked(&key, &proposal)?;
+            locks.push(lock);
+            Ok((key, proposal))
+        });
+        let stored = self.store.propose_each(accepted, issued).await;
+        Ok(with_results(answers, stored))
+    }
+}
+
+/// The refusal of each entry, if it has one, and the entries that the store gets.
+fn screen<T, U>(
+    entries: Vec<T>,
+    mut check: impl FnMut(T) -> Result<U, ReplicaRefusal>,
+) -> (Vec<BatchAnswer>, Vec<U>) {
+    let mut accepted = Vec::with_capacity(entries.len());
+    let answer = |entry| {
+        let checked = check(entry).map(|entry| accepted.push(entry));
+        checked.map_or_else(BatchAnswer::from, |()| BatchAnswer::Done)
+    };
+    let answers = entries.into_iter().map(answer).collect();
+    (answers, accepted)
+}
+
+/// Completes the answers of [`screen`] with the results of the store.
+fn with_results(mut answers: Vec<BatchAnswer>, stored: Vec<MergeResult>) -> Response {
+    let accepted = answers.iter_mut();
+    let accepted = accepted.filter(|answer| matches!(answer, BatchAnswer::Done));
+    for (answer, result) in accepted.zip(stored) {
+        if let Err(error) = result {
+            *answer = ReplicaRefusal::from(error).into();
+        }
+    }
+    Response::Batch { answers }
+}
+
+fn answer_weight(answer: &KeyAnswer) -> usize {
+    let (held, proposal) = match answer {
+        KeyAnswer::Read(held) => (held, None),
+        KeyAnswer::Promised { held, proposal } => (held, proposal.as_ref()),
+    };
+    let stored = match held {
+        Held::Record(Some(record)) => weight(record),
+        _ => 0,
+    };
+    stored + proposal.map_or(0, |proposal| weight(&proposal.record))
 }
 
 fn must_be_bounded(keys: usize) -> Result<(), ReplicaRefusal> {

@@ -26,6 +26,7 @@ impl LocalReplica {
         hold_ms: u32,
     ) -> Result<Response, ReplicaRefusal> {
         self.must_serve_reads(epoch)?;
+        self.watched.note(caller, &filter);
         let hold = Duration::from_millis(hold_ms.into()).min(HOLD_MAX);
         let wants = Arc::new(move |key: &Key| filter.matches(key));
         let Changes { cursor, changed } = self.store.changes(caller, cursor, wants, hold).await?;

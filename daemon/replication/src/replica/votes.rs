@@ -3,6 +3,7 @@
 use ringd_base::identity::IdentityError;
 use ringd_rpc::frames::{Held, KeyAnswer, RefusalCode, Response};
 use ringd_storage::ProposalPage;
+use ringd_topology::EpochGuard;
 use ringmaster_shared::{
     clock::{Hlc, MAX_DRIFT_MS},
     id::{Epoch, PartitionId},
@@ -13,7 +14,7 @@ use ringmaster_shared::{
 use super::{LocalReplica, PAGE_BYTES_MAX, ReplicaRefusal, SKEWED, refusal, rules};
 use crate::promises::Vote;
 
-fn outbid(promised: WriteBallot) -> ReplicaRefusal {
+pub(super) fn outbid(promised: WriteBallot) -> ReplicaRefusal {
     ReplicaRefusal::with(Response::Outbid { promised })
 }
 
@@ -37,6 +38,16 @@ impl LocalReplica {
     ) -> Result<Response, ReplicaRefusal> {
         let guard = self.guard_read(epoch, key)?;
         let _lock = self.promises.lock(key).await?;
+        Ok(self.respond(self.prepare_locked(&guard, key, ballot, whole)?))
+    }
+
+    pub(super) fn prepare_locked(
+        &self,
+        guard: &EpochGuard,
+        key: &Key,
+        ballot: WriteBallot,
+        whole: bool,
+    ) -> Result<KeyAnswer, ReplicaRefusal> {
         self.promise(key, ballot, Vote::Promise)?;
         // first: it is removed only after the record that decides it is stored
         let proposal = self.store.proposal(key)?;
@@ -50,7 +61,7 @@ impl LocalReplica {
         } else {
             Held::Version(self.store.version(key)?)
         };
-        Ok(self.respond(KeyAnswer::Promised { held, proposal }))
+        Ok(KeyAnswer::Promised { held, proposal })
     }
 
     /// Accepts a conditional write, unless it was outbid.
@@ -64,12 +75,17 @@ impl LocalReplica {
         self.must_know_topology()?;
         let _guard = self.guard_read(epoch, &key)?;
         let _lock = self.promises.lock(&key).await?;
-        self.promise(&key, proposal.ballot, Vote::Accept)?;
-        self.must_not_be_far_ahead(proposal.record.max_hlc())?;
-        let stored = self.store.version(&key)?.unwrap_or_default();
-        rules::check_undecided(&proposal, &stored.clock).map_err(outbid)?;
+        self.vote_locked(&key, &proposal)?;
         self.store.propose(key, proposal, issued).await?;
         Ok(Response::Done)
+    }
+
+    /// Refuses a proposal, or votes for it. The key must stay locked until the proposal is stored.
+    pub(super) fn vote_locked(&self, key: &Key, proposal: &Proposal) -> Result<(), ReplicaRefusal> {
+        self.promise(key, proposal.ballot, Vote::Accept)?;
+        self.must_not_be_far_ahead(proposal.record.max_hlc())?;
+        let stored = self.store.version(key)?.unwrap_or_default();
+        rules::check_undecided(proposal, &stored.clock).map_err(outbid)
     }
 
     /// Whether only a wrong clock can have chosen this round.

@@ -12,18 +12,16 @@ use tokio::time::Instant;
 use super::{AskError, ReplicaClient, may_arrive, reason_of, within};
 use crate::coordinator::round::FailureKind;
 
-/// For each key, in their order: what [`ReplicaClient::ask`] would return. `None` for a read that must be repeated
-/// as a single request.
+/// For each key, in their order: what [`ReplicaClient::ask`] would return. `None` for a read or promise that must be
+/// repeated as a single request.
 pub type KeyResponses = Vec<Option<Result<Response, AskError>>>;
 
-/// Batches leave the connection of single requests alone.
-const CLASS: Class = Class::Large;
-
 impl ReplicaClient {
-    /// Sends a `ReadBatch` or `WriteBatch`. An error holds for all of its keys.
+    /// Sends a batch or group. An error holds for all of its keys.
     pub async fn ask_batch(
         &self,
         to: &NodeId,
+        class: Class,
         epoch: Epoch,
         request: Request,
         deadline: Instant,
@@ -34,7 +32,7 @@ impl ReplicaClient {
             return self.for_each_key(self.classify(response)?, keys);
         }
         let left = deadline.saturating_duration_since(Instant::now());
-        let call = self.network.call(to, CLASS, epoch, &request, left);
+        let call = self.network.call(to, class, epoch, &request, left);
         let may_have_arrived = match within(to, deadline, left, call).await {
             Ok(Response::EpochAhead { .. }) => {
                 self.push_topology(to, left).await;
@@ -51,10 +49,10 @@ impl ReplicaClient {
             return Ok(vec![None; keys]);
         };
         let ask = async |write| {
-            let answer = self.ask(to, CLASS, epoch, write, deadline).await;
+            let answer = self.ask(to, class, epoch, write, deadline).await;
             Some(answer.map_err(|error| error.after(may_have_arrived)))
         };
-        Ok(join_all(writes.map(ask)).await)
+        Ok(join_all(writes.into_iter().map(ask)).await)
     }
 
     fn for_each_key(&self, response: Response, keys: usize) -> Result<KeyResponses, AskError> {

@@ -48,6 +48,7 @@ use crate::{
     testing::{id, key, number},
     traffic::wire_bytes,
     transfer,
+    watched_keys::WatchedKeys,
 };
 
 pub const PARTITIONS: u16 = 16;
@@ -68,6 +69,8 @@ pub enum Wire {
     WritesStalled,
     /// To a node of a release that knows no batches.
     NoBatches,
+    /// To a node of 0.3.0, which knows batches but no groups.
+    NoGroups,
 }
 
 /// Picks requests by their receiver and their content.
@@ -140,7 +143,8 @@ impl Wires {
             Wire::NoBatches if request.batch_len().is_some() => {
                 return Err(PeerError::Unsupported { address });
             }
-            Wire::Up | Wire::Held | Wire::NoBatches => false,
+            Wire::NoGroups if request.is_group() => return Err(PeerError::Unsupported { address }),
+            Wire::Up | Wire::Held | Wire::NoBatches | Wire::NoGroups => false,
             Wire::Cut => return Err(unreachable("cut")),
             Wire::Stalled => true,
             Wire::WritesStalled => is_write(&request),
@@ -170,7 +174,11 @@ impl Wires {
 }
 
 pub fn is_write(request: &Request) -> bool {
-    matches!(request, Request::Write { .. } | Request::WriteBatch { .. })
+    use Request::{Write, WriteBatch, WriteGroup};
+    matches!(
+        request,
+        Write { .. } | WriteBatch { .. } | WriteGroup { .. }
+    )
 }
 
 pub fn is_read(request: &Request) -> bool {
@@ -300,6 +308,7 @@ fn open_replica(
         clock: HybridClock::default(),
         promises,
         incoming_hints: IncomingHints::default(),
+        watched: WatchedKeys::default(),
         jobs: Jobs::default(),
         own_writes: Arc::default(),
         grace_ms: settings.grace_ms(),

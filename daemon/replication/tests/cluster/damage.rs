@@ -39,6 +39,15 @@ fn reported(lab: &TestCluster, at: &str) -> bool {
     events.iter().any(|e| e.code == EventCode::TableDamaged)
 }
 
+/// `copier` meets the damage at `source`, which then repairs what it can. Returns whether the next attempt succeeds.
+async fn copies_after_repair(lab: &TestCluster, copier: &str, source: &str) -> bool {
+    let copier = &lab.node(copier).coordinator;
+    assert!(copier.transfer_once().await.is_err());
+    lab.node(source).coordinator.repair_once().await;
+    assert!(reported(lab, source));
+    copier.transfer_once().await.is_ok()
+}
+
 /// Two keys in the same one of these partitions.
 fn two_in(topology: &Topology, partitions: &[u16]) -> [Key; 2] {
     let mut keys = (0..1000).map(|n| key(&format!("k{n}")));
@@ -51,11 +60,7 @@ fn two_in(topology: &Topology, partitions: &[u16]) -> [Key; 2] {
 
 /// `d` joins three nodes of which one is dead, so both others must be scanned.
 fn two_sources() -> (TestCluster, Topology) {
-    let lab = TestCluster::with_jobs(
-        &settled(1, &["a", "b", "c"]),
-        &["a", "b", "c", "d"],
-        Job::ALL,
-    );
+    let lab = TestCluster::start(&settled(1, &["a", "b", "c"]), &["a", "b", "c", "d"]);
     lab.wire("c", Wire::Cut);
     lab.gossip("c", MemberStatus::Dead);
     (lab, joining(2, Step::Filling))
@@ -75,8 +80,8 @@ async fn a_damaged_body_at_a_source_does_not_block_a_ring_change() {
         lab.node("b").replica.store.delete_body(key);
     }
     lab.adopt_everywhere(&filling, &["a", "b", "d"]).await;
-    let d = &lab.node("d").replica;
-    until("d is bootstrapped", || d.identity.filled_epoch() == 2).await;
+    assert!(copies_after_repair(&lab, "d", "b").await);
+    assert_eq!(lab.node("d").replica.identity.filled_epoch(), 2);
     for at in ["b", "d"] {
         let held = &lab.node(at).replica.store;
         assert_eq!(held.get(&keys[0]), Ok(Some(stored.clone())), "{at}");
@@ -86,7 +91,6 @@ async fn a_damaged_body_at_a_source_does_not_block_a_ring_change() {
             "{at}"
         );
     }
-    until("b reports it", || reported(&lab, "b")).await;
     assert!(!reported(&lab, "a"));
 }
 
@@ -101,12 +105,10 @@ async fn a_source_is_not_scanned_without_a_version_that_only_it_had() {
     lab.node("b").replica.store.delete_body(&only);
     lab.adopt_everywhere(&filling, &["a", "b", "d"]).await;
     let hash = format!("{:016x}", only.hash());
-    until("b reports it", || {
-        let events = lab.node("b").events.newest(1000);
-        let mut damaged = events.iter().filter(|e| e.code == EventCode::TableDamaged);
-        damaged.any(|e| e.message.contains(&hash))
-    })
-    .await;
+    assert!(!copies_after_repair(&lab, "d", "b").await);
+    let events = lab.node("b").events.newest(1000);
+    let mut damaged = events.iter().filter(|e| e.code == EventCode::TableDamaged);
+    assert!(damaged.any(|e| e.message.contains(&hash)));
     assert_ne!(lab.node("d").replica.identity.filled_epoch(), 2);
     assert_eq!(lab.node("b").replica.store.damaged(), 1);
 }
@@ -114,7 +116,7 @@ async fn a_source_is_not_scanned_without_a_version_that_only_it_had() {
 #[tokio::test]
 async fn a_recovery_completes_although_a_source_has_a_damaged_body() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &names), &names);
     let record = large("w");
     for at in ["b", "c"] {
         store(&lab, at, &key("k"), &record).await;
@@ -123,19 +125,19 @@ async fn a_recovery_completes_although_a_source_has_a_damaged_body() {
     let a = &lab.node("a").replica;
     a.identity.mark_data_lost().expect("noted");
     lab.adopt_everywhere(&settled(2, &names), &names).await;
-    until("a has recovered", || !a.identity.needs_refill()).await;
+    assert!(copies_after_repair(&lab, "a", "c").await);
+    assert!(!a.identity.needs_refill());
     for at in names {
         let held = &lab.node(at).replica.store;
         assert_eq!(held.get(&key("k")), Ok(Some(record.clone())), "{at}");
     }
-    until("c reports it", || reported(&lab, "c")).await;
 }
 
 /// No replica can repair the record, so its hint stays pending; all later hints are replayed.
 #[tokio::test]
 async fn a_hint_for_a_damaged_record_does_not_block_others() {
     let names = ["a", "b", "c"];
-    let lab = TestCluster::with_jobs(&settled(1, &names), &names, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &names), &names);
     store(&lab, "c", &key("k0"), &large("w")).await;
     lab.node("c").replica.store.delete_body(&key("k0"));
     lab.gossip("c", MemberStatus::Dead);
@@ -148,10 +150,8 @@ async fn a_hint_for_a_damaged_record_does_not_block_others() {
         assert_eq!(kept, Ok(true));
     }
     lab.gossip("c", MemberStatus::Alive);
-    until("one hint is pending", || {
-        held.pending_hints().get(&c) == Some(&1)
-    })
-    .await;
+    assert!(!lab.node("a").coordinator.replay_hints_once().await);
+    assert_eq!(held.pending_hints().get(&c), Some(&1));
     let left = held.hints_for(&c, 9).expect("readable");
     assert_eq!(left[0].0, key("k0"));
     let there = &lab.node("c").replica.store;

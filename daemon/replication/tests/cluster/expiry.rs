@@ -1,7 +1,9 @@
 //! Expiry with the real driver and real stores: clocks, the sweep, and every kind of request that meets a due value.
 
+use std::sync::Arc;
+
 use ringd_base::{jobs::Job, time::unix_ms};
-use ringd_rpc::frames::Request;
+use ringd_rpc::frames::{KeyFilter, Request};
 use ringmaster_shared::{
     api::data::Consistency, event::EventCode, member::MemberStatus, version::Presence,
 };
@@ -206,6 +208,65 @@ async fn the_sweep_needs_no_request_and_no_particular_replica() {
         found(&lab.get("a", "live").await.expect("read").record),
         Some(1)
     );
+}
+
+/// Due values in one partition of which `a` is the first replica, in the order of their deadlines.
+async fn backlog(lab: &TestCluster, count: usize) -> Vec<String> {
+    let topology = lab.node("a").replica.topology.current().expect("a ring");
+    let first = (0..).find(|p| topology.replicas(*p)[0] == id("a"));
+    let names = (0..).map(|n| format!("k{n}"));
+    let names = names.filter(|k| Some(topology.partition_of(&key(k))) == first);
+    let names: Vec<String> = names.take(count).collect();
+    let due = |(deadline, k): (u64, &String)| plain(k, Some(number(1).until(deadline)));
+    let requests = (PAST..).zip(&names).map(due).collect();
+    let writing = lab.node("a").coordinator.write_batch_then(requests, |_| {});
+    assert!(writing.await.expect("admitted").iter().all(Result::is_ok));
+    let is_stored = |name| expiring_keys(lab, name) == count as u64;
+    until("all replicas have them", || {
+        THREE.into_iter().all(is_stored)
+    })
+    .await;
+    names
+}
+
+#[tokio::test]
+async fn the_sweep_shares_the_messages_of_its_keys_and_is_no_client() {
+    let lab = with_deadlines(&[]).await;
+    backlog(&lab, 100).await;
+    lab.hold(|_, request| match request {
+        Request::WriteGroup { is_background, .. } => !is_background,
+        other => !other.is_group() && *other != Request::Clock,
+    });
+    let before = lab.carried();
+    lab.node("a").coordinator.sweep_passes(usize::MAX).await;
+    let stats = lab.node("a").coordinator.expiry_stats();
+    assert_eq!((stats.expired_by_sweep, lab.held()), (100, 0));
+    assert!(lab.carried() - before <= 2 * 4, "four pages for two nodes");
+}
+
+#[tokio::test]
+async fn a_watched_key_expires_before_a_backlog() {
+    let lab = with_deadlines(&[]).await;
+    let names = backlog(&lab, 200).await;
+    let (unwatched, watched) = (key(&names[198]), key(&names[199]));
+    let poll = Request::Changes {
+        caller: 1,
+        cursor: None,
+        filter: Arc::new(KeyFilter::new([], [KeyFilter::hash(&watched)])),
+        hold_ms: 0,
+    };
+    let node = lab.node("a");
+    node.replica.serve(2, poll).await;
+    node.coordinator.sweep_passes(2).await;
+    let is_due = |key| {
+        let record = node.replica.store.get(key).expect("readable");
+        found(&record.expect("stored")).is_some()
+    };
+    until("the watched key has expired", || !is_due(&watched)).await;
+    assert!(is_due(&unwatched));
+    let status = node.replica.jobs.status();
+    let progress = status.jobs["expiry"].progress.as_ref().expect("it runs");
+    assert!(progress.left > Some(100), "{progress:?}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ mod bulk_reads;
 mod damage;
 mod elections;
 mod expiry;
+mod groups;
 mod mixed_writes;
 mod repairing;
 pub(super) mod ring_changes;

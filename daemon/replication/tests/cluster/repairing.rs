@@ -1,8 +1,7 @@
 //! Hints, anti-entropy and read repair between real stores.
 
 use bytes::Bytes;
-use ringd_base::{jobs::Job, time::unix_ms};
-use ringd_rpc::frames::Request;
+use ringd_base::time::unix_ms;
 use ringmaster_shared::{clock::Hlc, event::EventCode, member::MemberStatus, version::Value};
 
 use ringmaster_shared::version::Record;
@@ -22,7 +21,7 @@ fn saw(lab: &TestCluster, at: &str, code: EventCode) -> bool {
 
 #[tokio::test]
 async fn hints_for_a_dead_replica_are_replayed_when_it_returns() {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
     lab.wire("c", Wire::Cut);
     lab.gossip("c", MemberStatus::Dead);
     for n in 0..150 {
@@ -38,47 +37,39 @@ async fn hints_for_a_dead_replica_are_replayed_when_it_returns() {
     assert!(saw(&lab, "a", EventCode::HintsStored));
     lab.wire("c", Wire::Up);
     lab.gossip("c", MemberStatus::Alive);
-    until("no hint is pending", || pending() == 0).await;
-    until("the replay is reported", || {
-        saw(&lab, "a", EventCode::HintsReplayed)
-    })
-    .await;
+    assert!(lab.node("a").coordinator.replay_hints_once().await);
+    assert_eq!(pending(), 0);
+    assert!(saw(&lab, "a", EventCode::HintsReplayed));
     lab.converge(&["k0", "k77", "k149"]).await;
 }
 
 #[tokio::test]
 async fn anti_entropy_repairs_differences_between_replicas() {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
     // each replica has records that the others miss, as after lost hints
-    let donor = TestCluster::with_jobs(&settled(1, &["x"]), &["x"], Job::ALL);
+    let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
     for (n, at) in (0..90).zip(THREE.iter().cycle()) {
         let k = format!("k{n}");
         let record = Record::clone(&donor.put("x", &k, n + 1).await.expect("written").record);
         let merged = lab.node(at).replica.store.merge(key(&k), record).await;
         assert!(merged.expect("stored"));
     }
-    until("a round can be started", || {
-        lab.node("a").coordinator.repair_now().is_some()
-    })
-    .await;
+    for at in ["a", "b"] {
+        lab.node(at).coordinator.repair_once().await;
+    }
     let keys: Vec<String> = (0..90).map(|n| format!("k{n}")).collect();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
     lab.converge(&keys).await;
-    until("a repair is reported", || {
-        THREE
-            .iter()
-            .any(|at| saw(&lab, at, EventCode::RepairFinished))
-    })
-    .await;
+    assert!(saw(&lab, "a", EventCode::RepairFinished));
 }
 
 #[tokio::test]
 async fn a_read_repairs_outdated_replicas_before_it_returns() {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
     lab.put("a", "k", 1).await.expect("written");
     lab.converge(&["k"]).await;
     // a newer version that only a has, as left by a coordinator that crashed during the write
-    let donor = TestCluster::with_jobs(&settled(1, &["x"]), &["x"], Job::ALL);
+    let donor = TestCluster::start(&settled(1, &["x"]), &["x"]);
     let newer = Record::clone(&donor.put("x", "k", 2).await.expect("written").record);
     let store = &lab.node("a").replica.store;
     assert!(store.merge(key("k"), newer).await.expect("stored"));
@@ -99,7 +90,7 @@ async fn a_read_repairs_outdated_replicas_before_it_returns() {
 /// Merged siblings can exceed the message size; later hints are still replayed.
 #[tokio::test]
 async fn a_record_too_large_to_send_does_not_block_other_hints() {
-    let lab = TestCluster::with_jobs(&settled(1, &THREE), &THREE, Job::ALL);
+    let lab = TestCluster::start(&settled(1, &THREE), &THREE);
     let (store, c) = (&lab.node("a").replica.store, id("c"));
     let sized = |n: u64, bytes: usize| {
         // a recent stamp, because an old hint would expire
@@ -108,29 +99,18 @@ async fn a_record_too_large_to_send_does_not_block_other_hints() {
         sibling.value = Some(Value::Raw(Bytes::from(vec![n as u8; bytes])));
         alone(sibling)
     };
-    // anti-entropy could clear the dirty mark before it is reported
-    lab.hold(|_, request| matches!(request, Request::DigestRoots { .. }));
-    lab.gossip("c", MemberStatus::Dead);
     for n in 1..=2 {
         let large = store.hint_add(&c, key("large"), sized(n, 17 << 20));
         assert_eq!(large.await, Ok(true));
     }
     let small = store.hint_add(&c, key("small"), sized(3, 10));
     assert_eq!(small.await, Ok(true));
-    lab.gossip("c", MemberStatus::Alive);
-    until("the small one is there", || {
-        lab.stored("small")[&id("c")] != 0
-    })
-    .await;
-    until("no hint is pending", || store.pending_hints().is_empty()).await;
+    assert!(lab.node("a").coordinator.replay_hints_once().await);
+    assert_ne!(lab.stored("small")[&id("c")], 0);
+    assert!(store.pending_hints().is_empty());
     let events = lab.node("a").events.newest(1000);
     let too_large = events.iter().find(|e| e.code == EventCode::RecordTooLarge);
     let hash = format!("{:016x}", key("large").hash());
     assert!(too_large.expect("an event").message.contains(&hash));
-    // the event follows the removal of the hint
-    until("the dirty partition is reported", || {
-        let events = lab.node("a").events.newest(1000);
-        events.iter().any(|e| e.code == EventCode::PartitionsDirty)
-    })
-    .await;
+    assert!(saw(&lab, "a", EventCode::PartitionsDirty));
 }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use ringmaster_shared::clock::Hlc;
+use ringmaster_shared::{
+    clock::Hlc,
+    proposal::{Proposal, WriteBallot},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Held, KeyAnswer, RefusalCode, Request, Response};
@@ -23,8 +26,15 @@ pub enum BatchAnswer {
         code: RefusalCode,
         reason: String,
     },
-    /// The replica did nothing about this key: the caller must ask by a single request.
+    /// The replica has stored nothing about this key: the caller must ask by a single request.
     Skipped,
+    Promised {
+        held: Held,
+        proposal: Option<Proposal>,
+    },
+    Outbid {
+        promised: WriteBallot,
+    },
 }
 
 impl From<Response> for BatchAnswer {
@@ -42,6 +52,8 @@ impl From<Response> for BatchAnswer {
             Response::Done => Self::Done,
             Response::Stale { gc_watermark } => Self::Stale { gc_watermark },
             Response::Refused { code, reason } => Self::Refused { code, reason },
+            Response::Promised { held, proposal } => Self::Promised { held, proposal },
+            Response::Outbid { promised } => Self::Outbid { promised },
             _ => Self::Skipped,
         }
     }
@@ -62,30 +74,60 @@ impl BatchAnswer {
             Self::Done => Response::Done,
             Self::Stale { gc_watermark } => Response::Stale { gc_watermark },
             Self::Refused { code, reason } => Response::Refused { code, reason },
+            Self::Promised { held, proposal } => Response::Promised { held, proposal },
+            Self::Outbid { promised } => Response::Outbid { promised },
             Self::Skipped => return None,
         })
     }
 }
 
 impl Request {
-    /// The number of keys, if this is a batch.
+    /// The number of keys, if this is a batch or a group.
     pub fn batch_len(&self) -> Option<usize> {
         match self {
             Self::ReadBatch { keys, .. } => Some(keys.len()),
-            Self::WriteBatch { entries, .. } => Some(entries.len()),
+            Self::WriteBatch { entries, .. } | Self::WriteGroup { entries, .. } => {
+                Some(entries.len())
+            }
+            Self::PrepareGroup { entries } => Some(entries.len()),
+            Self::ProposeGroup { entries, .. } => Some(entries.len()),
             _ => None,
         }
     }
 
-    /// The single requests that a `WriteBatch` stands for; `None` for other requests.
-    pub fn into_single_writes(self) -> Option<impl Iterator<Item = Self>> {
-        let Self::WriteBatch { entries, issued } = self else {
-            return None;
-        };
-        Some(entries.into_iter().map(move |(key, record)| Self::Write {
-            key,
-            record: Arc::unwrap_or_clone(record),
-            issued,
-        }))
+    pub fn is_group(&self) -> bool {
+        matches!(
+            self,
+            Self::PrepareGroup { .. } | Self::ProposeGroup { .. } | Self::WriteGroup { .. }
+        )
+    }
+
+    /// The single requests that a batch of records or proposals stands for; `None` for other requests.
+    pub fn into_single_writes(self) -> Option<Vec<Self>> {
+        match self {
+            Self::WriteBatch { entries, issued }
+            | Self::WriteGroup {
+                entries, issued, ..
+            } => {
+                let write = |(key, record)| Self::Write {
+                    key,
+                    record: Arc::unwrap_or_clone(record),
+                    issued,
+                };
+                Some(entries.into_iter().map(write).collect())
+            }
+            Self::ProposeGroup { entries, issued } => {
+                let propose = |(key, ballot, record)| Self::Propose {
+                    key,
+                    proposal: Proposal {
+                        ballot,
+                        record: Arc::unwrap_or_clone(record),
+                    },
+                    issued,
+                };
+                Some(entries.into_iter().map(propose).collect())
+            }
+            _ => None,
+        }
     }
 }

@@ -244,6 +244,18 @@ fn requests() -> Vec<Request> {
         },
         Request::Clock,
         Request::PromiseAll { round: 1 },
+        Request::PrepareGroup {
+            entries: vec![(key("k"), WriteBallot { round: 2, tie: 3 })],
+        },
+        Request::ProposeGroup {
+            entries: vec![(key("k"), WriteBallot { round: 2, tie: 3 }, record().into())],
+            issued: Hlc(1),
+        },
+        Request::WriteGroup {
+            entries: vec![(key("k"), record().into())],
+            issued: Hlc(1),
+            is_background: true,
+        },
     ]
 }
 
@@ -437,6 +449,16 @@ fn responses() -> Vec<Response> {
         },
         proposal: None,
     });
+    let answers = vec![
+        super::BatchAnswer::Promised {
+            held: super::Held::Record(None),
+            proposal: None,
+        },
+        super::BatchAnswer::Outbid {
+            promised: WriteBallot { round: 2, tie: 3 },
+        },
+    ];
+    all.push(Response::Batch { answers });
     all
 }
 

@@ -34,11 +34,20 @@ impl KeyFilter {
     }
 
     pub fn matches(&self, key: &Key) -> bool {
+        self.prefix_of(key).is_some() || self.names(key)
+    }
+
+    /// The watched prefix that the key begins with.
+    pub fn prefix_of(&self, key: &Key) -> Option<&str> {
         let text = key.as_str();
         let before = self.prefixes.partition_point(|p| p.as_str() <= text);
-        let nearest = self.prefixes[..before].last();
-        nearest.is_some_and(|prefix| text.starts_with(prefix))
-            || self.key_hashes.binary_search(&Self::hash(key)).is_ok()
+        let nearest = self.prefixes[..before].last().map(String::as_str);
+        nearest.filter(|prefix| text.starts_with(prefix))
+    }
+
+    /// Whether the key itself is watched, or another one with its hash.
+    pub fn names(&self, key: &Key) -> bool {
+        self.key_hashes.binary_search(&Self::hash(key)).is_ok()
     }
 }
 

@@ -176,6 +176,7 @@ impl Connection {
     ) -> Result<Pending, Fault> {
         let peer = self.peer();
         if (request.batch_len().is_some() && !peer.takes_batches)
+            || (request.is_group() && !peer.takes_groups)
             || (request.is_for_watches() && !peer.serves_watches)
         {
             return Err(Fault::Unsupported);

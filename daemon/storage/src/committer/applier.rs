@@ -55,10 +55,11 @@ impl Sealed {
         is_large(op) && !self.changes_more_than_records()
     }
 
-    /// Whether applying it costs less than handing it over: it has a few records, all for the memtable.
+    /// Whether applying it costs less than handing it over: it has a few entries, all for the memtable.
     pub fn is_quick(&self, core: &Core) -> bool {
         let fits = |op: &LogOp| match op {
             LogOp::Replace { key, record, old } => core.is_for_memtable(key, record, *old),
+            LogOp::Propose { key, proposal } => core.is_proposal_for_memtable(key, proposal),
             _ => false,
         };
         self.ops.len() <= QUICK_ENTRIES_MAX && self.ops.iter().all(fits)

@@ -19,7 +19,7 @@ use ringmaster_shared::{
 
 use self::{
     join::{joined, supersedes},
-    waiting::{Answer, Touched, Waiter, accepted},
+    waiting::{Answer, Touched, Waiter, accepted, answer_each},
 };
 use super::{
     applier::Sealed,
@@ -128,13 +128,12 @@ impl Batch {
                 reply,
             } => self.merge_all(origin, entries, issued, reply),
             Request::Propose {
-                key,
-                proposal,
+                entries,
                 issued,
                 reply,
             } => {
-                let accepted_now = self.propose(key, *proposal, issued);
-                accepted(reply, accepted_now, Answer::done)
+                let propose = |(key, proposal)| self.propose(key, proposal, issued);
+                answer_each(reply, entries.into_iter().map(propose).collect())
             }
             Request::HintAdd {
                 target,
@@ -247,8 +246,6 @@ impl Batch {
         }
     }
 
-    /// A refused entry does not keep the others from being stored. If all are refused, so is the request,
-    /// at once.
     fn merge_all(
         &mut self,
         origin: Origin,
@@ -259,14 +256,7 @@ impl Batch {
         self.ops.reserve(entries.len());
         self.records.reserve(entries.len());
         let merge = |(key, incoming)| self.merge(origin, key, incoming, issued);
-        let results: Vec<MergeResult> = entries.into_iter().map(merge).collect();
-        let waits =
-            |result: &MergeResult| matches!(result, Ok(_) | Err(StorageError::Stale { .. }));
-        if results.iter().any(waits) {
-            return Some(Answer::Merged(reply, results));
-        }
-        drop(reply.send(Ok(results)));
-        None
+        answer_each(reply, entries.into_iter().map(merge).collect())
     }
 
     fn merge(&mut self, origin: Origin, key: Key, incoming: Record, issued: Hlc) -> MergeResult {
@@ -305,7 +295,7 @@ impl Batch {
         Ok(true)
     }
 
-    fn propose(&mut self, key: Key, proposal: Proposal, issued: Hlc) -> Result<(), StorageError> {
+    fn propose(&mut self, key: Key, proposal: Proposal, issued: Hlc) -> MergeResult {
         let partition = key.partition(self.core.partition_count);
         let watermark = self.core.watermarks.get(partition);
         if watermark > Hlc::default() && issued <= watermark {
@@ -314,7 +304,7 @@ impl Batch {
         let place = self.records.get(&key).copied();
         self.may_store(&key, place, &proposal.record, Origin::Coordinator)?;
         self.ops.push(LogOp::Propose { key, proposal });
-        Ok(())
+        Ok(true)
     }
 
     fn place(&mut self, key: &Key) -> Option<Place> {

@@ -27,10 +27,9 @@ pub(crate) enum Request {
     },
     /// `issued` as in [`Store::merge_issued`].
     Propose {
-        key: Key,
-        proposal: Box<Proposal>,
+        entries: Vec<(Key, Proposal)>,
         issued: Hlc,
-        reply: Reply<()>,
+        reply: Reply<Vec<MergeResult>>,
     },
     HintAdd {
         target: NodeId,
@@ -76,10 +75,9 @@ impl Request {
     pub fn refuse(self, error: StorageError) {
         // sending fails only if the caller is gone, here and below
         match self {
-            Self::Merge { reply, .. } => drop(reply.send(Err(error))),
+            Self::Merge { reply, .. } | Self::Propose { reply, .. } => drop(reply.send(Err(error))),
             Self::HintAdd { reply, .. } => drop(reply.send(Err(error))),
-            Self::Propose { reply, .. }
-            | Self::HintsDone { reply, .. }
+            Self::HintsDone { reply, .. }
             | Self::Forget { reply, .. }
             | Self::RaiseGcWatermarks { reply, .. }
             | Self::ClearDirty { reply, .. }

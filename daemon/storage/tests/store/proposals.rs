@@ -152,3 +152,22 @@ async fn a_record_that_is_applied_again_after_a_failure_is_counted_once() {
     assert_eq!((counted[0].0, counted[1].0), (1, 1));
     assert!(counted[0].1 == counted[1].1, "the digests differ");
 }
+
+#[tokio::test]
+async fn small_proposals_share_a_sync_and_reach_sled_only_with_a_checkpoint() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let (store, _) = open(dir.path());
+    let (decided, open_one) = (key("decided"), key("open"));
+    let entries = [&decided, &open_one].map(|key| (key.clone(), proposal(1, 10)));
+    let results = store.propose_each(entries.into(), Hlc(u64::MAX)).await;
+    assert_eq!((results, store.stats().log_syncs), (vec![Ok(true); 2], 1));
+    assert!(store.inner.core.table.proposals.memtable_bytes() > 0);
+    let won = store.merge(decided.clone(), proposal(1, 10).record);
+    won.await.expect("merged");
+    store.close().await.expect("closed");
+    drop(store);
+    let (store, report) = reopen(dir.path());
+    assert_eq!(report.replayed, 0);
+    assert_eq!(found(&store, &open_one), Some(proposal(1, 10)));
+    assert_eq!(found(&store, &decided), None);
+}

@@ -221,3 +221,21 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn batches_leave_a_quarter_of_the_limit_to_single_operations() {
+    let mut controller = Controller::new(Bounds {
+        requests: 16,
+        bytes: MIB,
+        value_bytes: MIB,
+        timeout: Duration::from_secs(5),
+    });
+    let (batch, single) = (Cost::of_batch(256, 0), Cost::of_bytes(1));
+    assert_eq!(controller.enter(batch), Ok(()));
+    assert!(controller.enter(Cost::of_batch(1, 0)).is_err());
+    let admitted = (0..16).filter(|_| controller.enter(single).is_ok());
+    assert_eq!(admitted.count(), 4);
+    controller.leave(batch, None, Duration::ZERO);
+    let admitted = (0..16).filter(|_| controller.enter(single).is_ok());
+    assert_eq!(admitted.count(), 12);
+}

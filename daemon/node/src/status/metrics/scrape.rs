@@ -159,6 +159,7 @@ impl Scrape {
         rows.gauges(&[
             ("storage_keys", "Keys with a value on this node", store.keys),
             ("storage_tombstones", "Tombstones on this node", store.tombstones),
+            ("storage_cache_limit_bytes", "Limit of the page cache of the table", store.cache_bytes),
             ("storage_disk_bytes", "Bytes on disk", store.bytes_on_disk),
             ("storage_disk_free_bytes", "Free space on the disk of the data directory", store.disk_free_bytes.unwrap_or(0)),
             ("certificate_expiry_seconds", "When the first certificate of this node's chain expires, Unix time; 0 without TLS", expires),

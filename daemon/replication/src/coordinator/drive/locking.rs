@@ -1,6 +1,7 @@
 //! How writes get the locks of their keys.
 //!
 //! - A single write waits for its lock. Plain writes that wait together [share a round](crate::coordinator::shared_round).
+//!   With the lock, it runs in a [group](super::grouping).
 //! - A batch waits for no lock, so it cannot deadlock, and holds up no key for another one. It writes the keys that are
 //!   free together, and then the others as single writes.
 
@@ -15,25 +16,28 @@ use tokio::{
 };
 
 use super::{
+    grouping::{self, Grouping},
     turns::Turns,
-    writing::{Locked, Writes},
+    writing::{Locked, Purpose, Writes},
 };
 use crate::{
     coordinator::{
         Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteRequest, WriteResult,
+        batch::Source,
         in_place::InPlace,
         interrupted,
-        operation::WriteOperation,
+        operation::without_client,
         shared_round::{OpenRounds, Role, earlier_context},
     },
     key_locks::KeyGuard,
 };
 
-/// The plain writes that wait for the locks of their keys, and the batches that wait for their turns.
+/// The writes that wait for the locks of their keys or for their group, and the batches that wait for their turns.
 pub struct WaitingWrites {
     rounds: Mutex<OpenRounds<SingleWrite>>,
     /// Time zero of `rounds`.
     began: Instant,
+    pub(super) grouping: Grouping,
     turns: Turns,
 }
 
@@ -42,6 +46,7 @@ impl Default for WaitingWrites {
         Self {
             rounds: Mutex::default(),
             began: Instant::now(),
+            grouping: Grouping::default(),
             turns: Turns::default(),
         }
     }
@@ -87,7 +92,7 @@ pub fn write(
     };
     let write = SingleWrite { request, caller };
     if let Some(lock) = inner.ctx.replica.own_writes.try_lock(&write.request.key) {
-        tokio::spawn(run_round(Arc::clone(inner), write, Vec::new(), lock));
+        start_round(inner, write, Vec::new(), lock);
     } else {
         let waiting = &inner.waiting;
         let role = waiting.rounds.lock().wait(write, began - waiting.began);
@@ -109,7 +114,7 @@ async fn wait(inner: Arc<Inner>, write: SingleWrite, is_leader: bool) {
         Vec::new()
     };
     match lock {
-        Ok(lock) => run_round(inner, write, followers, lock).await,
+        Ok(lock) => start_round(&inner, write, followers, lock),
         Err(error) => {
             for write in followers.into_iter().chain([write]) {
                 write.caller.answer(Err(error.clone()));
@@ -129,9 +134,9 @@ async fn lock_until(
     lock.ok_or(ReplicationError::TooBusy)
 }
 
-/// Stores the last of these writes, answers all of them, and then serves the remaining replicas.
-async fn run_round(
-    inner: Arc<Inner>,
+/// Stores the last of these writes, and answers all of them.
+fn start_round(
+    inner: &Arc<Inner>,
     mut last: SingleWrite,
     followers: Vec<SingleWrite>,
     lock: KeyGuard,
@@ -142,34 +147,31 @@ async fn run_round(
     let mut again = None;
     if last.request.depends_on_value() {
         last.request.time = inner.remembered_time();
-        again = Some((Arc::clone(&inner), last.request.clone()));
+        again = Some((Arc::clone(inner), last.request.clone()));
     }
+    let dots = superseded.len() as u64 + 1;
     let locked = Locked {
         request: last.request,
+        purpose: Purpose::Write { dots },
         lock,
-        dots: superseded.len() as u64 + 1,
     };
     let started = Instant::now();
-    let mut writes = Writes::new(inner, vec![locked], deadline);
-    let result = match &mut writes {
-        Ok(writes) => writes.run().await.pop().flatten(),
-        Err(error) => Some(Err(error.clone())),
+    let answer = move |result| answer_round(last.caller, superseded, started, result);
+    let on_end = move |result| match again {
+        Some((inner, request)) if matches!(result, Err(ReplicationError::MayBeDue { .. })) => {
+            tokio::spawn(async move {
+                let attempt = |time| write_again(&inner, &request, time, deadline);
+                let repeating = inner.repeat_while_due(&request.key, result, deadline, attempt);
+                answer(repeating.await);
+            });
+        }
+        _ => answer(result),
     };
-    let mut result = result.unwrap_or(Err(ReplicationError::TooBusy));
-    if let (Err(ReplicationError::MayBeDue { .. }), Some((inner, request))) = (&result, again) {
-        let attempt = |time| {
-            write_alone(
-                &inner,
-                WriteRequest {
-                    time,
-                    ..request.clone()
-                },
-                deadline,
-            )
-        };
-        // rare, so boxed: its state would enlarge the future of every write
-        result = Box::pin(inner.repeat_while_due(&request.key, result, deadline, attempt)).await;
-    }
+    let source = Source::SingleRequests;
+    grouping::start(inner, locked, source, deadline, Box::new(on_end));
+}
+
+fn answer_round(last: Caller, superseded: Vec<Caller>, started: Instant, mut result: WriteResult) {
     for (places, caller) in (1..).zip(superseded.into_iter().rev()) {
         let earlier = result.clone().map(|last| WriteOutcome {
             context: earlier_context(&last.record, places),
@@ -179,28 +181,26 @@ async fn run_round(
         caller.answer(earlier);
     }
     if let Ok(outcome) = &mut result {
-        outcome.waited = started - last.caller.began;
+        outcome.waited = started - last.began;
     }
-    last.caller.answer(result);
-    if let Ok(writes) = writes {
-        writes.tail().await;
-    }
+    last.answer(result);
 }
 
-async fn write_alone(inner: &Arc<Inner>, request: WriteRequest, deadline: Instant) -> WriteResult {
-    let lock = lock_until(inner, &request.key, deadline).await?;
+async fn write_again(
+    inner: &Arc<Inner>,
+    request: &WriteRequest,
+    time: Option<u64>,
+    deadline: Instant,
+) -> WriteResult {
     let locked = Locked {
-        request,
-        lock,
-        dots: 1,
+        lock: lock_until(inner, &request.key, deadline).await?,
+        request: WriteRequest {
+            time,
+            ..request.clone()
+        },
+        purpose: Purpose::Write { dots: 1 },
     };
-    run_alone(Writes::new(Arc::clone(inner), vec![locked], deadline)?).await
-}
-
-async fn run_alone(mut writes: Writes) -> WriteResult {
-    let result = writes.run().await.pop().flatten();
-    tokio::spawn(writes.tail());
-    result.unwrap_or(Err(ReplicationError::TooBusy))
+    grouping::run(inner, locked, Source::SingleRequests, deadline).await
 }
 
 /// Runs an expiry or a renewal, which continues when the caller stops waiting.
@@ -208,16 +208,17 @@ pub async fn change_in_place(
     inner: &Arc<Inner>,
     request: WriteRequest,
     change: InPlace,
+    source: Source,
     deadline: Instant,
 ) -> WriteResult {
-    let (began, key) = (Instant::now(), request.key.clone());
-    let lock = lock_until(inner, &key, deadline).await?;
+    let began = Instant::now();
+    let locked = Locked {
+        lock: lock_until(inner, &request.key, deadline).await?,
+        request,
+        purpose: Purpose::Change(change),
+    };
     let waited = began.elapsed();
-    let operation = |replicas, me| WriteOperation::in_place(request, change, replicas, me);
-    let writes = Writes::without_dot(Arc::clone(inner), (key, lock), deadline, operation)?;
-    let outcome = tokio::spawn(run_alone(writes))
-        .await
-        .map_err(|_| interrupted())??;
+    let outcome = grouping::run(inner, locked, source, deadline).await?;
     Ok(WriteOutcome { waited, ..outcome })
 }
 
@@ -260,17 +261,17 @@ async fn write_free_keys(
                 time,
                 ..request.clone()
             },
-            dots: 1,
+            purpose: Purpose::Write { dots: 1 },
         };
         Some((at, locked))
     };
     let (places, locked): (Vec<_>, Vec<_>) = requests.iter().enumerate().filter_map(lock).unzip();
     // each single write reports why this failed
     let deadline = Instant::now() + first.timeout;
-    let Ok(mut writes) = Writes::new(Arc::clone(inner), locked, deadline) else {
+    let Ok(mut writes) = Writes::new(Arc::clone(inner), locked, Source::Batch, deadline) else {
         return results;
     };
-    for (at, result) in places.into_iter().zip(writes.run().await) {
+    for (at, result) in places.into_iter().zip(writes.run_to_results().await) {
         results[at] = result.filter(|r| !matches!(r, Err(ReplicationError::MayBeDue { .. })));
     }
     tokio::spawn(writes.tail());
@@ -283,9 +284,13 @@ pub async fn finish_proposal(
     key: Key,
     timeout: Duration,
 ) -> Result<(), ReplicationError> {
-    let lock = lock_until(&inner, &key, Instant::now() + timeout).await?;
-    let begin = |replicas, me| WriteOperation::finishing(key.clone(), replicas, me);
-    let mut writes =
-        Writes::without_dot(inner, (key.clone(), lock), Instant::now() + timeout, begin)?;
-    writes.run().await.pop().flatten().transpose().map(drop)
+    let locked = Locked {
+        lock: lock_until(&inner, &key, Instant::now() + timeout).await?,
+        request: without_client(key),
+        purpose: Purpose::Finish,
+    };
+    let deadline = Instant::now() + timeout;
+    let mut writes = Writes::new(inner, vec![locked], Source::Background, deadline)?;
+    let result = writes.run_to_results().await.pop().flatten();
+    result.transpose().map(drop)
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{Drive, TAIL};
 use crate::coordinator::{
     Inner, ReadOutcome, ReadResult, ReplicationError,
-    batch::Input,
+    batch::{Input, Source},
     interrupted,
     read::{ReadDone, ReadMachine},
     round::{FailureKind, RoundStep},
@@ -98,7 +98,7 @@ async fn run(
     timeout: Duration,
     due: DueValues,
 ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-    let mut drive = Drive::new(inner, keys, Instant::now() + timeout)?;
+    let mut drive = Drive::new(inner, keys, Source::Batch, Instant::now() + timeout)?;
     if let Some(replica) = &including {
         // so it is one of the quorum, and not asked besides
         drive.reach.order.insert(0, replica.clone());

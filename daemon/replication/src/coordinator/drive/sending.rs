@@ -15,7 +15,7 @@ use super::Drive;
 use crate::{
     coordinator::{
         Inner,
-        batch::{Input, Message},
+        batch::{Input, Message, Source},
         calls::{Answer, CallOutcome},
         round::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
         wire::batch_request,
@@ -32,6 +32,7 @@ impl Drive {
     /// Begins the calls for all new messages. Returns the answer to a single read of the local store.
     pub(super) fn send(&mut self, deadline: Instant) -> Option<Answer> {
         let (epoch, deadline) = (self.quorums.topology.epoch, deadline + CALL_GRACE);
+        let is_urgent = self.is_single() || self.source == Source::SingleRequests;
         let mut here = None;
         for message in self.batch.take_messages() {
             let Message {
@@ -65,14 +66,22 @@ impl Drive {
                     inner.one_input(to, response)
                 })
             } else {
-                let request = batch_request(requests, issued);
+                let is_small = requests.iter().all(|(_, ask)| class(ask) == Class::Data);
+                // batches leave the connection of single requests alone
+                let class = if is_urgent && is_small {
+                    Class::Data
+                } else {
+                    Class::Large
+                };
+                let request = batch_request(requests, issued, self.source);
                 Box::pin(async move {
-                    let answer = inner.ctx.client.ask_batch(&to, epoch, request, deadline);
+                    let client = &inner.ctx.client;
+                    let answer = client.ask_batch(&to, class, epoch, request, deadline);
                     inner.inputs(&to, answer.await?)
                 })
             };
             // the times of a batch say nothing about single reads
-            let is_measured = is_read && !is_local && self.is_single();
+            let is_measured = is_read && !is_local && is_urgent;
             self.calls.add(envelope, is_measured, call);
         }
         here

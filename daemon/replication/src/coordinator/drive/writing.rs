@@ -2,6 +2,7 @@
 //! remaining replicas and stores hints for those that do not confirm a record.
 //!
 //! A key's lock is held from the first request until its write is acknowledged or has failed.
+//! No key waits for another: one that has to pause, or that a replica skips, continues in a driver of its own.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,8 +11,6 @@ use rand::Rng;
 use ringd_base::{backoff::Backoff, identity::IdentityError};
 use ringmaster_shared::{
     clock::Hlc,
-    id::NodeId,
-    key::Key,
     proposal::WriteBallot,
     version::{Dot, Record, VersionVector},
 };
@@ -21,7 +20,8 @@ use super::{Drive, TAIL};
 use crate::{
     coordinator::{
         Inner, ReplicationError, WriteOutcome, WriteRequest, WriteResult,
-        batch::Input,
+        batch::{Input, Source},
+        in_place::InPlace,
         operation::{Replicas, Step, WriteOperation},
         round::{FailureKind, ReplicaFailure},
         unresolved::ActorChangeError,
@@ -34,12 +34,43 @@ use crate::{
 /// The longest pause after a ballot was outbid.
 const BACKOFF: Backoff = Backoff::from_millis(8, 250);
 
+#[derive(Clone, Copy)]
+pub enum Purpose {
+    /// It takes one dot for itself, and one for each earlier write that shares its round.
+    Write { dots: u64 },
+    /// The request has only a condition.
+    Change(InPlace),
+    /// Finishes the open proposal. The request has only a key.
+    Finish,
+}
+
 /// A write that has the lock of its key.
 pub struct Locked {
     pub request: WriteRequest,
+    pub purpose: Purpose,
     pub lock: KeyGuard,
-    /// One for itself, and one for each earlier write that shares its round.
-    pub dots: u64,
+}
+
+impl Locked {
+    /// Whether it stores no value of its own.
+    pub fn is_delete(&self) -> bool {
+        let is_renewal = matches!(self.purpose, Purpose::Change(InPlace::Renewal { .. }));
+        self.request.value.is_none() && !is_renewal
+    }
+
+    /// Whether it makes a new record that depends on the key's value.
+    pub fn depends_on_value(&self) -> bool {
+        matches!(self.purpose, Purpose::Write { .. }) && self.request.depends_on_value()
+    }
+}
+
+/// How a driver is done with a key.
+pub enum Ending {
+    Ended(WriteResult),
+    /// Of [`Purpose::Finish`].
+    Finished,
+    /// The write continues when this driver runs. Only one of several keys ends so.
+    Alone(Box<Writes>),
 }
 
 /// The write of one key.
@@ -47,18 +78,19 @@ struct Write {
     operation: WriteOperation,
     context: Option<VersionVector>,
     dots: u64,
-    /// `None` once it has ended.
+    /// `None` once it has ended, or continues alone.
     lock: Option<KeyGuard>,
 }
 
-/// The writes of one driver. Several are either all deletes or all values, and none holds an election, which
-/// pauses the whole driver.
+/// The writes of one driver. Several are either all deletes or all values.
 pub struct Writes {
     drive: Drive,
     keys: Vec<Write>,
-    /// `None` while a key is running, if it was skipped, and for a finished proposal.
-    results: Vec<Option<WriteResult>>,
+    /// Those that were not reported yet.
+    endings: Vec<(usize, Ending)>,
     running: usize,
+    /// The first step of a write that continues alone.
+    resumes_with: Option<Step>,
     backoffs: u32,
     attempt_began: Instant,
 }
@@ -67,75 +99,108 @@ impl Writes {
     pub fn new(
         inner: Arc<Inner>,
         locked: Vec<Locked>,
+        source: Source,
         deadline: Instant,
     ) -> Result<Self, ReplicationError> {
         let keys = locked.iter().map(|write| write.request.key.clone());
-        let mut drive = Drive::new(inner, keys, deadline)?;
-        if locked.iter().any(|w| w.request.depends_on_value()) {
+        let mut drive = Drive::new(inner, keys, source, deadline)?;
+        if locked.iter().any(Locked::depends_on_value) {
             drive.end_before_tombstone_gc();
         }
         if locked.iter().any(|w| w.request.value.is_some()) {
             drive.avoid_read_only();
         }
-        let me = drive.inner.ctx.me();
-        let write = |(at, locked): (usize, Locked)| Write {
-            context: locked.request.context.clone(),
-            operation: WriteOperation::new(locked.request, drive.replicas(at), me.clone()),
-            dots: locked.dots,
-            lock: Some(locked.lock),
+        let write = |(at, locked): (usize, Locked)| {
+            let (request, replicas) = (locked.request, drive.replicas(at));
+            let (context, me) = (request.context.clone(), drive.inner.ctx.me().clone());
+            let (operation, dots) = match locked.purpose {
+                Purpose::Write { dots } => (WriteOperation::new(request, replicas, me), dots),
+                Purpose::Change(change) => {
+                    (WriteOperation::in_place(request, change, replicas, me), 0)
+                }
+                Purpose::Finish => (WriteOperation::finishing(request.key, replicas, me), 0),
+            };
+            Write {
+                operation,
+                context,
+                dots,
+                lock: Some(locked.lock),
+            }
         };
         let writes = locked.into_iter().enumerate().map(write).collect();
         Ok(Self::of(drive, writes))
     }
 
-    /// An election without a record of its own: the operation that `begin` makes of the replicas and this node's ID.
-    pub fn without_dot(
-        inner: Arc<Inner>,
-        (key, lock): (Key, KeyGuard),
-        deadline: Instant,
-        begin: impl FnOnce(Replicas, NodeId) -> WriteOperation,
-    ) -> Result<Self, ReplicationError> {
-        let me = inner.ctx.me().clone();
-        let drive = Drive::new(inner, [key], deadline)?;
-        let write = Write {
-            operation: begin(drive.replicas(0), me),
-            context: None,
-            dots: 0,
-            lock: Some(lock),
-        };
-        Ok(Self::of(drive, vec![write]))
-    }
-
     fn of(drive: Drive, writes: Vec<Write>) -> Self {
         Self {
             drive,
-            results: vec![None; writes.len()],
+            endings: Vec::with_capacity(writes.len()),
             running: writes.len(),
             keys: writes,
+            resumes_with: None,
             backoffs: 0,
             attempt_began: Instant::now(),
         }
     }
 
-    /// Runs all writes to their end, and returns their results.
-    pub async fn run(&mut self) -> Vec<Option<WriteResult>> {
+    /// Runs until it is done with all keys, and reports each one by its index as soon as it is.
+    pub async fn run(&mut self, mut report: impl FnMut(usize, Ending)) {
         let least = self.drive.least_ballot();
         for at in 0..self.keys.len() {
-            let step = self.keys[at].operation.attempt(least);
+            let resumed = self.resumes_with.take();
+            let step = resumed.unwrap_or_else(|| self.keys[at].operation.attempt(least));
             self.advance(at, step).await;
         }
-        while self.running > 0 {
+        loop {
+            for (at, ending) in self.endings.drain(..) {
+                report(at, ending);
+            }
+            if self.running == 0 {
+                return;
+            }
             let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
             let can_hedge = self.keys.iter().any(can_hedge);
             self.drive.exchange(can_hedge).await;
             while let Some((at, input)) = self.drive.batch.next_input() {
-                let step = self.take(at, input);
-                if step != Step::Wait {
-                    self.advance(at, step).await;
+                let is_skipped = matches!(input, Input::Skipped);
+                match self.take(at, input) {
+                    Step::Wait => {}
+                    step if is_skipped => self.continue_alone(at, step),
+                    step => self.advance(at, step).await,
                 }
             }
         }
-        std::mem::take(&mut self.results)
+    }
+
+    /// The result of each key. `None` for a finished proposal, and for a write that would continue alone: that is
+    /// dropped, so several keys must hold no elections.
+    pub async fn run_to_results(&mut self) -> Vec<Option<WriteResult>> {
+        let mut results = vec![None; self.keys.len()];
+        let report = |at: usize, ending| {
+            if let Ending::Ended(result) = ending {
+                results[at] = Some(result);
+            }
+        };
+        self.run(report).await;
+        results
+    }
+
+    /// `step` begins a new attempt.
+    fn continue_alone(&mut self, at: usize, step: Step) {
+        self.drive.batch.drop_pending(at);
+        let write = &mut self.keys[at];
+        let write = Write {
+            operation: write.operation.clone(),
+            context: write.context.take(),
+            dots: write.dots,
+            lock: write.lock.take(),
+        };
+        let alone = Self {
+            resumes_with: Some(step),
+            ..Self::of(self.drive.split_off(at), vec![write])
+        };
+        self.endings.push((at, Ending::Alone(Box::new(alone))));
+        self.running -= 1;
     }
 
     fn take(&mut self, at: usize, input: Input) -> Step {
@@ -173,7 +238,7 @@ impl Writes {
                 }
                 Step::Publish { round, requests } => {
                     if rounds::is_paced(round, drive.inner.ctx.replica.clock.wall_ms()) {
-                        drive.pause(self.attempt_began + rounds::PACE).await;
+                        drive.pause(at, self.attempt_began + rounds::PACE).await;
                     }
                     Step::Begin(requests)
                 }
@@ -181,15 +246,16 @@ impl Writes {
                     drive.batch.drop_pending(at);
                     match drive.issue(at, write, seen).await {
                         Ok((dot, hlc)) => write.operation.stamp(dot, hlc),
-                        Err(error) => return self.end(at, Some(Err(error))),
+                        Err(error) => return self.end(at, Ending::Ended(Err(error))),
                     }
                 }
+                Step::BackOff if !drive.is_single() => return self.continue_alone(at, step),
                 Step::BackOff => {
                     let longest = BACKOFF.delay(self.backoffs);
                     let pause = rand::rng().random_range(rounds::PACE..longest);
                     self.backoffs += 1;
                     let until = (Instant::now() + pause).min(drive.deadline);
-                    drive.pause(until).await;
+                    drive.pause(at, until).await;
                     Step::Attempt
                 }
                 Step::Attempt => {
@@ -205,19 +271,20 @@ impl Writes {
                         write.operation.attempt(drive.least_ballot())
                     }
                 }
-                Step::Done(written) => {
-                    let outcome = written.map(|written| drive.outcome(at, write, written));
-                    return self.end(at, outcome.map(Ok));
+                Step::Done(Some(written)) => {
+                    let outcome = drive.outcome(at, write, written);
+                    return self.end(at, Ending::Ended(Ok(outcome)));
                 }
+                Step::Done(None) => return self.end(at, Ending::Finished),
                 Step::Failed(failure) => {
                     let error = drive.error(at, failure);
-                    return self.end(at, Some(Err(error)));
+                    return self.end(at, Ending::Ended(Err(error)));
                 }
             };
         }
     }
 
-    fn end(&mut self, at: usize, result: Option<WriteResult>) {
+    fn end(&mut self, at: usize, ending: Ending) {
         let write = &mut self.keys[at];
         self.drive.note_outcome(at, &write.operation);
         // acknowledged or failed: the next write of the key may issue its dot
@@ -225,7 +292,7 @@ impl Writes {
         if write.confirmed_record().is_none() {
             self.drive.batch.drop_pending(at);
         }
-        self.results[at] = result;
+        self.endings.push((at, ending));
         self.running -= 1;
     }
 
@@ -309,8 +376,9 @@ impl Drive {
     }
 
     /// Drops the pending requests of an election, and waits.
-    async fn pause(&mut self, until: Instant) {
-        self.calls.clear();
+    async fn pause(&mut self, at: usize, until: Instant) {
+        self.batch.drop_pending(at);
+        self.cancel_dropped();
         self.issued = None;
         sleep_until(until).await;
     }

@@ -91,14 +91,18 @@ impl WriteOperation {
         }
     }
 
-    /// A replica does not answer a read within a batch. The write ends, and its caller repeats it alone.
-    pub fn on_skipped(&self) -> Step {
+    /// A replica does not answer a read or ballot within a batch. After [`Step::Attempt`], the write continues alone.
+    pub fn on_skipped(&mut self) -> Step {
         match &self.phase {
             // its record is stored, and the other replicas were asked too
             Phase::Write(machine) if machine.is_in_final_query() && !broken("skipped-query") => {
                 Step::Wait
             }
-            _ => Step::Done(None),
+            Phase::Write(_) => Step::Attempt,
+            Phase::Look(_) => self.next(Start::Beginning),
+            Phase::Ballot(_) => self.next(Start::Ballot),
+            Phase::Read(_) => self.next(Start::Read),
+            Phase::Before(_) | Phase::StoreOwn(_) | Phase::StoreOther(_) => Step::Wait,
         }
     }
 

@@ -1,4 +1,4 @@
-//! Batches: the real [`Batch`] with a real state machine for each key. Small cases run in every order, larger ones in
+//! Batches and groups: the real [`Batch`] with a real state machine for each key. Small cases run in every order, larger ones in
 //! random orders. Each key is judged by itself.
 //!
 //! A message is served as a whole. Faults also strike single keys, so the keys of a batch drift apart.
@@ -12,12 +12,12 @@ use std::{
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use ringd_base::failpoints::while_broken;
-use ringmaster_shared::version::Record;
+use ringmaster_shared::{proposal::WriteBallot, version::Record};
 use rustc_hash::FxHashSet;
 
 use self::coordinator::{
-    Coordinator,
-    Kind::{self, Adds, Reads, Writes},
+    Coordinator, DUE,
+    Kind::{self, Adds, Creates, Reads, Renews, Sweeps, Writes},
     index_of_key,
 };
 use super::{
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     coordinator::{
         batch::{Input, Message},
-        round::{FailureKind, ReplicaRequest},
+        round::{FailureKind, ReplicaRequest, ReplicaResponse},
     },
     testing::{fails, record},
 };
@@ -53,6 +53,8 @@ struct World {
     faults_left: u8,
     /// Grows when a GC watermark rises.
     now: u64,
+    /// The first client's write of this key arrives only when its group has made the query.
+    latecomer: Option<usize>,
 }
 
 /// What happens to a message.
@@ -65,6 +67,8 @@ enum Fate {
     /// The replica refuses the key at this place in the message, and serves the others.
     RefusedKey(usize),
     SkippedKey(usize),
+    /// The replica is busy with another ballot of that key.
+    BusyKey(usize),
     /// The replica has entered a later epoch before.
     LaterEpoch,
 }
@@ -79,15 +83,16 @@ enum Event {
 }
 
 impl World {
-    /// Each client sends one batch with these keys. The first key has a value.
+    /// Each client sends one batch with these keys. The first key has a value with a deadline; with a sweep, all have.
     fn new(clients: &[(Kind, &[usize])], faults: u8) -> Self {
         let highest = clients.iter().flat_map(|(_, keys)| *keys).max();
         let key = |n| {
-            let initial = if n == 0 {
-                record("first", 1, 1)
-            } else {
-                Record::default()
-            };
+            let mut initial = Record::default();
+            if n == 0 || clients.iter().any(|(kind, _)| *kind == Sweeps) {
+                initial = record("first", 1, 1);
+                let value = &mut initial.siblings[0].value;
+                *value = value.as_ref().map(|value| value.until(DUE));
+            }
             KeyState {
                 history: History::new(Promise::Mixed, &initial),
                 replicas: std::array::from_fn(|_| Replica::holding(initial.clone())),
@@ -100,6 +105,7 @@ impl World {
             messages: Vec::new(),
             faults_left: faults,
             now: 1,
+            latecomer: None,
         }
     }
 
@@ -111,13 +117,19 @@ impl World {
             faults.extend(client.is_running().then_some(Event::Timeout(n)));
         }
         for (n, InFlight { message, .. }) in self.messages.iter().enumerate() {
-            let is_store = matches!(message.requests[0].1, ReplicaRequest::Store(_));
+            let request = &message.requests[0].1;
+            let is_store = matches!(
+                request,
+                ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
+            );
+            let is_vote = ballot_of(request).is_some();
             usual.push(Event::Message(n, Fate::Answered));
             usual.extend(is_store.then_some(Event::Message(n, Fate::Unanswered)));
             faults.extend([Fate::Refused, Fate::LaterEpoch].map(|fate| Event::Message(n, fate)));
             for at in 0..message.requests.len() {
                 faults.push(Event::Message(n, Fate::RefusedKey(at)));
                 faults.extend((!is_store).then_some(Event::Message(n, Fate::SkippedKey(at))));
+                faults.extend(is_vote.then_some(Event::Message(n, Fate::BusyKey(at))));
             }
         }
         if self.clients.iter().any(Coordinator::is_running) {
@@ -134,7 +146,9 @@ impl World {
             Event::Start(n) => {
                 let client = &mut self.clients[n];
                 for key in client.start(self.now) {
-                    self.keys[key].history.call(client.id, client.call());
+                    if n > 0 || self.latecomer != Some(key) {
+                        self.keys[key].history.take(client.id, client.call());
+                    }
                 }
                 n
             }
@@ -165,7 +179,9 @@ impl World {
         self.messages = messages;
         self.messages
             .sort_by_key(|m| (m.client, index_of(&m.message.envelope.to)));
-        for (key, outcome) in &ended {
+        // a sweep answers no client
+        let has_answers = self.clients[client].kind != Sweeps;
+        for (key, outcome) in ended.iter().filter(|_| has_answers) {
             self.keys[*key].history.returned(id, *outcome);
         }
         ended
@@ -186,9 +202,9 @@ impl World {
         let (client, to) = (&self.clients[*client], index_of(&message.envelope.to));
         let changes = |(key, request): &(_, ReplicaRequest)| {
             let mut replica = self.keys[index_of_key(key)].replicas[to].clone();
-            let before = replica.stored.clone();
+            let before = (replica.stored.clone(), replica.proposal.clone());
             drop(replica.answer(request.clone(), message.issued.0, *epoch));
-            replica.stored != before
+            (replica.stored, replica.proposal) != before
         };
         let is_awaited = client.is_running() && client.batch.awaits(&message.envelope);
         is_awaited || message.requests.iter().any(changes)
@@ -207,6 +223,10 @@ impl World {
             requests,
         } = message;
         let (from, to) = (&envelope.to, index_of(&envelope.to));
+        let has_queried = client == 0 && !requests[0].1.is_read();
+        if let Some(key) = self.latecomer.take_if(|_| has_queried) {
+            self.keys[key].history.take(1, self.clients[0].call());
+        }
         // a node has one epoch for all keys
         let at_epoch =
             epoch.max(self.keys[0].replicas[to].epoch + u64::from(fate == Fate::LaterEpoch));
@@ -226,6 +246,8 @@ impl World {
                 return Input::Failed(from.clone(), fails(FailureKind::NotDone));
             } else if fate == Fate::SkippedKey(at) {
                 return Input::Skipped;
+            } else if let Some(ballot) = ballot_of(&request).filter(|_| fate == Fate::BusyKey(at)) {
+                return Input::Response(from.clone(), ReplicaResponse::Outbid(ballot));
             }
             let replica = &mut self.keys[index_of_key(&key)].replicas[to];
             match replica.answer(request, issued.0, epoch) {
@@ -247,6 +269,15 @@ impl World {
             let mut quorums = [(0, 1), (0, 2), (1, 2)].into_iter();
             quorums.find_map(|(a, b)| history.judge(&replicas[a].stored.merge(&replicas[b].stored)))
         })
+    }
+}
+
+fn ballot_of(request: &ReplicaRequest) -> Option<WriteBallot> {
+    match request {
+        ReplicaRequest::Prepare { ballot } | ReplicaRequest::Propose { ballot, .. } => {
+            Some(*ballot)
+        }
+        _ => None,
     }
 }
 
@@ -276,15 +307,8 @@ fn search(first: World) -> Result<Outcomes, String> {
 }
 
 /// One run to its end, in a random order.
-fn simulate(seed: u64) -> Result<Outcomes, String> {
-    let clients: [(Kind, &[usize]); 5] = [
-        (Writes, &[0, 1, 2]),
-        (Writes, &[2, 1]),
-        (Reads, &[0, 1, 2]),
-        (Writes, &[2, 0]),
-        (Reads, &[1, 2, 0]),
-    ];
-    let (mut world, mut random) = (World::new(&clients, 8), StdRng::seed_from_u64(seed));
+fn simulate(clients: &[(Kind, &[usize])], seed: u64) -> Result<Outcomes, String> {
+    let (mut world, mut random) = (World::new(clients, 8), StdRng::seed_from_u64(seed));
     let mut outcomes = Outcomes::new();
     loop {
         let [usual, faults] = world.events();
@@ -335,21 +359,79 @@ fn a_batch_that_only_adds_keys_leaves_a_value_alone_and_learns_its_own_outcome()
     search(world).expect("holds");
 }
 
-#[test]
-fn overlapping_batches_are_linearizable_under_random_faults() {
+/// Random runs keep the promises, and break them without each of these rules.
+fn holds_at_random(clients: &[(Kind, &[usize])], rules: &[&'static str]) {
     let mut acknowledged = 0;
     for seed in 0..1000 {
-        let outcomes = simulate(seed).expect("holds");
+        let outcomes = simulate(clients, seed).expect("holds");
         acknowledged += outcomes
             .iter()
             .filter(|(.., end)| *end == Outcome::Acknowledged)
             .count();
     }
     assert!(acknowledged > 1000, "{acknowledged}");
-    for rule in ["batch-rounds", "batch-answers", "write-back"] {
-        let fails = while_broken(rule, || (0..1000).any(|seed| simulate(seed).is_err()));
+    for rule in rules {
+        let mut runs = (0..1000).map(|seed| simulate(clients, seed));
+        let fails = while_broken(rule, || runs.any(|run| run.is_err()));
         assert!(fails, "nothing fails without {rule}");
     }
+}
+
+#[test]
+fn overlapping_batches_are_linearizable_under_random_faults() {
+    let clients: [(Kind, &[usize]); 5] = [
+        (Writes, &[0, 1, 2]),
+        (Writes, &[2, 1]),
+        (Reads, &[0, 1, 2]),
+        (Writes, &[2, 0]),
+        (Reads, &[1, 2, 0]),
+    ];
+    holds_at_random(&clients, &["batch-rounds", "batch-answers", "write-back"]);
+}
+
+#[test]
+fn a_write_that_is_let_into_a_group_after_its_query_is_lost() {
+    let world = World::new(&[(Writes, &[0, 1]), (Writes, &[1])], 0);
+    let late = World {
+        latecomer: Some(1),
+        ..world.clone()
+    };
+    assert!(search(late).is_err());
+    search(world).expect("holds");
+}
+
+#[test]
+fn each_key_of_a_group_holds_its_own_election() {
+    let world = World::new(&[(Creates, &[1, 0])], 0);
+    assert!(while_broken("batch-answers", || search(world.clone())).is_err());
+    let expected = [(1, 0, Outcome::Refused), (1, 1, Outcome::Acknowledged)];
+    assert_eq!(search(world).expect("holds"), expected.into());
+}
+
+#[test]
+fn each_key_of_a_sweep_expires() {
+    let outcomes = search(World::new(&[(Sweeps, &[0, 1])], 0)).expect("holds");
+    let expired = [0, 1].map(|key| (1, key, Outcome::Acknowledged));
+    assert_eq!(outcomes, expired.into());
+}
+
+#[test]
+fn overlapping_groups_of_elections_are_linearizable_under_random_faults() {
+    let creates: [(Kind, &[usize]); 4] = [
+        (Creates, &[0, 1, 2]),
+        (Creates, &[2, 1]),
+        (Reads, &[0, 1, 2]),
+        (Writes, &[2, 0]),
+    ];
+    holds_at_random(&creates, &["batch-rounds", "batch-answers", "promises"]);
+    let sweeps: [(Kind, &[usize]); 5] = [
+        (Sweeps, &[0, 1, 2]),
+        (Renews, &[2, 1, 0]),
+        (Reads, &[0, 1, 2]),
+        (Writes, &[2, 0]),
+        (Sweeps, &[1, 2]),
+    ];
+    holds_at_random(&sweeps, &["batch-answers", "expiry-judges", "in-place"]);
 }
 
 #[test]

@@ -170,17 +170,13 @@ impl History {
 
     pub fn take(&mut self, id: WriteId, report: Report) {
         match report {
-            Report::Called(call, times) => self.call_at(id, call, times),
+            Report::Called(call, times) => self.call(id, call, times),
             Report::Fence(fence) => drop(self.fences.insert(id, fence)),
             Report::Returned(outcome) => self.returned(id, outcome),
         }
     }
 
-    pub fn call(&mut self, id: WriteId, call: Call) {
-        self.call_at(id, call, Times::default());
-    }
-
-    fn call_at(&mut self, id: WriteId, call: Call, times: Times) {
+    fn call(&mut self, id: WriteId, call: Call, times: Times) {
         if self.promise == Promise::Set {
             return;
         }

@@ -72,3 +72,16 @@ pub(super) fn accepted<T>(
         }
     }
 }
+
+/// As [`accepted`], for a request with several entries. A refused entry does not keep the others from being stored.
+pub(super) fn answer_each(
+    reply: Reply<Vec<MergeResult>>,
+    results: Vec<MergeResult>,
+) -> Option<Answer> {
+    let waits = |result: &MergeResult| matches!(result, Ok(_) | Err(StorageError::Stale { .. }));
+    if results.iter().any(waits) {
+        return Some(Answer::Merged(reply, results));
+    }
+    drop(reply.send(Ok(results)));
+    None
+}

@@ -1,4 +1,4 @@
-//! The coordinator of one batch. The real state machines decide; this passes them what the driver would.
+//! The coordinator of one batch or group. The real state machines decide; this passes them what the driver would.
 
 use ringmaster_shared::{api::data::Consistency, clock::Hlc, key::Key, proposal::WriteBallot};
 
@@ -8,18 +8,25 @@ use super::super::{
         world::request_for,
     },
     client::{DOTS_OF_A_WRITE, outcome_of, replicas, visible},
-    verdict::{Call, Effect, Outcome, Requires, WriteId},
+    verdict::{Call, Effect, Outcome, Report, Requires, Times, WriteId},
 };
 use crate::{
     coordinator::{
-        Condition,
+        Condition, WriteRequest,
         batch::{Batch, Input},
-        operation::{Step, WriteOperation},
+        in_place::InPlace,
+        operation::{Step, WriteOperation, without_client},
         read::{ReadDone, ReadMachine},
-        round::{FailureKind, OperationFailure, Reach, RoundStep},
+        round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
     },
     testing::{dot_of, key},
 };
+
+/// The deadline of the first values. Only the sweep has reached it.
+pub const DUE: u64 = 1;
+const RENEWED: u64 = 2;
+/// Of one key; then it times out.
+const BALLOTS_MAX: u8 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -27,6 +34,17 @@ pub enum Kind {
     Writes,
     /// Writes with [`Condition::AbsentWithoutElection`]. They are judged as plain writes that may have no effect.
     Adds,
+    /// Writes with [`Condition::Absent`].
+    Creates,
+    Renews,
+    Sweeps,
+}
+
+/// What the write of one key has used.
+#[derive(Debug, Clone, Copy, Default)]
+struct Used {
+    dots: u64,
+    ballots: u8,
 }
 
 pub fn index_of_key(key: &Key) -> usize {
@@ -37,15 +55,14 @@ pub fn index_of_key(key: &Key) -> usize {
 enum Machine {
     NotStarted,
     Read(Box<ReadMachine>),
-    /// With the number of dots that it has taken.
-    Write(Box<WriteOperation>, u64),
+    Write(Box<WriteOperation>, Used),
     Ended,
 }
 
 #[derive(Debug, Clone)]
 pub struct Coordinator {
     pub id: WriteId,
-    kind: Kind,
+    pub kind: Kind,
     pub batch: Batch,
     pub epoch: u64,
     machines: Vec<Machine>,
@@ -74,28 +91,62 @@ impl Coordinator {
         self.machines.iter().any(runs)
     }
 
-    pub fn call(&self) -> Call {
-        let (requires, effect) = (Requires::Nothing, Effect::Put);
-        match self.kind {
+    pub fn call(&self) -> Report {
+        let write = |requires| Call::Write {
+            requires,
+            effect: Effect::Put,
+        };
+        let call = match self.kind {
             Kind::Reads => Call::Read,
-            Kind::Writes | Kind::Adds => Call::Write { requires, effect },
-        }
+            Kind::Writes | Kind::Adds => write(Requires::Nothing),
+            Kind::Creates => write(Requires::Absent),
+            Kind::Renews => Call::Renew {
+                requires: Requires::Nothing,
+                deadline: RENEWED,
+            },
+            Kind::Sweeps => Call::Sweep,
+        };
+        let times = Times {
+            now: if call == Call::Sweep { DUE } else { 0 },
+            deadline: None,
+        };
+        Report::Called(call, times)
+    }
+
+    /// `None` for a read.
+    fn operation(&self) -> Option<WriteOperation> {
+        let write = |condition| {
+            let request = WriteRequest {
+                time: Some(0),
+                ..request_for(1 << self.id, condition)
+            };
+            WriteOperation::new(request, replicas(), self.node())
+        };
+        let change = |condition, change| {
+            let request = WriteRequest {
+                condition,
+                time: Some(0),
+                ..without_client(key("k"))
+            };
+            WriteOperation::in_place(request, change, replicas(), self.node())
+        };
+        Some(match self.kind {
+            Kind::Reads => return None,
+            Kind::Writes => write(Condition::Always),
+            Kind::Adds => write(Condition::AbsentWithoutElection),
+            Kind::Creates => write(Condition::Absent),
+            Kind::Renews => change(Condition::Present, InPlace::Renewal { deadline: RENEWED }),
+            Kind::Sweeps => change(Condition::Always, InPlace::Expiry { now: DUE }),
+        })
     }
 
     /// Returns its keys.
     pub fn start(&mut self, now: u64) -> Vec<usize> {
         for at in 0..self.machines.len() {
-            if self.kind == Kind::Reads {
-                self.begin_read(at, now);
-                continue;
+            match self.operation().map(Box::new) {
+                Some(operation) => self.write(at, (operation, Used::default()), Step::Attempt, now),
+                None => self.begin_read(at, now),
             }
-            let condition = match self.kind {
-                Kind::Adds => Condition::AbsentWithoutElection,
-                _ => Condition::Always,
-            };
-            let request = request_for(1 << self.id, condition);
-            let operation = WriteOperation::new(request, replicas(), self.node());
-            self.write(at, (Box::new(operation), 0), Step::Attempt, now);
         }
         self.batch.keys().map(index_of_key).collect()
     }
@@ -128,17 +179,24 @@ impl Coordinator {
                     self.read(at, machine, step);
                 }
                 (Machine::Read(_), _) => self.begin_read(at, now),
-                (Machine::Write(mut operation, dots), input) => {
+                (Machine::Write(mut operation, used), input) => {
                     let step = match input {
                         Input::Response(from, response) => operation.on_response(&from, response),
                         Input::Failed(from, failure) => operation.on_failure(&from, failure),
                         Input::TopologyChanged(refuser) => {
                             operation.on_topology_change(refuser.as_ref(), replicas())
                         }
-                        Input::Skipped => operation.on_skipped(),
+                        Input::Skipped => match operation.on_skipped() {
+                            // it begins again alone, which is another operation
+                            Step::Attempt if matches!(self.kind, Kind::Writes | Kind::Adds) => {
+                                self.end(at, Outcome::NoEffect);
+                                continue;
+                            }
+                            step => step,
+                        },
                         _ => Step::Failed(operation.on_deadline()),
                     };
-                    self.write(at, (operation, dots), step, now);
+                    self.write(at, (operation, used), step, now);
                 }
             }
         }
@@ -176,7 +234,7 @@ impl Coordinator {
     fn write(
         &mut self,
         at: usize,
-        (mut operation, mut dots): (Box<WriteOperation>, u64),
+        (mut operation, mut used): (Box<WriteOperation>, Used),
         mut step: Step,
         now: u64,
     ) {
@@ -193,28 +251,39 @@ impl Coordinator {
                 }
                 Step::Stamp { seen } => {
                     self.batch.drop_pending(at);
-                    dots += 1;
-                    let counter = u64::from(self.id) * DOTS_OF_A_WRITE + dots;
+                    used.dots += 1;
+                    let counter = u64::from(self.id) * DOTS_OF_A_WRITE + used.dots;
                     let dot = dot_of(self.node().as_str(), 1, counter);
                     operation.stamp(dot, Hlc(0).next(seen, now))
                 }
-                Step::Attempt => {
-                    self.batch.begin_again(at, Hlc(now));
-                    operation.attempt(WriteBallot { round: 0, tie: 0 })
+                Step::Begin(requests) | Step::Publish { requests, .. } => {
+                    self.batch.drop_pending(at);
+                    Step::Ask(requests)
                 }
-                Step::Done(Some(_)) => return self.end(at, Outcome::Acknowledged),
-                Step::Done(None) | Step::Failed(OperationFailure::Precondition { .. }) => {
+                // the driver lets some of these continue alone, which only delays their messages
+                Step::Attempt | Step::BackOff => {
+                    self.batch.begin_again(at, Hlc(now));
+                    let tie = self.id.into();
+                    let step = operation.attempt(WriteBallot { round: 1, tie });
+                    let is_ballot = matches!(&step, Step::Ask(requests)
+                        if matches!(requests[0].1, ReplicaRequest::Prepare { .. }));
+                    used.ballots += u8::from(is_ballot);
+                    if used.ballots > BALLOTS_MAX {
+                        Step::Failed(operation.on_deadline())
+                    } else {
+                        step
+                    }
+                }
+                Step::Done(_) => return self.end(at, Outcome::Acknowledged),
+                Step::Failed(OperationFailure::Precondition { .. }) if self.kind == Kind::Adds => {
                     return self.end(at, Outcome::NoEffect);
                 }
                 Step::Failed(OperationFailure::NotAlone { .. }) => {
                     return self.end(at, Outcome::Unknown);
                 }
                 Step::Failed(failure) => return self.end(at, outcome_of(&failure)),
-                Step::Begin(_) | Step::Publish { .. } | Step::BackOff => {
-                    unreachable!("a batch holds no elections")
-                }
             };
         }
-        self.machines[at] = Machine::Write(operation, dots);
+        self.machines[at] = Machine::Write(operation, used);
     }
 }
