@@ -18,7 +18,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{access::Access, etcd};
+use crate::{access::Access, etcd, valkey};
 
 /// Keys of a batch: the most that a transaction of etcd takes by default.
 pub const BATCH: u64 = 128;
@@ -35,6 +35,8 @@ pub enum Protocol {
     Etcd,
     /// The JSON gateway of etcd v3: keys and values in base64.
     EtcdJson,
+    /// RESP, with `WAITAOF` after each write.
+    Valkey,
 }
 
 /// A system under test.
@@ -110,6 +112,7 @@ enum Wire {
     Ring(Ring),
     Etcd(etcd::grpc::Client),
     EtcdJson(Connection, String),
+    Valkey(valkey::Client),
 }
 
 impl Client {
@@ -123,6 +126,7 @@ impl Client {
                 access: target.access.clone(),
             }),
             Protocol::EtcdJson => Wire::EtcdJson(connect(&address, None).await?, address),
+            Protocol::Valkey => Wire::Valkey(valkey::Client::connect(&address).await?),
             Protocol::Etcd => Wire::Etcd(etcd::grpc::Client::connect(&address).await?),
         };
         let value = "x".repeat(value_bytes);
@@ -133,6 +137,7 @@ impl Client {
         match &mut self.wire {
             Wire::Ring(ring) => ring.send(operation, &self.value).await,
             Wire::Etcd(client) => client.send(operation, &self.value).await,
+            Wire::Valkey(client) => client.send(operation, &self.value).await,
             Wire::EtcdJson(connection, address) => {
                 let request = etcd::request(address, operation, &self.value)?;
                 let response = exchange(connection, request).await?;
@@ -157,7 +162,7 @@ impl Client {
         let value = match &mut self.wire {
             Wire::Ring(ring) => ring.counter(key).await?.map(|(value, _)| value),
             Wire::Etcd(client) => client.counter(key).await.map(|(value, _)| value),
-            Wire::EtcdJson(..) => None,
+            Wire::EtcdJson(..) | Wire::Valkey(_) => None,
         };
         value.with_context(|| format!("cannot read the counter {key}"))
     }

@@ -3,7 +3,7 @@
 pub mod grpc;
 
 use std::{
-    path::{Path, PathBuf},
+    path::Path,
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -26,13 +26,6 @@ const POLL: Duration = Duration::from_millis(100);
 pub struct Etcd {
     nodes: Vec<(String, u16, Child)>,
     leader: String,
-}
-
-/// Searches `PATH` for `etcd`.
-pub fn in_path() -> Option<PathBuf> {
-    let dirs = std::env::var_os("PATH")?;
-    let candidates = std::env::split_paths(&dirs).map(|dir| dir.join("etcd"));
-    candidates.into_iter().find(|path| path.is_file())
 }
 
 impl Etcd {

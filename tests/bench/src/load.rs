@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use futures_util::future::try_join_all;
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::timeout_at};
 
 use crate::{
-    client::{Client, Operation, Outcome, Target},
+    client::{Client, Operation, Outcome, Protocol, Target},
     workload::{KEYS_PER_CONNECTION, Kind, Workload, own_key},
 };
 
@@ -80,7 +80,12 @@ impl Load {
         let began = Instant::now();
         for (n, client) in clients.into_iter().enumerate() {
             let operations = workload.clone().operations(n);
-            workers.spawn(send_until(began + duration, client, operations));
+            workers.spawn(send_until(
+                began + duration,
+                client,
+                operations,
+                target.protocol,
+            ));
         }
         let results = workers.join_all().await;
         let mut figures = Figures {
@@ -107,9 +112,14 @@ impl Load {
     pub async fn write_own_keys(&self, target: &Target) -> anyhow::Result<()> {
         let write = async |connection| {
             let mut client = Client::connect(target, connection, self.value_bytes).await?;
-            for n in 0..KEYS_PER_CONNECTION {
-                let put = Operation::Put(own_key(connection, n));
-                client.send_until_done(&put).await?;
+            let keys = (0..KEYS_PER_CONNECTION).map(|n| own_key(connection, n));
+            if target.protocol == Protocol::Valkey {
+                return client
+                    .send_until_done(&Operation::PutAll(keys.collect()))
+                    .await;
+            }
+            for key in keys {
+                client.send_until_done(&Operation::Put(key)).await?;
             }
             anyhow::Ok(())
         };
@@ -122,6 +132,7 @@ async fn send_until(
     until: Instant,
     mut client: Client,
     operations: impl Iterator<Item = Operation>,
+    protocol: Protocol,
 ) -> anyhow::Result<Figures> {
     let mut figures = Figures::default();
     for operation in operations {
@@ -129,7 +140,17 @@ async fn send_until(
         if began >= until {
             break;
         }
-        match client.send(&operation).await? {
+        let response = client.send(&operation);
+        let outcome = if protocol == Protocol::Valkey {
+            // with no write behind it, the last one waits up to a second for a timer of the replicas
+            let Ok(outcome) = timeout_at(until.into(), response).await else {
+                break;
+            };
+            outcome
+        } else {
+            response.await
+        };
+        match outcome? {
             Outcome::Done => figures.record(began.elapsed(), operation.keys()),
             Outcome::Conflict => figures.conflicts += 1,
             Outcome::Failed => figures.failed += 1,

@@ -1,4 +1,4 @@
-//! Benchmark of a local cluster, compared with a plain HTTP server and etcd.
+//! Benchmark of a local cluster, compared with a plain HTTP server, etcd and Valkey.
 //!
 //! ```text
 //! cargo build --release && cargo run --release -p bench
@@ -8,7 +8,7 @@
 //! `PATH` (Debian package `etcd-server`) or given by a flag. All use the same disk and get the same
 //! load, in turns with a changing order, so that background load affects all alike. In both stores,
 //! writes are on a majority of disks before the response, and reads are linearizable. etcd is asked
-//! over gRPC, as its own clients do, and over its JSON gateway.
+//! over gRPC, as its own clients do, and over its JSON gateway. Durable Valkey takes part likewise.
 //!
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
@@ -33,8 +33,10 @@ mod flood;
 mod gossip;
 mod keys;
 mod load;
+mod program;
 mod rates;
 mod ringd;
+mod valkey;
 mod watch;
 mod workload;
 
@@ -50,6 +52,7 @@ use client::Target;
 use etcd::Etcd;
 use rates::Role;
 use ringd::Ringd;
+use valkey::Valkey;
 
 /// That of `ringd`, so that the echo server differs from a node only in its work.
 #[global_allocator]
@@ -72,6 +75,9 @@ struct Args {
     /// Do not compare with etcd.
     #[arg(long, conflicts_with = "etcd")]
     no_etcd: bool,
+    /// The valkey-server binary. Default: the one in PATH.
+    #[arg(long)]
+    valkey: Option<PathBuf>,
     /// Only count the instructions and allocations of single requests and batches; needs valgrind.
     #[arg(long)]
     counts: bool,
@@ -127,6 +133,7 @@ async fn main() -> anyhow::Result<()> {
             "no daemon at {}; build it first: cargo build --release",
             program.display()
         );
+        program::print_version(program).await?;
     }
     if args.gossip.gossip {
         return gossip::run(&args.gossip, &ringd).await;
@@ -190,9 +197,11 @@ async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<
     );
     let other = start_other(args).await?;
     let etcd = start_etcd(args, dir).await?;
+    let valkey = start_valkey(args, dir).await?;
     let mut targets = vec![(Role::Ringd, cluster.target())];
     targets.extend(other.iter().map(|other| (Role::Other, other_target(other))));
     targets.extend(etcd.iter().map(|etcd| (Role::Etcd, etcd.target())));
+    targets.extend(valkey.iter().map(|valkey| (Role::Valkey, valkey.target())));
     if args.rates.only.is_empty() {
         let echo = echo::Echo::start(&[]).await.context("the echo server")?;
         let secure = Ringd::start_secure(ringd).await?;
@@ -210,7 +219,7 @@ async fn compare_rates(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<
         let resident = load::memory_mb(pid, "VmRSS").unwrap_or(0.0);
         println!("{name}: {resident:.0} MB resident");
     }
-    drop(etcd);
+    drop((etcd, valkey));
     let noticed = cluster.kill_last_and_wait().await?;
     println!("killed node marked dead by both others after {noticed:.1} s");
     Ok(())
@@ -242,10 +251,24 @@ async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
     if args.no_etcd {
         return Ok(None);
     }
-    let found = args.etcd.clone().or_else(etcd::in_path);
+    let found = args.etcd.clone().or_else(|| program::in_path("etcd"));
     let Some(path) = found else {
         println!("without etcd: none is in PATH (Debian: apt-get install etcd-server)");
         return Ok(None);
     };
+    program::print_version(&path).await?;
     Ok(Some(Etcd::start(&path, dir).await.context("etcd")?))
+}
+
+async fn start_valkey(args: &Args, dir: &Path) -> anyhow::Result<Option<Valkey>> {
+    let found = args
+        .valkey
+        .clone()
+        .or_else(|| program::in_path("valkey-server"));
+    let Some(path) = found else {
+        println!("without Valkey: no valkey-server is in PATH");
+        return Ok(None);
+    };
+    program::print_version(&path).await?;
+    Ok(Some(Valkey::start(&path, dir).await.context("Valkey")?))
 }

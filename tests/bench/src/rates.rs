@@ -34,6 +34,9 @@ pub struct Settings {
     /// Only these rows, comma separated, and without the echo server, TLS and etcd's JSON gateway.
     #[arg(long, value_delimiter = ',', value_name = "ROWS")]
     pub only: Vec<Kind>,
+    /// Send all clients to one ringd node, instead of spreading them over the three.
+    #[arg(long)]
+    one_node: bool,
     /// Keys that each cluster gets first; YCSB reads and writes them.
     #[arg(long, value_name = "KEYS", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     preload: u64,
@@ -46,6 +49,7 @@ pub enum Role {
     /// The binary of `--against`.
     Other,
     Etcd,
+    Valkey,
     Echo,
     /// Another way to ask a cluster; only for single requests.
     Variant,
@@ -72,11 +76,19 @@ impl Settings {
 }
 
 pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Result<()> {
+    let mut targets = targets.to_vec();
+    if settings.one_node {
+        println!("all clients use one node");
+        for (_, target) in &mut targets {
+            target.addresses.truncate(1);
+        }
+    }
+    let targets = targets.as_slice();
     for (_, target) in taking_part(targets, Kind::Batch) {
         keys::preload(&target, settings.preload, settings.value_bytes).await?;
     }
     println!(
-        "{:<40} {:>5} {:>8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>7} {:>8}",
+        "{:<40} {:>5} {:>8} {:>7} {:>7} {:>6} {:>7} {:>7} {:>7} {:>9} {:>8}",
         "",
         "conns",
         "per s",
@@ -86,13 +98,16 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
         "cpu us",
         "of echo",
         "of etcd",
+        "of Valkey",
         "of other"
     );
     let is_chosen = |kind: &&Kind| settings.only.is_empty() || settings.only.contains(kind);
     for &kind in Kind::value_variants().iter().filter(is_chosen) {
-        let targets = taking_part(targets, kind);
         let fixed = kind.connections().map(|connections| vec![connections]);
         for connections in fixed.unwrap_or_else(|| settings.connections.clone()) {
+            let mut targets = taking_part(targets, kind);
+            // a lone writer waits for a timer of Valkey's replicas, which is not a cost
+            targets.retain(|(role, _)| *role != Role::Valkey || connections > 1);
             let load = settings.load(connections);
             if kind == Kind::Batch {
                 batches(settings, &load, &targets).await?;
@@ -108,8 +123,8 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
 fn taking_part(targets: &[(Role, Target)], kind: Kind) -> Vec<(Role, Target)> {
     let takes_part = |(role, target): &&(Role, Target)| match kind {
         Kind::Put | Kind::Get => true,
-        Kind::Create => target.protocol == Protocol::Ring,
-        _ => !matches!(role, Role::Echo | Role::Variant),
+        Kind::Create => matches!(target.protocol, Protocol::Ring | Protocol::Etcd),
+        _ => !matches!(role, Role::Echo | Role::Variant | Role::Valkey),
     };
     targets.iter().filter(takes_part).cloned().collect()
 }
@@ -192,7 +207,7 @@ fn print_rows(load: &Load, targets: &[(Role, Target)], kind: Kind, all: &[Figure
             n => format!("  {:.1} conflicts each", n as f64 / figures.done as f64),
         };
         println!(
-            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>8}{conflicts}",
+            "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>9} {:>8}{conflicts}",
             format!("{} {}", target.name, kind.name()),
             load.connections,
             figures.percentile_ms(50),
@@ -201,6 +216,7 @@ fn print_rows(load: &Load, targets: &[(Role, Target)], kind: Kind, all: &[Figure
             figures.cpu_us(),
             of(Role::Echo),
             of(Role::Etcd),
+            of(Role::Valkey),
             of(Role::Other),
         );
     }

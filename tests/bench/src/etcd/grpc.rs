@@ -153,6 +153,14 @@ fn put(key: &str, value: &str) -> Put {
     }
 }
 
+fn has_revision(key: &str, revision: i64) -> Compare {
+    Compare {
+        target: MOD_REVISION,
+        key: key.into(),
+        mod_revision: Some(revision),
+    }
+}
+
 /// One connection of its own.
 pub struct Client {
     grpc: Grpc<Channel>,
@@ -192,6 +200,10 @@ impl Client {
             Operation::PutAll(keys) => {
                 let puts = keys.iter().map(|key| put(key, value));
                 self.transaction(None, puts).await
+            }
+            Operation::Create(key) => {
+                let absent = has_revision(key, 0);
+                self.transaction(Some(absent), [put(key, value)]).await
             }
             Operation::Increment(key) => self.increment(key).await,
             _ => bail!("this operation is not measured for etcd"),
@@ -242,11 +254,7 @@ impl Client {
         let Some((value, revision)) = self.counter(key).await else {
             return Outcome::Failed;
         };
-        let unchanged = Compare {
-            target: MOD_REVISION,
-            key: key.into(),
-            mod_revision: Some(revision),
-        };
+        let unchanged = has_revision(key, revision);
         let next = put(key, &(value + 1).to_string());
         self.transaction(Some(unchanged), [next]).await
     }
