@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The run ends after this many grace periods, also with tombstones left.
-pub const GRACE_PERIODS_MAX: u32 = 6;
+const GRACE_PERIODS_MAX: u32 = 6;
 const POLL: Duration = Duration::from_millis(500);
 
 pub async fn run(
@@ -63,7 +63,7 @@ pub async fn run(
     Ok(())
 }
 
-pub async fn cluster_with_grace(program: &Path, grace: Duration) -> Cluster {
+async fn cluster_with_grace(program: &Path, grace: Duration) -> Cluster {
     let mut cluster = Cluster::empty();
     cluster.set_program(program);
     cluster.set_env(

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use futures_util::future::try_join_all;
-use tokio::{task::JoinSet, time::timeout_at};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{
     client::{Client, Operation, Outcome, Protocol, Target},
@@ -23,8 +23,11 @@ pub struct Load {
 pub struct Figures {
     /// Latencies of the successful operations.
     samples: Vec<Duration>,
-    seconds: f64,
+    pub seconds: f64,
     cpu_seconds: f64,
+    /// Of the whole machine.
+    ticks: u64,
+    stolen_ticks: u64,
     /// Keys of the successful operations.
     pub done: usize,
     pub conflicts: usize,
@@ -36,6 +39,8 @@ impl Figures {
         self.samples.append(&mut other.samples);
         self.seconds += other.seconds;
         self.cpu_seconds += other.cpu_seconds;
+        self.ticks += other.ticks;
+        self.stolen_ticks += other.stolen_ticks;
         self.done += other.done;
         self.conflicts += other.conflicts;
         self.failed += other.failed;
@@ -49,6 +54,11 @@ impl Figures {
 
     pub fn per_second(&self) -> f64 {
         self.done as f64 / self.seconds.max(f64::MIN_POSITIVE)
+    }
+
+    /// The share of the machine's CPU time that its hypervisor gave to others.
+    pub fn steal_percent(&self) -> f64 {
+        100.0 * self.stolen_ticks as f64 / self.ticks.max(1) as f64
     }
 
     pub fn percentile_ms(&self, percent: usize) -> f64 {
@@ -72,25 +82,45 @@ impl Load {
         kind: Kind,
         duration: Duration,
     ) -> anyhow::Result<Figures> {
+        let wait = async {
+            sleep(duration).await;
+            Ok(())
+        };
+        Ok(self.run_during(target, kind, wait).await?.0)
+    }
+
+    /// Runs until `work` ends, and also returns its result.
+    pub async fn run_during<T>(
+        &self,
+        target: &Target,
+        kind: Kind,
+        work: impl Future<Output = anyhow::Result<T>>,
+    ) -> anyhow::Result<(Figures, T)> {
         let workload = Workload::new(kind, self.preloaded)?;
         let connect = |n| Client::connect(target, n, self.value_bytes);
         let clients = try_join_all((0..self.connections).map(connect)).await?;
         let mut workers = JoinSet::new();
         let cpu = cpu_seconds(&target.pids);
-        let began = Instant::now();
+        let (began, ticks) = (Instant::now(), machine_ticks());
+        let (stop, is_over) = watch::channel(false);
         for (n, client) in clients.into_iter().enumerate() {
             let operations = workload.clone().operations(n);
             workers.spawn(send_until(
-                began + duration,
+                is_over.clone(),
                 client,
                 operations,
                 target.protocol,
             ));
         }
+        let result = work.await?;
+        stop.send_replace(true);
         let results = workers.join_all().await;
+        let ticks_after = machine_ticks();
         let mut figures = Figures {
             seconds: began.elapsed().as_secs_f64(),
             cpu_seconds: cpu_seconds(&target.pids) - cpu,
+            ticks: ticks_after.0.saturating_sub(ticks.0),
+            stolen_ticks: ticks_after.1.saturating_sub(ticks.1),
             ..Figures::default()
         };
         for result in results {
@@ -105,7 +135,7 @@ impl Load {
                 target.name
             );
         }
-        Ok(figures)
+        Ok((figures, result))
     }
 
     /// Writes the keys that [`Kind::Get`] reads.
@@ -129,7 +159,7 @@ impl Load {
 }
 
 async fn send_until(
-    until: Instant,
+    mut is_over: watch::Receiver<bool>,
     mut client: Client,
     operations: impl Iterator<Item = Operation>,
     protocol: Protocol,
@@ -137,16 +167,16 @@ async fn send_until(
     let mut figures = Figures::default();
     for operation in operations {
         let began = Instant::now();
-        if began >= until {
+        if *is_over.borrow() {
             break;
         }
         let response = client.send(&operation);
         let outcome = if protocol == Protocol::Valkey {
             // with no write behind it, the last one waits up to a second for a timer of the replicas
-            let Ok(outcome) = timeout_at(until.into(), response).await else {
-                break;
-            };
-            outcome
+            tokio::select! {
+                outcome = response => outcome,
+                _ = is_over.changed() => break,
+            }
         } else {
             response.await
         };
@@ -157,6 +187,16 @@ async fn send_until(
         }
     }
     Ok(figures)
+}
+
+/// All CPU time of the machine so far, and its `steal` part.
+fn machine_ticks() -> (u64, u64) {
+    /// The later columns are included in the first.
+    const STEAL: usize = 7;
+    let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
+    let columns = stat.split_whitespace().skip(1).take(STEAL + 1);
+    let ticks: Vec<u64> = columns.filter_map(|column| column.parse().ok()).collect();
+    (ticks.iter().sum(), ticks.get(STEAL).copied().unwrap_or(0))
 }
 
 /// CPU time of the processes so far, in seconds.

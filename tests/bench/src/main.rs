@@ -13,8 +13,8 @@
 //! Also prints the time until the nodes agree, the time until a killed node is marked dead, and the
 //! resident memory. On a busy machine, only the ratios and the CPU time per request are meaningful.
 //!
-//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `expiries.rs`, `flood.rs`,
-//! `gossip.rs` and `watch.rs`.
+//! Flags run other benchmarks instead: see `counts.rs`, `backup.rs`, `deletes.rs`, `flood.rs`,
+//! `gossip.rs`, `steady.rs` and `watch.rs`.
 
 #![expect(
     clippy::disallowed_methods,
@@ -28,7 +28,6 @@ mod counts;
 mod deletes;
 mod echo;
 mod etcd;
-mod expiries;
 mod flood;
 mod gossip;
 mod keys;
@@ -36,6 +35,7 @@ mod load;
 mod program;
 mod rates;
 mod ringd;
+mod steady;
 mod valkey;
 mod watch;
 mod workload;
@@ -93,10 +93,7 @@ struct Args {
     /// Only write and delete this number of keys, and wait for tombstone GC.
     #[arg(long, value_name = "KEYS")]
     deletes: Option<u64>,
-    /// Only write this number of keys that are due at once, and wait for the sweep and tombstone GC.
-    #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u64).range(1..))]
-    expiries: Option<u64>,
-    /// The grace period of tombstones for --deletes and --expiries.
+    /// The grace period of tombstones for --deletes.
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..))]
     grace_seconds: u64,
     /// Only measure the time from a write to its event, with 1 and with 1,000 watchers.
@@ -110,6 +107,8 @@ struct Args {
     echo_server: Option<u16>,
     #[command(flatten)]
     gossip: gossip::Settings,
+    #[command(flatten)]
+    steady: steady::Settings,
 }
 
 #[tokio::main]
@@ -142,6 +141,10 @@ async fn main() -> anyhow::Result<()> {
     if args.counts {
         return counts::run(&programs, value_bytes).await;
     }
+    if let Some(keys) = args.steady.steady {
+        let etcd = find_etcd(&args).await?;
+        return steady::run(&args.steady, keys, value_bytes, &programs, etcd.as_deref()).await;
+    }
     let dir = tempfile::tempdir()?;
     if let Some(connections) = args.flood {
         return small_beside_large(&args, &ringd, connections).await;
@@ -154,12 +157,6 @@ async fn main() -> anyhow::Result<()> {
         return backup::compare_restores(keys, value_bytes, &programs, dir.path()).await;
     }
     let grace = Duration::from_secs(args.grace_seconds);
-    if let Some(keys) = args.expiries {
-        for program in programs {
-            expiries::run(keys, value_bytes, grace, program).await?;
-        }
-        return Ok(());
-    }
     if let Some(keys) = args.deletes {
         for program in programs {
             deletes::run(keys, value_bytes, grace, program).await?;
@@ -247,7 +244,7 @@ async fn small_beside_large(args: &Args, ringd: &Path, connections: usize) -> an
     flood::run(&targets, connections, args.rates.turns, args.rates.turn()).await
 }
 
-async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
+async fn find_etcd(args: &Args) -> anyhow::Result<Option<PathBuf>> {
     if args.no_etcd {
         return Ok(None);
     }
@@ -257,6 +254,13 @@ async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
         return Ok(None);
     };
     program::print_version(&path).await?;
+    Ok(Some(path))
+}
+
+async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
+    let Some(path) = find_etcd(args).await? else {
+        return Ok(None);
+    };
     Ok(Some(Etcd::start(&path, dir).await.context("etcd")?))
 }
 

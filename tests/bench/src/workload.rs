@@ -38,6 +38,12 @@ pub enum Kind {
     YcsbB,
     /// Batches of 128 new keys, and one client of single writes beside them.
     Batch,
+    /// Half reads and half writes of the connection's own keys.
+    #[value(skip)]
+    Mixed,
+    /// Reads of the preloaded keys, drawn evenly.
+    #[value(skip)]
+    GetAny,
 }
 
 impl Kind {
@@ -45,7 +51,8 @@ impl Kind {
         match self {
             Self::Put => "PUT",
             Self::Create => "PUT if absent",
-            Self::Get => "GET",
+            Self::Get | Self::GetAny => "GET",
+            Self::Mixed => "GET and PUT",
             Self::Ttl => "PUT with ttl, a lease each",
             Self::TtlShared => "PUT with ttl, shared lease",
             Self::Hot => "PUT of one key",
@@ -59,7 +66,7 @@ impl Kind {
     /// `None`: each number of `--connections`.
     pub fn connections(self) -> Option<usize> {
         match self {
-            Self::Put | Self::Create | Self::Get | Self::Ttl => None,
+            Self::Put | Self::Create | Self::Get | Self::Ttl | Self::Mixed | Self::GetAny => None,
             Self::TtlShared | Self::Hot | Self::YcsbA | Self::YcsbB => Some(64),
             Self::Counter => Some(16),
             Self::Batch => Some(8),
@@ -73,6 +80,7 @@ pub struct Workload {
     kind: Kind,
     /// Makes new keys differ from those of earlier runs.
     run: u32,
+    preloaded: u64,
     /// Of the preloaded keys; only YCSB has more than one.
     ranks: Arc<WeightedIndex<f64>>,
 }
@@ -85,6 +93,7 @@ impl Workload {
         Ok(Self {
             kind,
             run: rand::random(),
+            preloaded,
             ranks: Arc::new(WeightedIndex::new(weights)?),
         })
     }
@@ -98,7 +107,10 @@ impl Workload {
         let mut random = StdRng::seed_from_u64(connection as u64);
         let first_new: u64 = rand::random_range(1 << 40..1 << 62);
         (0..).map(move |n| match self.kind {
-            Kind::Put => Operation::Put(own_key(connection, n)),
+            Kind::Mixed if random.random_bool(0.5) => Operation::Get(own_key(connection, n)),
+            Kind::Put | Kind::Mixed => Operation::Put(own_key(connection, n)),
+            // not the seeded sequence, whose keys the warm-up would have cached
+            Kind::GetAny => Operation::Get(keys::stored(rand::random_range(0..self.preloaded))),
             Kind::Create => Operation::Create(format!("new-{}-{connection}-{n}", self.run)),
             Kind::Get => Operation::Get(own_key(connection, n)),
             Kind::Ttl => Operation::PutExpiring(expiring_key(connection, n), Lease::Own),
