@@ -14,6 +14,7 @@ mod expiring_keys;
 mod headlines;
 mod import;
 mod incidents;
+mod jobs;
 mod keys;
 mod lock;
 mod lock_signals;

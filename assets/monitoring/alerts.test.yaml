@@ -336,6 +336,22 @@ tests:
               summary: the nodes of ringd run 2 different programs
               runbook: upgrade.md#upgrade-a-cluster
 
+  - name: a background job has panicked
+    interval: 1m
+    input_series:
+      - series: 'ringd_job_failed{job="ringd", instance="a", name="hint_replay"}'
+        values: '0 1x5'
+      - series: 'ringd_job_failed{job="ringd", instance="a", name="expiry"}'
+        values: '0x6'
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: RingdJobFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringd, instance: a, name: hint_replay}
+            exp_annotations:
+              summary: a runs without hint_replay after a panic
+              runbook: monitoring.md#background-jobs
+
   - name: one node works off many due keys, and another falls behind
     interval: 1m
     input_series:

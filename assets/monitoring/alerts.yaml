@@ -118,6 +118,14 @@ groups:
           summary: "values on {{ $labels.instance }} have been due for {{ $value | humanizeDuration }}, and have not expired"
           runbook: runbook.md#keys-expire-late
 
+      - alert: RingdJobFailed
+        expr: ringd_job_failed == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} runs without {{ $labels.name }} after a panic"
+          runbook: monitoring.md#background-jobs
+
       - alert: RingdOverloaded
         expr: rate(ringd_admission_refusals_total[2m]) > 0
         for: 5m
