@@ -20,7 +20,7 @@ use crate::snapshot::{Snapshot, Target};
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
     pub cluster_id: String,
-    /// In starting order: the bootstrap node first, then by id.
+    /// The bootstrap node first, then by ID.
     pub order: Vec<Target>,
     pub epoch: Epoch,
     /// Problems that do not prevent the restart.
@@ -40,7 +40,7 @@ impl Plan {
             format!("put in standby: {all}; continue only when all have confirmed it"),
             format!("clear gossip state on {all}; identity, ring and data are kept"),
             format!(
-                "start {} alone with the ring on its disk",
+                "start {} without a seed, from the ring on its disk",
                 self.bootstrap().id
             ),
         ];
@@ -49,7 +49,7 @@ impl Plan {
             self.order
                 .iter()
                 .skip(1)
-                .map(|t| format!("start {} with seed {seed}", t.id)),
+                .map(|t| format!("start {} at the same time, with seed {seed}", t.id)),
         );
         steps.push(
             "verify: the same members and epoch everywhere, quorum, a write and a read through every node"
@@ -185,7 +185,7 @@ mod tests {
         let newer = plan(&snapshot(&["a", "b", "c"], &[5, 6, 6]), None).expect("a plan");
         let order: Vec<&str> = newer.order.iter().map(|t| t.id.as_str()).collect();
         assert_eq!((order, newer.epoch), (vec!["b", "a", "c"], 6));
-        assert!(newer.steps().iter().any(|l| l == "start c with seed b:1"));
+        assert_eq!(newer.steps()[4], "start c at the same time, with seed b:1");
         assert_eq!(newer.notes.len(), 1);
     }
 

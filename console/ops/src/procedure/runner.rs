@@ -75,6 +75,16 @@ impl From<ClientError> for Stop {
     }
 }
 
+/// What the runner does before each check of a gate.
+#[derive(Clone, Copy)]
+enum Meanwhile<'a> {
+    Nothing,
+    /// Keeps these nodes in standby.
+    Hold(&'a [Target]),
+    /// Tries a write through these nodes, to measure the outage.
+    WatchWrites(&'a [Target]),
+}
+
 /// One run of a procedure.
 pub struct Runner {
     client: Client,
@@ -225,18 +235,22 @@ impl Runner {
         Ok(())
     }
 
-    /// Polls until the gate is met, and shows what it waits for. Keeps the nodes in `held` in standby.
-    async fn gate<F, Fut>(&mut self, held: &[Target], ask: F) -> Result<String, Stop>
+    /// Polls until the gate is met, and shows what it waits for.
+    async fn gate<F, Fut>(&mut self, ask: F) -> Result<String, Stop>
     where
         F: Fn() -> Fut,
         Fut: Future<Output = Gate>,
     {
-        self.gate_with_moves(held, || async { (ask().await, None) })
+        self.gate_with_moves(Meanwhile::Nothing, || async { (ask().await, None) })
             .await
     }
 
     /// [`Self::gate`], where each answer may move some nodes in their lanes.
-    async fn gate_with_moves<F, Fut>(&mut self, held: &[Target], ask: F) -> Result<String, Stop>
+    async fn gate_with_moves<F, Fut>(
+        &mut self,
+        meanwhile: Meanwhile<'_>,
+        ask: F,
+    ) -> Result<String, Stop>
     where
         F: Fn() -> Fut,
         Fut: Future<Output = (Gate, Option<(Vec<NodeId>, Move)>)>,
@@ -245,7 +259,11 @@ impl Runner {
         let mut timeout = GateTimeout::new(self.began.elapsed());
         loop {
             self.check()?;
-            self.renew_holds(held).await;
+            match meanwhile {
+                Meanwhile::Nothing => {}
+                Meanwhile::Hold(nodes) => self.renew_holds(nodes).await,
+                Meanwhile::WatchWrites(nodes) => self.watch_writes(nodes).await,
+            }
             let (gate, moved) = ask().await;
             if let Some((nodes, to)) = moved {
                 self.record.advance(&nodes, to);
@@ -273,7 +291,7 @@ impl Runner {
         client: &Client,
         gate: impl Fn(&Snapshot) -> Gate,
     ) -> Result<String, Stop> {
-        self.gate(&[], || async {
+        self.gate(|| async {
             match Snapshot::take(client).await {
                 Ok(snapshot) => gate(&snapshot),
                 Err(error) => Gate::Waiting(error.to_string()),

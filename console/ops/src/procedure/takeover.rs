@@ -11,7 +11,7 @@ pub fn finishes(taken: &Procedure) -> (Vec<String>, Vec<String>) {
     let steps = match taken.kind {
         ProcedureKind::CleanRestart => vec![
             format!("put in standby: {all}, also those that have started again already"),
-            "clear gossip state on all, start them one after the other, verify".to_owned(),
+            "clear gossip state on all, start them together, verify".to_owned(),
         ],
         ProcedureKind::RollingRestart => {
             let left = taken.nodes.get(taken.step.saturating_sub(1)..);

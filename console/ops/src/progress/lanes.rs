@@ -201,6 +201,7 @@ fn rolling_stage(lifecycle: Option<Lifecycle>, is_new: bool, has_hints: bool) ->
 }
 
 /// The steps are: preflight, stop all, clear gossip, one start for each node, verify.
+/// All nodes start together; the step of a node only waits for it.
 fn clean_move(step: usize, row: usize, rows: usize, lifecycle: Option<Lifecycle>) -> Option<Move> {
     Some(match step {
         0 => return None,
@@ -208,11 +209,8 @@ fn clean_move(step: usize, row: usize, rows: usize, lifecycle: Option<Lifecycle>
         1 => Move::Begins(Stage::Standby),
         2 => Move::Begins(Stage::ClearGossip),
         _ if step - 3 >= rows => Move::Begins(Stage::Verify),
-        _ => match row.cmp(&(step - 3)) {
-            Ordering::Less => Move::Ends(Stage::Start),
-            Ordering::Equal => Move::Begins(Stage::Start),
-            Ordering::Greater => Move::Ends(Stage::ClearGossip),
-        },
+        _ if row < step - 3 => Move::Ends(Stage::Start),
+        _ => Move::Begins(Stage::Start),
     })
 }
 
@@ -275,12 +273,13 @@ mod tests {
         let observed = |running: &_| Lanes::observed(running, &scene.cluster, scene.now_ms);
         let starts =
             |lanes: Lanes| -> Vec<Cell> { lanes.rows.iter().map(|l| l.cells[2]).collect() };
-        let expected = [Done(None), Running(None), Pending];
-        assert_eq!(starts(observed(running)), expected);
+        let together = [Done(None), Running(None), Running(None)];
+        assert_eq!(starts(observed(running)), together);
         running.procedure.step = usize::MAX;
         assert_eq!(observed(running).current(), Some((0, Stage::Verify)));
         running.procedure.kind = ProcedureKind::RollingRestart;
         running.procedure.step = 2;
-        assert_eq!(starts(observed(running)), expected);
+        let in_turn = [Done(None), Running(None), Pending];
+        assert_eq!(starts(observed(running)), in_turn);
     }
 }

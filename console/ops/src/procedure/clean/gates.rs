@@ -98,11 +98,18 @@ fn is_up(lifecycle: Lifecycle) -> bool {
     matches!(lifecycle, Lifecycle::Serving | Lifecycle::Recovering)
 }
 
-/// Whether the node takes part in gossip. The next node must not wait for more: this one stays joining until
-/// a quorum runs, and recovering until it has copied its data from the others.
+/// Whether the node has opened its store and takes part in gossip. It may still wait for a quorum, or for its data.
 fn gossips(status: &StatusResponse) -> bool {
     let lifecycle = status.node.lifecycle;
     is_up(lifecycle) || (lifecycle == Lifecycle::Joining && status.gossip.is_some())
+}
+
+/// The nodes that have started.
+pub fn gossiping(statuses: &[(NodeId, Result<StatusResponse, String>)]) -> Vec<NodeId> {
+    let started = statuses
+        .iter()
+        .filter(|(_, s)| s.as_ref().is_ok_and(gossips));
+    started.map(|(id, _)| id.clone()).collect()
 }
 
 /// The state of a node that [`gossips`], for a step that is done.
@@ -146,7 +153,7 @@ pub fn started(id: &NodeId, status: &Result<StatusResponse, String>) -> Gate {
 
 /// Every started node sees exactly the started nodes, all alive, with one digest.
 pub fn agreed(started: &[NodeId], views: &[(NodeId, Result<MembersResponse, String>)]) -> Gate {
-    // the nodes in standby must not wait for it: they may restore the quorum
+    // a node that died will not agree, so the restart ends without waiting for the timeout
     for (silent, why) in views
         .iter()
         .filter_map(|(id, view)| Some((id, view.as_ref().err()?)))
@@ -303,7 +310,6 @@ mod tests {
         assert!(matches!(gate(MemberStatus::Dead), Gate::Failed(_)));
     }
 
-    /// Its quorum consists of nodes that start after it.
     #[test]
     fn a_node_that_waits_for_a_quorum_delays_only_the_end() {
         let plan = plan(&snapshot(&["a", "b"], &[5, 5]), None).expect("a plan");

@@ -61,7 +61,7 @@ impl Runner {
         }
         let client = self.client.clone();
         let detail = self
-            .gate(&[], || async {
+            .gate(|| async {
                 gates::all_serve(&ask_each(&client, &snapshot.targets, Node::status).await)
             })
             .await?;

@@ -1,4 +1,4 @@
-//! Runs a clean restart: all nodes to standby, gossip state cleared, nodes started one by one.
+//! Runs a clean restart: all nodes to standby, gossip state cleared, all nodes started at once.
 //!
 //! A restart that is taken over begins again with "stop all", whatever the state of the nodes: that is as
 //! clean, and simpler than to find out what was done.
@@ -16,10 +16,10 @@ use ringmaster_shared::{
     member::Lifecycle,
 };
 
-use super::{HOLD, HOLD_SECONDS, Runner, Stop};
+use super::{HOLD, HOLD_SECONDS, Meanwhile, Runner, Stop};
 use crate::{
+    format::with_node_id,
     procedure::{
-        Gate,
         clean::{self, gates},
         gate_timeout::StandbyRenewal,
         lease::Lease,
@@ -112,7 +112,7 @@ impl Runner {
         let mut detail = String::new();
         for _ in 0..2 {
             detail = self
-                .gate_with_moves(&plan.order, || async {
+                .gate_with_moves(Meanwhile::Hold(&plan.order), || async {
                     let statuses = ask_each(&client, &plan.order, Node::status).await;
                     let moved = (gates::in_standby(&statuses), Move::Ends(Stage::Standby));
                     (gates::barrier(&statuses), Some(moved))
@@ -137,13 +137,21 @@ impl Runner {
         self.record
             .close(StepState::Done, format!("{} of {0}", plan.order.len()));
 
-        self.start_in_order(plan).await?;
+        self.start_together(plan).await?;
 
         self.open(plan.order.len() + 3).await?;
         self.record.advance(&all, Move::Begins(Stage::Verify));
-        let detail = self
-            .gate(&[], || async {
-                gates::verified(plan, &ask_each(&client, &plan.order, Node::status).await)
+        let watch = Meanwhile::WatchWrites(&plan.order);
+        let agreed = self
+            .gate_with_moves(watch, || async {
+                let views = ask_each(&client, &plan.order, Node::members).await;
+                (gates::agreed(&all, &views), None)
+            })
+            .await?;
+        let verified = self
+            .gate_with_moves(watch, || async {
+                let statuses = ask_each(&client, &plan.order, Node::status).await;
+                (gates::verified(plan, &statuses), None)
             })
             .await?;
         self.record.advance(&all, Move::Ends(Stage::Verify));
@@ -152,7 +160,7 @@ impl Runner {
             self.record.writes_pass();
         }
         self.record.advance(&all, Move::Begins(Stage::Seen));
-        self.gate(&[], || async {
+        self.gate(|| async {
             gates::seen_up(&ask_each(&client, &plan.order, Node::members).await)
         })
         .await?;
@@ -160,53 +168,52 @@ impl Runner {
         self.remove_canary().await;
         self.record.close(
             StepState::Done,
-            format!("{detail}, canary through every node"),
+            format!("{agreed}, {verified}, canary through every node"),
         );
         Ok(())
     }
 
-    async fn start_in_order(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+    /// Starts all nodes before it waits for any, so that their stores open at the same time. Each node has a step.
+    async fn start_together(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
         let client = self.client.clone();
-        let bootstrap = plan.bootstrap();
-        let mut started: Vec<Target> = Vec::new();
-        for (n, target) in plan.order.iter().enumerate() {
-            self.open(n + 3).await?;
-            self.record
-                .advance([&target.id], Move::Begins(Stage::Start));
-            self.renew_holds(&plan.order[n..]).await;
-            let seeds = if n == 0 {
-                Vec::new()
-            } else {
-                vec![bootstrap.advertised.clone()]
-            };
-            self.order(target, &Order::Start(StartOrder { seeds: Some(seeds) }))
-                .await?;
-            started.push(target.clone());
-            let held = &plan.order[n + 1..];
-            let own = || async {
-                let status = client.node(&target.address).status().await;
-                status.map_err(|e| e.to_string())
-            };
-            let detail = if n == 0 {
-                self.gate(held, || async { gates::bootstrapped(plan, &own().await) })
-                    .await?
-            } else {
-                let ids: Vec<NodeId> = started.iter().map(|t| t.id.clone()).collect();
-                self.gate(held, || async {
-                    match gates::started(&target.id, &own().await) {
-                        Gate::Met(_) => {
-                            gates::agreed(&ids, &ask_each(&client, &started, Node::members).await)
-                        }
-                        not_yet => not_yet,
-                    }
+        self.open(3).await?;
+        let all = plan.order.iter().map(|t| &t.id);
+        self.record.advance(all, Move::Begins(Stage::Start));
+        self.send_start_orders(plan).await?;
+        for n in 0..plan.order.len() {
+            if n > 0 {
+                self.open(n + 3).await?;
+            }
+            let detail = self
+                .gate_with_moves(Meanwhile::WatchWrites(&plan.order), || async {
+                    let statuses = ask_each(&client, &plan.order, Node::status).await;
+                    let gate = match &statuses[n] {
+                        (_, status) if n == 0 => gates::bootstrapped(plan, status),
+                        (id, status) => gates::started(id, status),
+                    };
+                    let moved = (gates::gossiping(&statuses), Move::Ends(Stage::Start));
+                    (gate, Some(moved))
                 })
-                .await?
-            };
-            self.watch_writes(&started).await;
-            self.record.advance([&target.id], Move::Ends(Stage::Start));
+                .await?;
             self.record.close(StepState::Done, detail);
         }
         Ok(())
+    }
+
+    async fn send_start_orders(&mut self, plan: &clean::Plan) -> Result<(), Stop> {
+        let start = |seeds| Order::Start(StartOrder { seeds: Some(seeds) });
+        let (bootstrap, others) = (plan.bootstrap(), &plan.order[1..]);
+        self.order(bootstrap, &start(Vec::new())).await?;
+        let (orders, order) = (self.orders()?, start(vec![bootstrap.advertised.clone()]));
+        let sent = others.iter().map(|t| orders.node(&t.address).order(&order));
+        let mut result = Ok(());
+        for (target, answer) in others.iter().zip(join_all(sent).await) {
+            match answer {
+                Ok(answer) => self.record.log(&with_node_id(&target.id, &answer.message)),
+                Err(error) => result = result.and(Err(error.into())),
+            }
+        }
+        result
     }
 
     /// Renews the hold time of nodes in standby that do not know leases, if it is due. Nodes that are still
@@ -241,13 +248,13 @@ impl Runner {
     }
 
     /// Stops the clock of refused writes as soon as a write succeeds.
-    async fn watch_writes(&mut self, started: &[Target]) {
+    pub(super) async fn watch_writes(&mut self, started: &[Target]) {
         if !self.record.are_writes_refused() {
             return;
         }
         let statuses = ask_each(&self.client, started, Node::status).await;
         for (target, (_, status)) in started.iter().zip(statuses) {
-            // a node that waits for a quorum would hold the write, and with it the start of the next node
+            // a node that waits for a quorum would hold the write, and with it the gate
             let has_quorum = status.is_ok_and(|s| s.replication.quorum_available);
             if has_quorum && self.canary.write(&self.client, target).await.is_ok() {
                 self.record.writes_pass();

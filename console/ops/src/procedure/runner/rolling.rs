@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use ringmaster_client::{Client, admin::Order};
 use ringmaster_shared::{api::admin::RestartOrder, id::NodeId};
 
-use super::{POLL_MAX, Runner, Stop};
+use super::{Meanwhile, POLL_MAX, Runner, Stop};
 use crate::{
     format,
     procedure::{Gate, rolling},
@@ -132,7 +132,7 @@ impl Runner {
         ordered?;
         let old = before.node.generation;
         let detail = self
-            .gate_with_moves(&[], || async {
+            .gate_with_moves(Meanwhile::Nothing, || async {
                 match Snapshot::take_again(everyone, members).await {
                     Ok(now) => {
                         let to = Move::Begins(rolling::stage(&now, &target.id, old));

@@ -189,6 +189,53 @@ async fn nodes_that_got_no_order_are_not_waited_for() {
     assert!(seen > 0, "the start of the nodes is reported");
 }
 
+/// No node ever opens its store, so a runner that waits for one would never send the last order.
+#[tokio::test]
+async fn all_nodes_are_started_before_any_has_opened_its_store() {
+    let (progress, _reports) = mpsc::channel(10_000);
+    let (cancel, cancelled) = watch::channel(false);
+    let starts = Arc::new(Mutex::new(Vec::new()));
+    let (started, standing) = (starts.clone(), Mutex::new(BTreeSet::new()));
+    let nodes = Fakes::start(&["a", "b", "c"], move |name, request, body| {
+        let mut started = started.lock().expect("unpoisoned");
+        let mut standing = standing.lock().expect("unpoisoned");
+        match request {
+            "POST /api/v1/admin/standby" => {
+                standing.insert(name.to_owned());
+                Some(accepted(name, "holds"))
+            }
+            "POST /api/v1/admin/clear-gossip" => {
+                Some(ok(&serde_json::json!({"node_id": name, "forgotten": 2})))
+            }
+            "POST /api/v1/admin/start" => {
+                started.push((name.to_owned(), body["seeds"].clone()));
+                cancel.send_replace(started.len() == 3);
+                Some(accepted(name, "starts"))
+            }
+            "GET /api/v1/status" if started.iter().any(|(node, _)| node == name) => {
+                let mut opens = status(name, Lifecycle::Joining, 5);
+                opens.node.generation += 1;
+                Some(ok(&opens))
+            }
+            "GET /api/v1/status" if standing.contains(name) => {
+                Some(ok(&status(name, Lifecycle::Standby, 5)))
+            }
+            _ => None,
+        }
+    })
+    .await;
+    let job = Job::Begin(ProcedureKind::CleanRestart);
+    let runner = Runner::new(nodes.client(), job, progress, cancelled);
+    let end = runner.run().await;
+    let cancelled = Err("cancelled by the operator".to_owned());
+    assert_eq!(end.outcome, Some(cancelled));
+    let mut starts = starts.lock().expect("unpoisoned").clone();
+    assert_eq!(starts.remove(0), ("a".to_owned(), serde_json::json!([])));
+    let seed = serde_json::json!([nodes.target(0, "a").advertised]);
+    let seeds: Vec<Value> = starts.into_iter().map(|(_, seeds)| seeds).collect();
+    assert_eq!(seeds, [seed.clone(), seed]);
+}
+
 #[tokio::test]
 async fn while_no_node_is_stopped_no_write_is_refused() {
     let nodes = Fakes::start(&["a", "b", "c"], |_, request, _| {

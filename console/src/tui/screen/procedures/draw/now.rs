@@ -49,13 +49,9 @@ fn words(lanes: &Lanes) -> Option<(String, &'static str)> {
             format!("{node} starts"),
             "It has finished its requests, and now opens its store.",
         ),
-        (Stage::Start, CleanRestart) if row == 0 => (
-            format!("{node} starts"),
-            "It starts alone, with the ring on its disk.",
-        ),
         (Stage::Start, CleanRestart) => (
-            format!("{node} starts"),
-            "It joins the nodes that run, with the first one as its seed.",
+            "All nodes start".to_owned(),
+            "Each opens its store, with the ring on its disk.",
         ),
         (Stage::Seen, RollingRestart) => (
             format!("{node} is back"),
@@ -93,8 +89,9 @@ fn next(lanes: &Lanes) -> Option<String> {
         (_, Stage::Standby, _) => {
             "Gossip state is cleared only when all are in standby.".to_owned()
         }
-        (_, Stage::ClearGossip, _) => format!("{} starts first.", lanes.rows[0].node),
-        (_, Stage::Start, Some(next)) => format!("{next} follows when all that run see {node}."),
+        (_, Stage::ClearGossip, _) => {
+            format!("Then all start, with {} as their seed.", lanes.rows[0].node)
+        }
         _ => "The restart ends when a test write passes through every node.".to_owned(),
     })
 }
