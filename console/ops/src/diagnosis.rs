@@ -205,7 +205,8 @@ async fn ask_all(
         let view = async { quick.node(&view?).cluster().await.ok() };
         let answering = nodes.iter_mut().filter(|(node, _)| node.result.is_ok());
         let again = join_all(answering.map(async |(node, _)| {
-            node.result = probe(quick, &node.address).await.result;
+            let again = probe(quick, &node.address).await;
+            (node.result, node.cause) = (again.result, again.cause);
         }));
         newest = join(view, again).await.0.unwrap_or(newest);
     }

@@ -27,9 +27,12 @@ use ringmaster_shared::{
 };
 
 use self::{clusters::several_clusters, visibility::newest_of};
-use crate::cluster::{
-    Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS,
-    paths::{CutPath, add_failed_paths, refusal, takes_part},
+use crate::{
+    cluster::{
+        Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS,
+        paths::{CutPath, add_failed_paths, refusal, takes_part},
+    },
+    failure::FailureCause,
 };
 
 #[derive(Debug, Clone, Default)]
@@ -263,7 +266,7 @@ impl Snapshot {
             utc: Timestamp::from_second(newest.status.timestamp).unwrap_or_default(),
         };
         let nodes = self.members().map(|(target, view)| NodeReport {
-            cause: None,
+            cause: self.failure_at(&target.address),
             address: match view {
                 Ok(_) => target.address.clone(),
                 // without an answer, only this address identifies the member
@@ -275,6 +278,13 @@ impl Snapshot {
         });
         cluster.apply_round(Some(newest), nodes, at);
         cluster
+    }
+
+    fn failure_at(&self, address: &str) -> Option<FailureCause> {
+        match &self.answer_at(address)?.view {
+            Err(NoView::Failed(error)) => Some(FailureCause::of(error)),
+            _ => None,
+        }
     }
 
     /// Names a cut path between the members, and what to do; `None` if all are open.
