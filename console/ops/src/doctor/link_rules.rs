@@ -27,6 +27,7 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
         // the feed of a node that stops moves to another one
         LinkState::Fallback if case.now_ms < case.link.since_ms + WS_TRY_TIMEOUT_MS => {}
         LinkState::Fallback => found.push(fallback(case)),
+        LinkState::Disconnected if case.link.is_connecting() => {}
         LinkState::Disconnected => return found.push(disconnected(case)),
     }
     found.extend(case.isolated_viewer().map(|viewer| sees_one(case, viewer)));

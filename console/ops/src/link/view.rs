@@ -117,6 +117,14 @@ pub struct LinkView {
 }
 
 impl LinkView {
+    /// Whether the console has just started, and an endpoint has yet to answer or fail.
+    pub fn is_connecting(&self) -> bool {
+        let is_pending = |e: &EndpointView| e.last_error.is_none();
+        self.state == LinkState::Disconnected
+            && self.last_data_ms.is_none()
+            && (self.endpoints.is_empty() || self.endpoints.iter().any(is_pending))
+    }
+
     /// Age of the newest data, milliseconds.
     pub fn age_ms(&self, now_ms: u64) -> Option<u64> {
         self.last_data_ms.map(|t| now_ms.saturating_sub(t))

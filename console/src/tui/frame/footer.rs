@@ -59,10 +59,12 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
         line.spans.extend(widget::fit(name.into(), NAME_MAX).spans);
         line.push_span(" ");
     }
-    let (tone, style) = match connection.state {
-        LinkState::Connected => (Tone::Good, theme.plain()),
-        LinkState::Fallback => (Tone::Warn, theme.strong(Tone::Warn)),
-        LinkState::Disconnected => (Tone::Bad, theme.strong(Tone::Bad)),
+    let label = connection.state.label();
+    let (tone, style, label) = match connection.state {
+        _ if connection.is_connecting() => (Tone::Quiet, theme.plain(), "Connecting"),
+        LinkState::Connected => (Tone::Good, theme.plain(), label),
+        LinkState::Fallback => (Tone::Warn, theme.strong(Tone::Warn), label),
+        LinkState::Disconnected => (Tone::Bad, theme.strong(Tone::Bad), label),
     };
     if connection.is_file {
         let time = view.ctx.utc.strftime("%Y-%m-%d %H:%M:%S");
@@ -75,7 +77,7 @@ fn link(view: &View, size: Size, room: usize) -> Line<'static> {
             format!("{} ", theme.glyph(tone)),
             theme.style(tone),
         ));
-        line.push_span(Span::styled(connection.state.label(), style));
+        line.push_span(Span::styled(label, style));
     }
     line.push_span(if size == Size::Compact { " " } else { "  " });
     let badges = badges(view);
@@ -152,6 +154,9 @@ fn is_open(view: &View) -> bool {
 
 fn draw_problem(view: &View, buf: &mut Buffer, area: Rect) {
     let theme = &view.theme;
+    if view.ctx.link.is_connecting() {
+        return;
+    }
     // what passes by itself is no problem
     let Some(finding) = view.findings.iter().find(|f| !f.is_passing()) else {
         return widget::draw_right(buf, area, &Line::styled("no problems ", theme.quiet()), 0);

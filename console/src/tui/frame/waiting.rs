@@ -41,6 +41,12 @@ const CONNECT: Advice = (
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
     let (theme, endpoints) = (&view.theme, &view.ctx.link.endpoints);
     let width = area.width.min(WIDTH_MAX);
+    if view.ctx.link.is_connecting() {
+        let area = widget::centered(area, width, cells(endpoints.len()) + 2);
+        let panel = Panel::new("Waiting for the first answer");
+        let rows = Rows::new(panel.draw(view, buf, area).text);
+        return draw_endpoints(view, buf, rows);
+    }
     // named endpoints belong to a cluster that exists
     let is_new = view.ctx.link.has_default_endpoints();
     let mut advice: Vec<(bool, String)> = Vec::new();
@@ -51,7 +57,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
             .flat_map(|command| format::wrap_command(command, usize::from(width) - 6));
         advice.extend(lines.map(|line| (true, line)));
     }
-    let listed = cells(endpoints.len().max(1)) + 3;
+    let listed = cells(endpoints.len()) + 3;
     if listed + cells(advice.len()) + 3 > area.height {
         advice.retain(|(_, text)| !text.is_empty());
     } else {
@@ -69,17 +75,7 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
         buf,
         &Line::styled("Retrying these endpoints:", theme.quiet()),
     );
-    let wide = endpoints.iter().map(|e| e.address.len()).max().unwrap_or(0);
-    let room = usize::from(rows.rest().width);
-    rows.lines(
-        buf,
-        endpoints
-            .iter()
-            .map(|e| widget::fit(endpoint_line(view, e, wide), room)),
-    );
-    if endpoints.is_empty() {
-        rows.line(buf, &Line::raw("no endpoint is configured"));
-    }
+    draw_endpoints(view, buf, rows);
 
     let panel = Panel::new("What to do").note("the console connects as soon as a node answers");
     let mut rows = Rows::new(panel.draw(view, buf, panels.rest()).text);
@@ -95,6 +91,18 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect) {
             rows.line(buf, &Line::raw(text));
         }
     }
+}
+
+fn draw_endpoints(view: &View, buf: &mut Buffer, mut rows: Rows) {
+    let endpoints = &view.ctx.link.endpoints;
+    let wide = endpoints.iter().map(|e| e.address.len()).max().unwrap_or(0);
+    let room = usize::from(rows.rest().width);
+    rows.lines(
+        buf,
+        endpoints
+            .iter()
+            .map(|e| widget::fit(endpoint_line(view, e, wide), room)),
+    );
 }
 
 fn endpoint_line(view: &View, endpoint: &EndpointView, wide: usize) -> Line<'static> {

@@ -28,6 +28,8 @@ pub enum Level {
     /// There is no ring, or the connected node does not know the others.
     #[default]
     Unknown,
+    /// No endpoint has answered since the start, and not all have failed.
+    Connecting,
     /// The connection stands, but brings no data.
     Stale,
     Disconnected,
@@ -40,7 +42,7 @@ impl Level {
             Self::Settling | Self::RollingRestart | Self::CleanRestart => Tone::Busy,
             Self::FewCopies | Self::Degraded | Self::NeedsAttention | Self::Stale => Tone::Warn,
             Self::NoWrites | Self::PartlyDown | Self::Unavailable | Self::Disconnected => Tone::Bad,
-            Self::Unknown => Tone::Quiet,
+            Self::Unknown | Self::Connecting => Tone::Quiet,
         }
     }
 
@@ -60,6 +62,7 @@ impl Level {
             Self::PartlyDown => "partly down",
             Self::Unavailable => "unavailable",
             Self::Unknown => "health unknown",
+            Self::Connecting => "connecting",
             Self::Stale => "stale",
             Self::Disconnected => "disconnected",
         }
@@ -77,7 +80,7 @@ impl Level {
 
     /// Whether it knows that, or knew it when the last node answered.
     pub fn has_counts(self) -> bool {
-        !matches!(self, Self::Unknown | Self::CleanRestart)
+        !matches!(self, Self::Unknown | Self::Connecting | Self::CleanRestart)
     }
 
     /// The level while a restart explains the nodes that are away. Any other problem still shows.
@@ -93,6 +96,9 @@ impl Level {
     }
 
     fn of(view: &View) -> Self {
+        if view.ctx.link.is_connecting() {
+            return Self::Connecting;
+        }
         if view.ctx.link.state == LinkState::Disconnected {
             return Self::Disconnected;
         }
@@ -146,7 +152,7 @@ impl Standing {
         let is_restart = restart.is_some();
         let causes = match level {
             _ if is_restart => restart.into_iter().collect(),
-            Level::Healthy | Level::FewCopies => Vec::new(),
+            Level::Healthy | Level::FewCopies | Level::Connecting => Vec::new(),
             Level::Disconnected if !view.ctx.link.cluster_ids.others.is_empty() => {
                 vec!["Only nodes of another cluster answer".to_owned()]
             }
@@ -298,7 +304,7 @@ fn effect(view: &View, level: Level) -> String {
             ),
             None => String::new(),
         },
-        (Level::Unknown, _) => String::new(),
+        (Level::Unknown | Level::Connecting, _) => String::new(),
         (Level::Unavailable, _) => "No key has a quorum.".to_owned(),
         (Level::PartlyDown, _) => format!(
             "{} cannot be read or written.",
@@ -312,7 +318,8 @@ fn effect(view: &View, level: Level) -> String {
             keys(ring.read_only)
         ),
         (Level::NeedsAttention, _) => "Every key can still be read and written.".to_owned(),
-        (Level::Settling, Copies::Short) | (Level::RollingRestart, _) => {
+        // a replica that is up may still lack hints or partitions
+        (Level::Settling | Level::RollingRestart, _) => {
             "Every key can be read and written.".to_owned()
         }
         (Level::CleanRestart, _) => "Requests are refused until a quorum is back.".to_owned(),

@@ -1,6 +1,7 @@
 use super::*;
 use crate::tui::{
     app::App,
+    context::Context,
     fixture::{self, shapes},
 };
 
@@ -105,6 +106,26 @@ fn the_headline_stays_live_above_a_frozen_screen() {
         assert!(drawn.contains(part), "no {part}: {drawn}");
     }
     assert!(!drawn.contains("no problems"), "{drawn}");
+}
+
+#[test]
+fn there_is_no_alarm_until_every_endpoint_has_failed() {
+    let mut app = fixture::never_connected();
+    assert_eq!(View::new(&app).standing.level, Level::Disconnected);
+    app.link.endpoints[0].last_error = None;
+    for app in [app, App::new(Context::default())] {
+        let view = View::new(&app);
+        assert_eq!(view.standing.level, Level::Connecting);
+        assert_eq!(view.findings, []);
+    }
+}
+
+#[test]
+fn a_settling_cluster_promises_no_copies() {
+    for (name, app) in fixture::all() {
+        let view = View::new(&app);
+        assert!(!effect(&view, Level::Settling).contains("cop"), "{name}");
+    }
 }
 
 #[test]
