@@ -39,7 +39,10 @@ pub(super) fn poll(app: &mut App) {
     };
     let is_gone = ctx.now_ms >= ctx.link.since_ms + GONE_MS && ctx.running().is_none();
     if is_gone && !std::mem::replace(&mut switching.has_asked, true) {
-        ctx.prompt = None;
+        // a text in the operator's own editor stays, and returns as a draft
+        if ctx.prompt.take().is_some() {
+            app.screens.data.edit = None;
+        }
         ctx.confirm = Some(dialog(ctx, id));
     }
 }

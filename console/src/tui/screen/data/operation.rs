@@ -317,7 +317,9 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
     let answer = &answered.answer;
     match answer.result {
         Ok(_) if is_undo => undo::finish(data, &answered),
-        Ok(_) if answer.op.is_write() => undo::record(data, &answered),
+        // a failed undo leaves its change in the history
+        _ if is_undo || answer.leaves() == Some(Outcome::NotStored) => {}
+        _ if answer.op.is_write() => undo::record(data, &answered),
         _ => {}
     }
     data.take(answered.clone());

@@ -30,6 +30,7 @@ pub struct Change {
     verb: &'static str,
     /// `None` if the change created the key.
     before: Option<Answered>,
+    /// The answer to the write. It has no version if the write failed, but may have taken effect.
     after: Answered,
     /// The change left the deadline alone, so its undo does too, with all renewals since.
     keeps_deadline: bool,
@@ -49,8 +50,35 @@ impl Change {
         self.keeps_deadline || deadline(&self.after) == deadline(version)
     }
 
+    /// Takes `present` as the result of a write with an unknown outcome, if it has what that write would leave.
+    fn resolve(&mut self, present: &Answered) -> Result<(), &'static str> {
+        if self.after.answer.result.is_ok() {
+            return Ok(());
+        }
+        let version = present.answer.condition();
+        let has_effect = match &self.after.answer.op {
+            DataOp::Put { value, .. } => {
+                version.as_ref() != self.after.answer.op.expects()
+                    && present.is_restorable()
+                    && present.content(0).as_ref() == Some(value)
+            }
+            DataOp::Delete { .. } => version == Some(Condition::Absent),
+            // it would look like the renewal of another client
+            _ => return Err("its outcome is unknown"),
+        };
+        if !has_effect {
+            return Err("it has not taken effect, or the key has changed since");
+        }
+        self.after = present.clone();
+        Ok(())
+    }
+
     /// The write that reverts it and its description, or why there is none. `present` is the key as it is.
-    fn reversal(&self, ctx: &Context, present: &Answered) -> Result<(DataOp, String), &str> {
+    fn reversal(
+        &self,
+        ctx: &Context,
+        present: &Answered,
+    ) -> Result<(DataOp, String), &'static str> {
         let (key, expects) = (self.key().to_owned(), present.answer.condition());
         let left = |version: &Answered| version.deadline(0).map(|(_, left)| left.left(ctx));
         let is_intact = expects == self.after.answer.condition() && self.has_deadline_of(present);
@@ -102,7 +130,7 @@ impl Change {
     }
 }
 
-/// Records a successful write, while the version that it replaced is still known.
+/// Records a write that took effect or may have, while the version that it replaced is still known.
 pub fn record(data: &mut Data, after: &Answered) {
     let DataAnswer { op, .. } = &after.answer;
     let before = data.replaced_by(op).cloned();
@@ -138,12 +166,13 @@ pub fn begin(data: &mut Data, ctx: &mut Context) -> Result<(), String> {
 
 /// Opens the dialog. A change that cannot be undone is dropped, so that the next `u` reaches the one before it.
 pub fn ask(data: &mut Data, ctx: &mut Context, present: &Answered) -> Result<(), String> {
-    let change = data.changes.back().ok_or("nothing to undo")?;
+    let change = data.changes.back_mut().ok_or("nothing to undo")?;
     let what = format!("{} {}", change.verb, format::printable(change.key()));
     if present.answer.condition().is_none() {
         return Err(format!("cannot undo {what}: the key could not be read"));
     }
-    match change.reversal(ctx, present) {
+    let resolved = change.resolve(present);
+    match resolved.and_then(|()| change.reversal(ctx, present)) {
         Ok((op, effect)) => {
             let (action, title) = (ConfirmAction::Undo(op), format!("Undo {what}"));
             ctx.confirm = Some(Confirm::new(action, title, vec![effect], String::new()));

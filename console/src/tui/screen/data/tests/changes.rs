@@ -1,5 +1,6 @@
 //! Writes that change nothing, ask first, or are undone; and values that are text.
 
+use ringmaster_client::Outcome;
 use ringmaster_shared::api::data::SiblingInfo;
 
 use super::{Console, WIDE, key};
@@ -8,7 +9,7 @@ use crate::tui::{
         self, NOW_MS, accept_deadlines,
         store::{LOCK, Store},
     },
-    message::{DataOutcome, Effect, Msg},
+    message::{DataFailure, DataOutcome, Effect, Msg},
 };
 
 /// With the cursor on `k`, which has this value and so many seconds left.
@@ -190,6 +191,47 @@ fn an_undo_replaces_no_change_of_another_client() {
     console.store.deadlines_ms.insert("k".into(), renewed);
     console.run("u");
     console.sees(&["cannot undo ttl k: the key has changed"]);
+}
+
+#[test]
+fn a_write_with_an_unknown_outcome_is_undone_only_if_the_key_shows_it() {
+    for (keys, stored, restored) in [
+        ("e3\n", Some("123"), true),
+        ("e3\n", Some("12"), false),
+        ("e3\n", Some("7"), false),
+        ("xdelete\n", None, true),
+        ("xdelete\n", Some("12"), false),
+    ] {
+        let mut console = open("1", None);
+        console.run("e2\n");
+        let [Effect::Data { endpoint, request }] = &console.press(keys)[..] else {
+            panic!("no write");
+        };
+        let mut msg = console.store.operate(&console.app, endpoint, request);
+        if let Msg::Answer(answer) = &mut msg {
+            answer.result = Err(DataFailure {
+                status: None,
+                code: None,
+                message: "timed out".to_owned(),
+                details: serde_json::Value::Null,
+                left: Outcome::Unknown,
+            });
+        }
+        console.store.values.remove("k");
+        let value = stored.map(|value| ("k".to_owned(), value.to_owned()));
+        console.store.values.extend(value);
+        console.handle(msg);
+        console.run("u");
+        if restored {
+            console.run("\n");
+            assert_eq!(console.stored("k"), Some("12"), "{keys:?}");
+        } else {
+            console.sees(&["it has not taken effect"]);
+        }
+        console.run("u\n");
+        let first = if stored == Some("7") { "7" } else { "1" };
+        assert_eq!(console.stored("k"), Some(first), "{keys:?} {stored:?}");
+    }
 }
 
 #[test]
