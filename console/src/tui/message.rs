@@ -187,7 +187,7 @@ impl KeysRequest {
         };
         let node = client.node(&endpoint);
         let mut page = node.list(query).await;
-        if groups
+        if (groups || self.kind == Listed::Search)
             && page
                 .as_ref()
                 .is_err_and(|error| error.is(ErrorCode::QuorumNotMet))

@@ -18,6 +18,8 @@ pub struct Search {
     pub found: Vec<KeyRow>,
     pub scanned: u64,
     pub failure: Option<Failure>,
+    /// It has skipped the keys that have no quorum.
+    pub is_partial: bool,
     seen: BTreeSet<String>,
     /// The prefixes that are left to read.
     scopes: VecDeque<String>,
@@ -73,6 +75,7 @@ impl Search {
 
     pub fn add(&mut self, page: ListResponse) {
         self.failure = None;
+        self.is_partial |= page.partial;
         self.scanned += page.keys.len() as u64;
         self.take(page.keys);
         self.cursor = page.cursor;

@@ -436,3 +436,15 @@ fn a_folder_is_read_again_when_the_operator_returns_later() {
         Some((2, false))
     );
 }
+
+#[test]
+fn a_search_in_a_partial_outage_reports_that_keys_are_missing() {
+    let mut store = Store::of(["a:one", "b:one", "b:two"]);
+    store.is_partial = true;
+    let mut console = Console::open(store, WIDE);
+    console.press("/one");
+    assert_eq!(console.rows(), ["a:one", "b:one"]);
+    console.sees(&["2+ keys", "Keys are missing here"]);
+    console.press("x");
+    assert!(!console.text().contains("No key contains this"));
+}

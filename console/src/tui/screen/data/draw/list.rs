@@ -67,7 +67,10 @@ pub fn draw(
     let (theme, browser) = (&view.theme, &data.browser);
     let (title, total) = match (&browser.search, browser.folder.as_str()) {
         (Some(search), _) => {
-            let found = (search.found.len() as u64, !search.is_complete());
+            let found = (
+                search.found.len() as u64,
+                !search.is_complete() || search.is_partial,
+            );
             (format!("/{}", search.text), Some(found))
         }
         (None, "") => ("Top level".to_owned(), browser.total("")),
@@ -306,6 +309,7 @@ fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) ->
 /// What the operator must know about the rows: that some are missing, and why.
 fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
     let quiet = |text: &str| Some((Tone::Quiet, text.to_owned()));
+    let partial = || Some((Tone::Warn, format!("▲ Keys are missing here: {NO_QUORUM}")));
     if let Some(search) = &browser.search {
         let scanned = format::count(search.scanned);
         return match &search.failure {
@@ -316,6 +320,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
                 Tone::Warn,
                 format!("▲ Some keys may be missing here: {}", failure.why),
             )),
+            None if search.is_partial => partial(),
             None if search.is_cut() => quiet(&format!(
                 "Stopped after {scanned} names. Type more, or open a folder first."
             )),
@@ -336,9 +341,7 @@ fn note(browser: &Browser, is_near_end: bool) -> Option<(Tone, String)> {
             Tone::Warn,
             format!("▲ Some keys may be missing here: {}", failure.why),
         )),
-        None if listing.is_partial => {
-            Some((Tone::Warn, format!("▲ Keys are missing here: {NO_QUORUM}")))
-        }
+        None if listing.is_partial => partial(),
         None if listing.is_cut() && is_near_end => {
             quiet("The list ends early; / finds the other keys.")
         }
