@@ -223,7 +223,10 @@ impl Case<'_> {
         let mut flags = vec![format!("--node-id={id}")];
         flags.push(format!("--port={}", port_of(address)));
         flags.extend(address_flags(address));
-        flags.push("--data-dir=<its data dir>".to_owned());
+        flags.push(match self.likely_data_dir(id) {
+            Some(dir) => format!("--data-dir=<probably {}>", shell_word(&dir)),
+            None => "--data-dir=<its data dir>".to_owned(),
+        });
         // in another zone it would change the ring
         let zone = self.cluster.member(id).map(|m| &m.zone);
         let zone = zone.filter(|zone| *zone != "default");
@@ -244,6 +247,23 @@ impl Case<'_> {
             }
         }));
         flags
+    }
+
+    /// The data directory of `id`, if those of all other nodes follow one pattern.
+    fn likely_data_dir(&self, id: &NodeId) -> Option<String> {
+        let others = self.cluster.nodes.keys().filter_map(|other| {
+            let mut flags = self.last_status(other)?.node.start_flags.iter();
+            let dir = flags.find_map(|flag| flag.strip_prefix("--data-dir="))?;
+            Some(match dir.rsplit_once(other.as_str()) {
+                Some((before, after)) => Some(format!("{before}{id}{after}")),
+                // on one machine, no two nodes share a directory
+                None => (host_of(self.address_of(other)) != host_of(self.address_of(id)))
+                    .then(|| dir.to_owned()),
+            })
+        });
+        let dirs: Vec<String> = others.collect::<Option<_>>()?;
+        let first = dirs.first()?;
+        dirs.iter().all(|dir| dir == first).then(|| first.clone())
     }
 
     /// `On the machine of node-2 (10.0.0.2)`, and the `rest` of the sentence; without the host where all

@@ -195,6 +195,11 @@ fn the_start_command_repeats_the_flags_of_the_node() {
         start(&scene),
         format!("{guess} {gossip} --seed-node=localhost:8081")
     );
+    // a pattern of the other nodes is named, but the operator has to check it
+    change_status(&mut scene, "node-2", |s| {
+        s.node.start_flags = vec!["--data-dir=/srv/node-2/data".into()];
+    });
+    assert!(start(&scene).contains(" --data-dir=<probably /srv/node-3/data> "));
     // with a config file, there are hardly any other flags
     change_status(&mut scene, "node-2", |s| {
         s.node.start_flags = vec!["--config=/etc/ringd/two.toml".into()];
