@@ -31,11 +31,11 @@ async fn a_log_is_followed_across_a_restart_that_keeps_the_quorum() {
     let plan = succeeds(&all, &["restart", "node-2"]).await;
     assert!(plan.err.contains("nothing was changed"), "{plan:?}");
     succeeds(&all, &["restart", "node-2", "--yes"]).await;
-    assert_ne!(next_start().await, first);
-    cluster.agree().await;
     let statuses = before.iter().zip(cluster.statuses().await);
     let restarted = statuses.map(|(old, new)| old.node.generation < new.node.generation);
     assert_eq!(restarted.collect::<Vec<_>>(), [false, true, false]);
+    assert_ne!(next_start().await, first);
+    cluster.agree().await;
 
     cluster.nodes[2].kill9();
     cluster.sees_alive(0, 2).await;

@@ -12,6 +12,7 @@ pub mod lease;
 pub mod plan;
 pub mod rolling;
 pub mod runner;
+pub mod single;
 pub mod takeover;
 
 use ringmaster_shared::{

@@ -274,7 +274,7 @@ pub fn stage(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Stage {
 }
 
 /// Why `node` is not back by its own status; `None` once its new process serves.
-fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
+pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> Option<Gate> {
     let status = match snapshot.view_of(snapshot.target(node)?) {
         Ok(view) => &view.status,
         Err(why) => return Some(Gate::Waiting(format!("{node}: {why}"))),

@@ -47,7 +47,7 @@ const HOLD: Duration = Duration::from_secs(HOLD_SECONDS);
 
 /// A node cannot notify the console while its process is replaced, so gates are polled. The pause is a tenth of
 /// the time since `began`: short steps lose little, and long ones cause few requests.
-fn poll_pause(began: Instant) -> Duration {
+pub(super) fn poll_pause(began: Instant) -> Duration {
     (began.elapsed() / 10).clamp(POLL_MIN, POLL_MAX)
 }
 

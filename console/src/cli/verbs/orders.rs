@@ -6,6 +6,7 @@ use ringmaster_client::Client;
 use ringmaster_ops::{
     format,
     order::{NodeOrder, effect_on_clients},
+    procedure::single::wait_until_back,
     snapshot::Snapshot,
 };
 use ringmaster_shared::{id::NodeId, member::Lifecycle};
@@ -126,9 +127,19 @@ async fn send(client: &Client, nodes: &[NodeId], order: NodeOrder, output: Outpu
         let member = snapshot.target(id).ok_or("is not a member of the ring")?;
         snapshot.view_of(member).map(|_| member.address.clone())
     };
-    let results = order
+    let mut results = order
         .send_to(client, nodes.iter().map(|id| (id.clone(), address(id))))
         .await;
+    for result in &mut results {
+        if result.ok && order == NodeOrder::Restart {
+            report!("{} restarts; waiting until it serves", result.node_id);
+            (result.ok, result.message) =
+                match wait_until_back(client, &snapshot, &result.node_id).await {
+                    Ok(()) => (true, "restarted, and serves again".to_owned()),
+                    Err(why) => (false, why),
+                };
+        }
+    }
     let ok = results.iter().all(|r| r.ok);
     let nothing_done = results.iter().all(|r| r.had_no_effect);
     let mut table = Table::new(&[("NODE", Align::Left), ("", Align::Left)]);
