@@ -196,17 +196,26 @@ async fn changes_are_undone_while_no_other_client_has_written() {
     let deadline = read().await.expires_at;
     let mut console = open(&endpoints(&cluster));
     console.wait_for("a connection", GENEROUS, |s| is_well(s, 1));
-    let mut step = |keys: &str, text: &str| {
+    let step = |console: &mut Terminal, keys: &str, text: &str| {
         console.press(keys);
         console.wait_for(text, GENEROUS, |s| has_row(s, text));
     };
-    step("5", "1 a: 1");
-    step("eb: 2\r", "written, on disk");
-    step("t5h\r", "in 4h 59m");
-    step("xdelete\r", "deleted, on disk");
+    step(&mut console, "5", "1 a: 1");
+    // The history shows the answers. In the panel, a late event of the key's watch may replace one by a read.
+    let write = |console: &mut Terminal, keys: &str, entry: &str| {
+        console.press(&format!("{keys}H"));
+        console.wait_for(entry, GENEROUS, |s| {
+            let mut history = s.lines().skip_while(|line| !line.contains("─ History"));
+            history.nth(1).is_some_and(|newest| newest.contains(entry))
+        });
+        console.press("H");
+    };
+    write(&mut console, "eb: 2\r", "put k");
+    write(&mut console, "t5h\r", "ttl k");
+    write(&mut console, "xdelete\r", "del k");
     for verb in ["del", "ttl", "put"] {
-        step("u", &format!("Undo {verb} k"));
-        step("\r", "written, on disk");
+        step(&mut console, "u", &format!("Undo {verb} k"));
+        write(&mut console, "\r", "undo k");
     }
     let read = read().await;
     assert_eq!(
@@ -214,10 +223,10 @@ async fn changes_are_undone_while_no_other_client_has_written() {
         (b"a: 1\n".to_vec(), deadline)
     );
 
-    step("pnew\r", "Edit new");
-    step("1\r", "written, on disk");
+    step(&mut console, "pnew\r", "Edit new");
+    write(&mut console, "1\r", "put new");
     client.put("new", &2).await.expect("written");
-    step("u", "cannot undo put new");
+    step(&mut console, "u", "cannot undo put new");
     cluster.reads(0, "new", &json!(2)).await;
     quits(&mut console);
 }

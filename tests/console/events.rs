@@ -121,7 +121,8 @@ async fn an_outage_across_a_restart_of_all_nodes_is_one_line() {
     let mut cluster = Cluster::start_with(3, &FAST_DETECTION).await;
     let all = endpoints(&cluster);
     cluster.nodes[2].kill9();
-    succeeds(&all, &["put", "k", "v"]).await;
+    // the hint must be on the node that is not killed
+    succeeds(&all[..1], &["put", "k", "v"]).await;
     events_with(&all, &[EventCode::HintsStored]).await;
     cluster.nodes[1].kill9();
     let lost = events_with(&all, &[EventCode::QuorumLost]).await;

@@ -38,7 +38,9 @@ async fn a_log_is_followed_across_a_restart_that_keeps_the_quorum() {
     cluster.agree().await;
 
     cluster.nodes[2].kill9();
-    cluster.sees_alive(0, 2).await;
+    for i in 0..2 {
+        cluster.sees_dead(i, "node-3").await;
+    }
     let refused = ringmaster(&all, &["restart", "node-2", "--yes"]).await;
     assert_eq!(refused.code, Some(4), "{refused:?}");
     let partial = ringmaster(&all, &["logs", "--limit=2", "-o", "json"]).await;
