@@ -323,3 +323,8 @@ fn numbers(text: &str) -> impl Iterator<Item = u64> {
     let words = text.split(' ');
     words.filter_map(|word| word.replace(',', "").parse().ok())
 }
+
+/// Whether this output of `ringd --check` comes from a release without that flag.
+pub fn lacks_check_flag(stderr: &str) -> bool {
+    stderr.contains("unknown flag --check")
+}

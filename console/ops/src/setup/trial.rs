@@ -17,7 +17,10 @@ use super::{
     refuse,
     settings::Settings,
 };
-use crate::staged::{self, cannot};
+use crate::{
+    messages,
+    staged::{self, cannot},
+};
 
 const ETC: &str = "/etc/ringd";
 /// The exit code of `ringd` for what no restart can cure.
@@ -59,7 +62,7 @@ impl Trial<'_> {
             return Ok(());
         };
         let why = String::from_utf8_lossy(&ended.stderr);
-        if ended.status.code() != Some(MISUSE) || why.contains("unknown flag --check") {
+        if ended.status.code() != Some(MISUSE) || messages::lacks_check_flag(&why) {
             return Ok(());
         }
         let why = why.trim().trim_start_matches("ringd: ");
