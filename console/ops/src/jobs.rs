@@ -51,7 +51,7 @@ async fn of_node(
     }
 }
 
-/// `120 of 256 partitions, about 40s left`
+/// `120 of 256 partitions, about 40 s left`
 pub fn describe(progress: &JobProgress) -> String {
     let is_bytes = progress.unit == "bytes";
     let number = if is_bytes { bytes } else { count };
@@ -82,7 +82,7 @@ mod tests {
         };
         assert_eq!(text("keys", None, None), "120 keys");
         assert_eq!(text("bytes", Some(136), None), "120 B of 256 B");
-        let expected = "120 of 256 partitions, about 40s left";
+        let expected = "120 of 256 partitions, about 40 s left";
         assert_eq!(text("partitions", Some(136), Some(40)), expected);
     }
 }

@@ -86,6 +86,11 @@ impl Batch {
         }
     }
 
+    /// A batch of one of the keys, which continues its attempt.
+    pub fn only(&self, at: usize) -> Self {
+        Self::new([self.key(at).clone()], self.keys[at].issued)
+    }
+
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Key> {
         self.keys.iter().map(|state| &state.key)
     }

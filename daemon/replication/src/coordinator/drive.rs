@@ -95,11 +95,11 @@ impl Drive {
         })
     }
 
-    /// A driver for one of the keys, with what this one knows of the replicas. Its key must begin a new attempt.
+    /// A driver for one of the keys, with what this one knows of the replicas. It has no pending requests.
     fn split_off(&self, at: usize) -> Self {
         Self {
             inner: Arc::clone(&self.inner),
-            batch: Batch::new([self.batch.key(at).clone()], Hlc::default()),
+            batch: self.batch.only(at),
             quorums: Arc::clone(&self.quorums),
             reach: self.reach.clone(),
             calls: Calls::default(),

@@ -185,7 +185,7 @@ impl Writes {
         results
     }
 
-    /// `step` begins a new attempt.
+    /// `step` must need no answer to an earlier request.
     fn continue_alone(&mut self, at: usize, step: Step) {
         self.drive.batch.drop_pending(at);
         let write = &mut self.keys[at];
@@ -238,6 +238,9 @@ impl Writes {
                 }
                 Step::Publish { round, requests } => {
                     if rounds::is_paced(round, drive.inner.ctx.replica.clock.wall_ms()) {
+                        if !drive.is_single() {
+                            return self.continue_alone(at, Step::Publish { round, requests });
+                        }
                         drive.pause(at, self.attempt_began + rounds::PACE).await;
                     }
                     Step::Begin(requests)
