@@ -36,7 +36,8 @@ async fn a_job_that_panics_is_a_problem_of_a_node_that_serves_on() {
     let status = eventually("the panic is a problem", GENEROUS, async || {
         let status = api.status().await?;
         let mut problems = status.cluster.problems.iter();
-        let is_reported = problems.any(|problem| problem.code == ProblemCode::JobFailed);
+        let is_reported =
+            problems.any(|problem| problem.known_code() == Some(ProblemCode::JobFailed));
         holds(is_reported, "not reported")?;
         Ok(status)
     })

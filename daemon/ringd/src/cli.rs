@@ -8,7 +8,7 @@
 mod arguments;
 mod check;
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{io::Write, mem::ManuallyDrop, path::PathBuf, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
@@ -102,8 +102,9 @@ fn keep_running(
     mut signals: Signals,
 ) -> Result<ExitCode, Failure> {
     let mut ticket = StandbyTicket::from_environment();
+    let mut table = ManuallyDrop::new(None);
     loop {
-        let node = || run::run(config, program, ticket.take(), &signals);
+        let node = || run::run(config, program, ticket.take(), &signals, &mut table);
         let End::Replace { standby, adopts } = user::for_owner(&config.data_dir, node)? else {
             return Ok(ExitCode::SUCCESS);
         };
@@ -129,5 +130,6 @@ fn keep_running(
         logging::begin_generation();
         tracing::error!("cannot start again ({why}); restarting inside the old process");
         ticket = standby;
+        *table = None;
     }
 }

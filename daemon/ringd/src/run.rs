@@ -25,7 +25,7 @@ use ringd_node::{
     status::load_log,
 };
 use ringd_rpc::accept::limit_connections;
-use ringd_storage::Store;
+use ringd_storage::{KeptTable, Store};
 use ringmaster_shared::member::Lifecycle;
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
@@ -46,16 +46,18 @@ const BUILD: Build = Build {
     commit: env!("RINGD_COMMIT"),
 };
 
-/// Runs the node until it stops or restarts. With a ticket it begins in standby.
+/// Runs the node until it stops or restarts. With a ticket it begins in standby. Its table is left in `table`.
 pub fn run(
     config: &Config,
     program: &Program,
     ticket: Option<StandbyTicket>,
     signals: &Signals,
+    table: &mut Option<KeptTable>,
 ) -> Result<End, Failure> {
     let runtimes = Runtimes::start(config.limits.threads)
         .map_err(|e| Failure::Failed(format!("cannot create threads: {e}")))?;
-    let node = run_node(config, program, ticket, signals, runtimes.gossip.handle());
+    let gossip = runtimes.gossip.handle();
+    let node = run_node(config, program, ticket, signals, gossip, table);
     let end = runtimes.requests.block_on(node);
     runtimes.shut_down();
     end
@@ -67,6 +69,7 @@ async fn run_node(
     ticket: Option<StandbyTicket>,
     signals: &Signals,
     gossip_runtime: &Handle,
+    table: &mut Option<KeptTable>,
 ) -> Result<End, Failure> {
     failpoints::log_broken_rules();
     // before the files are read, so that no reload falls in between
@@ -139,6 +142,7 @@ async fn run_node(
     let end = shutdown::shutdown(&node, server, cause, &mut received).await;
     load_log::save_at_end(&node).await;
     node.events.flush();
+    *table = node.stage().store().map(Store::keep_table);
     end
 }
 

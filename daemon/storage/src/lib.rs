@@ -88,6 +88,7 @@ pub use self::deadlines::Deadline;
 pub use self::digest::BRANCHES;
 pub use self::proposals::ProposalPage;
 pub use self::space::guard::{free_bytes, is_full};
+pub use self::table::KeptTable;
 
 #[derive(Debug, Clone)]
 pub struct StoreConfig {
@@ -496,6 +497,11 @@ impl Store {
     /// that a node can start on a full disk. Blocking.
     pub fn make_room(dir: &std::path::Path, reserve_bytes: u64) {
         space::guard::make_room(dir, reserve_bytes);
+    }
+
+    /// Keeps the table open after the store is dropped.
+    pub fn keep_table(&self) -> KeptTable {
+        self.inner.core.table.db.keep()
     }
 
     /// Makes a checkpoint and stops. Later calls fail with [`StorageError::Closed`].

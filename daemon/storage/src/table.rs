@@ -38,6 +38,7 @@ use self::{
 };
 use super::space::guard::is_full;
 
+pub use self::database::KeptTable;
 pub(super) use self::rows::Row;
 
 /// The key under which a checkpoint stores its LSN.

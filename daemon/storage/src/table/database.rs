@@ -84,6 +84,12 @@ pub(super) struct Instance {
     pub directory: Option<OwnedFd>,
 }
 
+/// Holds the table's cache and the lock of its file. Freeing a cache takes about a second for each GiB, so a process
+/// that is about to end never drops this.
+pub struct KeptTable {
+    _instance: Arc<Instance>,
+}
+
 impl Instance {
     pub fn open(dir: &Path, cache_bytes: u64) -> Result<Self, TableError> {
         let db = open_with_retries(dir, cache_bytes)?;
@@ -156,6 +162,12 @@ impl Database {
 
     pub(super) fn current(&self) -> Arc<Instance> {
         Arc::clone(&self.current.read())
+    }
+
+    pub fn keep(&self) -> KeptTable {
+        KeptTable {
+            _instance: self.current(),
+        }
     }
 
     /// Makes all earlier writes durable, for the checkpoint at `lsn`.
