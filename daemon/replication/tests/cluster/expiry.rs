@@ -213,7 +213,7 @@ async fn the_sweep_needs_no_request_and_no_particular_replica() {
 /// Due values in one partition of which `a` is the first replica, in the order of their deadlines.
 async fn backlog(lab: &TestCluster, count: usize) -> Vec<String> {
     let topology = lab.node("a").replica.topology.current().expect("a ring");
-    let first = (0..).find(|p| topology.replicas(*p)[0] == id("a"));
+    let first = (0..topology.partition_count()).find(|p| topology.replicas(*p)[0] == id("a"));
     let names = (0..).map(|n| format!("k{n}"));
     let names = names.filter(|k| Some(topology.partition_of(&key(k))) == first);
     let names: Vec<String> = names.take(count).collect();

@@ -1,4 +1,4 @@
-//! Runs the writes that have the locks of their keys, in [groups](crate::coordinator::groups).
+//! Runs the writes that have the locks of their keys, in [`groups`].
 //!
 //! The first write spawns a task. That lets the tasks run which are ready already, and then takes all queued writes.
 //! So a lone write waits for no other, and groups grow with the load.
