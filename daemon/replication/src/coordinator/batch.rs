@@ -109,6 +109,8 @@ impl Batch {
                     // only records are judged by it
                     && (request.is_read() || message.issued == *issued)
                     && message.envelope.to == to
+                    // a small write, such as a renewal, may keep a large value
+                    && !(request.is_large() || message.requests[0].1.is_large())
                     // so the messages of a single key have one request each
                     && message.envelope.tickets.last().is_some_and(|last| last.at != at)
             };

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
@@ -12,6 +13,8 @@ use ringmaster_shared::{
     version::{Record, RecordVersion, VersionVector},
 };
 use smallvec::SmallVec;
+
+use crate::replica::weight;
 
 /// Some replicas of a key. With the usual replication factor they need no allocation.
 pub type Nodes = SmallVec<[NodeId; 3]>;
@@ -67,6 +70,13 @@ pub enum ReplicaRequest {
 impl ReplicaRequest {
     pub fn is_read(&self) -> bool {
         matches!(self, Self::Version | Self::Record)
+    }
+
+    pub fn is_large(&self) -> bool {
+        match self {
+            Self::Store(record) | Self::Propose { record, .. } => weight(record) > LARGE_BYTES,
+            Self::Version | Self::Record | Self::Prepare { .. } => false,
+        }
     }
 }
 

@@ -1,7 +1,11 @@
 //! One round of each background job, for tests that run no timers.
 
-use super::{Coordinator, sweep::Sweep};
-use crate::{anti_entropy, transfer};
+use ringd_base::time::unix_ms;
+use ringmaster_shared::key::Key;
+use tokio::time::Instant;
+
+use super::{Coordinator, ReplicationError, batch::Source, sweep::Sweep};
+use crate::{anti_entropy, testing::lab::PATIENCE, transfer};
 
 impl Coordinator {
     /// `false`: a replay has stopped before its end.
@@ -15,6 +19,13 @@ impl Coordinator {
 
     pub(crate) async fn transfer_once(&self) -> Result<(), String> {
         transfer::run_once(&self.inner.ctx, &self.recovery, &self.scans).await
+    }
+
+    /// One expiry of the sweep, without its short timeout.
+    pub(crate) async fn sweep_key(&self, key: Key) -> Result<(), ReplicationError> {
+        let until = Instant::now() + PATIENCE;
+        let expiring = self.inner.expire(key, unix_ms(), until, Source::Background);
+        expiring.await.map(drop)
     }
 
     /// Passes of one sweep, as long as more is due.

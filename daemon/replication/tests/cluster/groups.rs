@@ -12,13 +12,14 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    coordinator::{Condition, ReplicationError, WriteRequest, WriteResult},
+    coordinator::{Condition, ReplicationError, SINGLES_AT_ONCE, WriteRequest, WriteResult},
     replica::BATCH_ANSWER_BYTES,
     testing::{
         found, id, key,
         lab::{PATIENCE, TestCluster, Wire, plain, settled, until},
         number,
     },
+    traffic::wire_bytes,
 };
 
 const THREE: [&str; 3] = ["a", "b", "c"];
@@ -124,6 +125,53 @@ async fn a_contended_key_and_a_large_value_hold_up_no_other_write() {
     };
     let (slow, ()) = tokio::join!(together(&lab, [create(0), large]), others);
     assert!(slow.iter().all(Result::is_ok), "{slow:?}");
+}
+
+#[tokio::test]
+async fn a_small_write_that_keeps_a_large_value_holds_up_no_other_write() {
+    for condition in [Condition::Always, Condition::Present] {
+        let lab = three().await;
+        let large = WriteRequest {
+            value: Some(Value::Raw(vec![0; 2 * LARGE_BYTES].into())),
+            ..put(0)
+        };
+        let written = together(&lab, [large, put(1), put(2)]).await;
+        assert!(written.iter().all(Result::is_ok));
+        lab.converge(&["k0", "k1", "k2"]).await;
+        let sibling = |n| WriteRequest {
+            context: Some(VersionVector::default()),
+            condition: condition.clone(),
+            ..put(n)
+        };
+        lab.hold(|_, request| wire_bytes(request) > LARGE_BYTES as u64);
+        let others = async {
+            for result in together(&lab, (1..3).map(sibling)).await {
+                result.expect("written");
+            }
+            lab.hold(|_, _| false);
+        };
+        let (slow, ()) = tokio::join!(together(&lab, [sibling(0)]), others);
+        assert!(slow.iter().all(Result::is_ok), "{slow:?}");
+    }
+}
+
+#[tokio::test]
+async fn expiries_without_a_quorum_hold_up_no_write_of_another_key() {
+    let lab = three().await;
+    // so all expiries continue alone, and the last one waits for its turn
+    lab.wire("b", Wire::NoGroups);
+    lab.wire("c", Wire::NoGroups);
+    lab.hold(|_, request| matches!(request, Request::Prepare { key, .. } if key.as_str() != "k99"));
+    let coordinator = &lab.node("a").coordinator;
+    let keys = (10..).take(SINGLES_AT_ONCE).chain([99]);
+    let sweep = join_all(keys.map(|n| coordinator.sweep_key(put(n).key)));
+    let client = async {
+        until("all turns are taken", || lab.held() >= SINGLES_AT_ONCE).await;
+        lab.put("a", "k99", 7).await.expect("written");
+        lab.hold(|_, _| false);
+    };
+    let (swept, ()) = tokio::join!(sweep, client);
+    assert!(swept.iter().all(Result::is_ok), "{swept:?}");
 }
 
 #[tokio::test]

@@ -113,7 +113,11 @@ async fn run_group(inner: Arc<Inner>, first: Profile, group: Vec<(Locked, OnEnd)
 async fn run_alone(inner: Arc<Inner>, source: Source, mut write: Box<Writes>, on_end: OnEnd) {
     let singles = &inner.waiting.grouping.background_singles;
     let turn = match source {
-        Source::Background => singles.acquire().await.ok(),
+        // the turns may be taken by keys without a quorum, and clients must not wait for those
+        Source::Background => match write.wait_unlocked(singles.acquire()).await {
+            Ok(turn) => turn.ok(),
+            Err(error) => return on_end(Err(error)),
+        },
         Source::SingleRequests | Source::Batch => None,
     };
     let result = write.run_to_results().await.pop().flatten();

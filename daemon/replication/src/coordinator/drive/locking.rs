@@ -124,7 +124,7 @@ async fn wait(inner: Arc<Inner>, write: SingleWrite, is_leader: bool) {
 }
 
 /// Waiting for the key until the deadline counts as too busy, like too many waiters.
-async fn lock_until(
+pub(super) async fn lock_until(
     inner: &Inner,
     key: &Key,
     deadline: Instant,

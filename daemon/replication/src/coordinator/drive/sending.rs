@@ -6,7 +6,6 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use ringd_base::large::LARGE_BYTES;
 use ringd_rpc::{UnexpectedResponse, frames::Response, peers::Class};
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
@@ -20,7 +19,6 @@ use crate::{
         round::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
         wire::batch_request,
     },
-    replica::weight,
     replica_client::{AskError, KeyResponses},
 };
 
@@ -146,13 +144,10 @@ impl Inner {
 }
 
 fn class(ask: &ReplicaRequest) -> Class {
-    match ask {
-        ReplicaRequest::Store(record) | ReplicaRequest::Propose { record, .. }
-            if weight(record) > LARGE_BYTES =>
-        {
-            Class::Large
-        }
-        _ => Class::Data,
+    if ask.is_large() {
+        Class::Large
+    } else {
+        Class::Data
     }
 }
 

@@ -16,7 +16,7 @@ use ringmaster_shared::{
 };
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::{Drive, TAIL};
+use super::{Drive, TAIL, locking::lock_until};
 use crate::{
     coordinator::{
         Inner, ReplicationError, WriteOutcome, WriteRequest, WriteResult,
@@ -183,6 +183,19 @@ impl Writes {
         };
         self.run(report).await;
         results
+    }
+
+    /// Releases the lock of a single key until `turn` is ready. Only for an expiry, which has no dot.
+    pub async fn wait_unlocked<T>(
+        &mut self,
+        turn: impl Future<Output = T>,
+    ) -> Result<T, ReplicationError> {
+        self.keys[0].lock = None;
+        let turn = turn.await;
+        let drive = &self.drive;
+        let locking = lock_until(&drive.inner, drive.batch.key(0), drive.deadline);
+        self.keys[0].lock = Some(locking.await?);
+        Ok(turn)
     }
 
     /// `step` must need no answer to an earlier request.
