@@ -6,6 +6,7 @@
 
 pub mod admin;
 pub mod background;
+pub mod contents;
 pub mod data;
 pub mod engine;
 pub mod expiry;
@@ -19,6 +20,7 @@ pub mod membership;
 pub mod observations;
 pub mod procedure;
 pub mod ring;
+pub mod top;
 pub mod watch;
 
 /// Response header with the request ID.

@@ -3,6 +3,8 @@
 
 /// The count of a folder stops here.
 pub const COUNT_MAX: u64 = 10_000;
+/// What ends a folder in the console, and in reports of load and sizes.
+pub const DELIMITERS: [&str; 2] = [":", "/"];
 /// Delimiters of one listing.
 pub const DELIMITERS_MAX: usize = 8;
 

@@ -5,6 +5,7 @@
 
 mod cluster;
 mod data;
+mod top;
 mod watch;
 
 use std::time::Duration;

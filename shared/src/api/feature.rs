@@ -41,6 +41,9 @@ features! {
     LOG: "get /api/v1/log", "show its log";
     PATHS: "post /api/v1/admin/paths", "test its connections";
     BACKGROUND: "post /api/v1/admin/background", "pace its background jobs";
+    TOP: "get /api/v1/top", "count requests by key and client";
+    SIZES: "get /api/v1/sizes", "report the sizes of prefixes";
+    LOCKS: "get /api/v1/locks", "list locks";
     RECORDS: "get /api/v1/records", "read whole partitions";
     BATCH_DELETE: "post /api/v1/batch/delete", "delete several keys in one request";
     BATCH_IF_ABSENT: "post /api/v1/batch/put ?if_absent", "write only the absent keys of a batch";

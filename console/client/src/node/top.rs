@@ -1,0 +1,59 @@
+//! The routes that show what applications do: their load, their data and their locks.
+
+use ringmaster_shared::api::{
+    contents::{LocksResponse, SizesResponse},
+    feature::Feature,
+    top::{TopQuery, TopResponse},
+};
+
+use super::{Node, PATIENT_TIMEOUT, encode, get};
+use crate::Result;
+
+impl Node<'_> {
+    /// The load of the whole cluster.
+    pub async fn top(self, query: &TopQuery) -> Result<TopResponse> {
+        let limit = query.limit.map(|limit| limit.to_string());
+        let parameters = [
+            ("prefix", Some(&query.prefix)),
+            ("token", query.token.as_ref()),
+            ("address", query.address.as_ref()),
+            ("agent", query.agent.as_ref()),
+            ("limit", limit.as_ref()),
+        ];
+        let response = self.call(get(path("/api/v1/top", &parameters))).await;
+        self.using(Feature::TOP, response).await
+    }
+
+    /// The sizes of up to `limit` folders below `prefix`. The nodes read a sample of their data for it.
+    pub async fn sizes(self, prefix: &str, limit: usize) -> Result<SizesResponse> {
+        let path = format!("/api/v1/sizes?prefix={}&limit={limit}", encode(prefix));
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let response = patient.call(get(path)).await;
+        self.using(Feature::SIZES, response).await
+    }
+
+    /// A page of up to `limit` locks with this prefix.
+    pub async fn locks(
+        self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<LocksResponse> {
+        let limit = limit.to_string();
+        let parameters = [
+            ("prefix", Some(prefix)),
+            ("after", after),
+            ("limit", Some(&limit)),
+        ];
+        let patient = self.with_timeout(PATIENT_TIMEOUT.max(self.timeout));
+        let response = patient.call(get(path("/api/v1/locks", &parameters))).await;
+        self.using(Feature::LOCKS, response).await
+    }
+}
+
+fn path(route: &str, parameters: &[(&str, Option<impl AsRef<str>>)]) -> String {
+    let given = parameters
+        .iter()
+        .filter_map(|(name, value)| Some(format!("{name}={}", encode(value.as_ref()?.as_ref()))));
+    format!("{route}?{}", given.collect::<Vec<_>>().join("&"))
+}
