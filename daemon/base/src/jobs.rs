@@ -39,6 +39,8 @@ pub enum Job {
     /// Finishes conditional writes that their coordinators left open.
     OpenProposals,
     PromiseRepair,
+    /// Reads a sample of the keys, for the sizes of prefixes.
+    Sampling,
 }
 
 impl Job {
@@ -53,6 +55,7 @@ impl Job {
         Self::Backup,
         Self::OpenProposals,
         Self::PromiseRepair,
+        Self::Sampling,
     ];
 
     /// In the status and the metrics.
@@ -68,6 +71,7 @@ impl Job {
             Self::Backup => "backup",
             Self::OpenProposals => "open_proposals",
             Self::PromiseRepair => "promise_repair",
+            Self::Sampling => "sampling",
         }
     }
 
@@ -77,7 +81,9 @@ impl Job {
             Self::Transfer | Self::AntiEntropy | Self::TombstoneGc => "partitions",
             Self::HintReplay => "hints",
             Self::Compaction | Self::Scans | Self::Backup => "bytes",
-            Self::ExpirySweep | Self::OpenProposals | Self::PromiseRepair => "keys",
+            Self::ExpirySweep | Self::OpenProposals | Self::PromiseRepair | Self::Sampling => {
+                "keys"
+            }
         }
     }
 
@@ -85,7 +91,7 @@ impl Job {
     fn weight(self) -> u32 {
         match self {
             Self::Transfer | Self::Scans | Self::HintReplay => 8,
-            Self::AntiEntropy | Self::ExpirySweep | Self::OpenProposals => 2,
+            Self::AntiEntropy | Self::ExpirySweep | Self::OpenProposals | Self::Sampling => 2,
             Self::TombstoneGc | Self::Compaction | Self::Backup | Self::PromiseRepair => 1,
         }
     }

@@ -59,6 +59,7 @@ use crate::{
         usage::UsageMeter,
         view::{self, NodeFacts, NodeSnapshot, StoreSnapshot, Views},
     },
+    usage::Recorder,
 };
 
 pub type SharedNode = Arc<Node>;
@@ -78,6 +79,8 @@ pub struct Node {
     pub events: Events,
     pub jobs: Jobs,
     pub metrics: Arc<Metrics>,
+    /// Of what clients do on this node.
+    pub recorder: Arc<Recorder>,
     pub orders: OrderSender,
     /// Of data requests.
     pub admission: Arc<Admission>,
@@ -194,6 +197,7 @@ impl Node {
             load_log: Mutex::new(load_log),
             usage: Mutex::default(),
             figures: Mutex::default(),
+            recorder: Arc::default(),
             paths: Mutex::default(),
             pauses: Mutex::default(),
             processes: watch::Sender::new(processes),

@@ -18,6 +18,7 @@ pub mod stage;
 pub mod start;
 pub mod status;
 pub mod testing;
+pub mod usage;
 
 pub use build_info::Build;
 pub use handle::{Node, SharedNode};

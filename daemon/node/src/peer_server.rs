@@ -63,7 +63,7 @@ pub struct PeerServer {
     pub formation: FormationParts,
     /// How this process was started.
     pub process: Arc<ProcessInfo>,
-    /// For its figures. Weak, because the node holds this server.
+    /// For its figures and usage. Weak, because the node holds this server.
     pub node: Weak<Node>,
     /// The certificates to connect with.
     pub tls: Option<Tls>,

@@ -131,6 +131,8 @@ pub struct WriteOutcome {
     pub partition: PartitionId,
     pub replicas: Vec<NodeId>,
     pub successful: Vec<NodeId>,
+    /// The replica that responded last.
+    pub slowest: Option<NodeId>,
     pub failed: Vec<NodeId>,
     pub quorum_achieved: bool,
     /// The stored record. After a shared round it is that of a later write.
@@ -152,6 +154,7 @@ type Ended = Box<dyn FnOnce(&WriteResult) + Send>;
 pub struct ReadOutcome {
     pub partition: PartitionId,
     pub replicas: Vec<NodeId>,
+    /// In the order of their responses.
     pub responded: Vec<NodeId>,
     pub repaired: Vec<NodeId>,
     pub quorum_achieved: bool,

@@ -27,12 +27,14 @@ mod openapi;
 mod paths;
 mod procedure;
 mod query;
+mod recording;
 mod ring;
 mod rounds;
 pub mod server;
 mod shortcut;
 mod state;
 mod status;
+mod usage;
 
 use std::sync::Arc;
 
@@ -82,6 +84,10 @@ pub fn router(node: &SharedNode, program: &Program) -> Routes {
             let admission = node.admission.clone();
             Box::new(move || admission.refusal_wait())
         },
+        recording: recording::Recording {
+            node: node.facts.id.clone(),
+            recorder: node.recorder.clone(),
+        },
         guard: browser_guard::BrowserGuard::new(&node.config),
         login: Some(login::Login::new(node.clone(), &document)),
         forwarder: Some(Forwarder::new(state.clone(), data_keys().get_openapi())),
@@ -109,6 +115,8 @@ fn operating() -> OpenApiRouter<ApiState> {
         .routes(routes!(status::cluster))
         .routes(routes!(status::history))
         .routes(routes!(status::figures))
+        .routes(routes!(usage::top))
+        .routes(routes!(usage::sizes))
         .routes(routes!(document))
         .routes(routes!(events::events))
         .routes(routes!(log::log))
@@ -153,6 +161,7 @@ fn data_keys() -> OpenApiRouter<ApiState> {
         .routes(routes!(data::batch::put))
         .routes(routes!(data::batch::delete))
         .routes(routes!(data::batch::renew))
+        .routes(routes!(usage::locks))
 }
 
 /// `GET /api/v1/openapi.json`.

@@ -255,6 +255,11 @@ pub enum Request {
         issued: Hlc,
         is_background: bool,
     },
+    /// What applications do on the receiver: a `Question` of `node/usage/members.rs`. In JSON, so that it may gain
+    /// fields. Only for nodes whose handshake offers it.
+    Usage {
+        json: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -405,6 +410,9 @@ pub enum Response {
     /// In place of [`Response::Keys`], if a value has a deadline.
     KeysWithDeadlines {
         keys: Vec<(Key, Option<u64>)>,
+    },
+    Usage {
+        json: String,
     },
 }
 

@@ -109,6 +109,8 @@ pub struct RemotePeer {
     pub takes_batches: bool,
     /// Whether it answers the requests of [groups](Request::is_group).
     pub takes_groups: bool,
+    /// Whether it answers [`Request::Usage`].
+    pub reports_usage: bool,
     /// Whether it answers [`Request::Changes`] and [`Request::ScanVersions`].
     pub serves_watches: bool,
     /// The latest format of records and topologies that it can decode.

@@ -38,6 +38,7 @@ use super::{
     gc_watermarks::{self, GcWatermarks},
     hints::{self, HintTotals},
     proposals::Proposals,
+    rare_keys::RareKeys,
     record::{Brief, Meta},
     summary::{self, Summary},
     table::{Table, TableError},
@@ -58,6 +59,7 @@ pub(super) struct Core {
     pub flusher: Signal,
     pub changes: ChangeBuffer,
     pub deadlines: Deadlines,
+    pub rare_keys: RareKeys,
     pub digests: Digests,
     pub hint_totals: HintTotals,
     pub watermarks: GcWatermarks,
@@ -123,6 +125,7 @@ impl Core {
             flusher: Signal::default(),
             changes: ChangeBuffer::new(),
             deadlines: Deadlines::new(partition_count, config.cache_bytes / 4),
+            rare_keys: RareKeys::new(partition_count),
             digests: Digests::new(partition_count),
             hint_totals: HintTotals::default(),
             watermarks: GcWatermarks::new(partition_count),
@@ -339,6 +342,10 @@ impl Core {
             Ok(Some(current)) => {
                 let merged = current.merge(&record);
                 if merged == current && !records.is_in_file(&item)? {
+                    // the summary lacks it
+                    if let Some(meta) = records.meta(&item)? {
+                        self.rare_keys.note_stored(&key, &merged, &meta);
+                    }
                     return self.remove_if_decided(&key, &merged.clock);
                 }
                 record = merged;
@@ -351,6 +358,9 @@ impl Core {
 
     fn count(&self, key: &Key, old: Option<&Meta>, new: Option<&Meta>) {
         self.note_change(key, old.map(Brief::from), new.map(Brief::from));
+        if new.is_none() {
+            self.rare_keys.note_removed(key);
+        }
     }
 
     /// The table has changed the record of a key.
@@ -403,6 +413,7 @@ impl Core {
                 .collect(),
             leaves: self.digests.all(),
             hints: self.hint_totals.all(),
+            rare_keys: self.rare_keys.all(),
         }
     }
 

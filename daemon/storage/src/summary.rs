@@ -14,12 +14,12 @@ use ringd_base::durable::{self, sync_dir};
 use ringmaster_shared::id::NodeId;
 use serde::{Deserialize, Serialize};
 
-use super::hints::PendingHints;
+use super::{hints::PendingHints, rare_keys::Indexes};
 
 const NAME: &str = "summary";
 const MAGIC: &[u8; 7] = b"RINGSUM";
 /// Another one for any change of [`Summary`].
-const FORMAT: u8 = 4;
+const FORMAT: u8 = 5;
 const HEADER: usize = 8 + 4;
 
 /// The digests and counters of a store at an LSN.
@@ -40,6 +40,8 @@ pub(super) struct Summary {
     /// Leaves of all partitions, in order.
     pub leaves: Vec<u64>,
     pub hints: BTreeMap<NodeId, PendingHints>,
+    /// By partition.
+    pub rare_keys: Vec<Indexes>,
 }
 
 /// Identifies the run of the operating system; empty if unknown.
@@ -105,6 +107,7 @@ mod tests {
             tombstones_in: vec![1, 0],
             leaves: vec![1, 0, u64::MAX],
             hints: [(node("n"), PendingHints::default())].into(),
+            rare_keys: vec![Indexes::default(); 2],
         };
         write(dir.path(), &summary).expect("written");
         assert_eq!(read(dir.path()), Some(summary));

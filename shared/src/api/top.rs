@@ -228,7 +228,7 @@ pub struct LoggedRequest {
     /// The part of `took_ms` in which it waited for other writes of its key.
     #[serde(default)]
     pub queued_ms: u64,
-    /// Earlier requests that this entry also stands for: the same client, operation and outcome, within a few seconds.
+    /// Further requests of that second with the same client, operation and error. The entry is that of the slowest.
     #[serde(default)]
     pub repeats: u64,
 }

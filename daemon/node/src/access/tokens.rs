@@ -141,6 +141,12 @@ impl Token {
         (&self.name, &self.rights, self.expires) == (&other.name, &other.rights, other.expires)
     }
 
+    /// `None` if it may read all keys.
+    pub fn readable_prefixes(&self) -> Option<Vec<String>> {
+        let Rights { read, write, .. } = &self.rights;
+        (!self.rights.operate).then(|| [&read[..], write].concat())
+    }
+
     pub fn allows(&self, need: Need<'_>) -> bool {
         let covers = |prefixes: &[String], key: &str| prefixes.iter().any(|p| key.starts_with(p));
         let Rights { read, write, .. } = &self.rights;

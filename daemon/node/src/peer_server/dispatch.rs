@@ -29,6 +29,7 @@ use crate::{
     keys,
     membership::join_refusal::JoinRefusal,
     status::{figures, health::SETTLE_MS},
+    usage,
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -127,6 +128,7 @@ impl Handler for Dispatch {
             }
             Request::Observe { marks } => node.observe(&marks),
             Request::Figures => node.figures(),
+            Request::Usage { json } => Box::pin(node.usage(&json)).await,
             Request::Formation(request) => Box::pin(node.formation(request)).await,
             Request::Scan {
                 partition,
@@ -332,6 +334,14 @@ impl PeerServer {
 
     fn figures(&self) -> Response {
         let response = self.node.upgrade().and_then(|n| figures::response(&n));
+        response.unwrap_or_else(not_ready)
+    }
+
+    async fn usage(&self, json: &str) -> Response {
+        let Some(node) = self.node.upgrade() else {
+            return not_ready();
+        };
+        let response = usage::members::respond(node, json).await;
         response.unwrap_or_else(not_ready)
     }
 

@@ -51,6 +51,8 @@ pub const AGAIN_MAX: u32 = 3;
 pub struct Written {
     pub record: Arc<Record>,
     pub successful: Vec<NodeId>,
+    /// The replica that responded last.
+    pub slowest: Option<NodeId>,
     pub failed: Vec<NodeId>,
     pub quorum_achieved: bool,
     /// After an election: the round in which the record was first proposed.
@@ -63,6 +65,7 @@ impl Written {
         Self {
             record,
             successful: Vec::new(),
+            slowest: None,
             failed: Vec::new(),
             quorum_achieved: true,
             fence: None,
@@ -353,6 +356,7 @@ impl WriteMachine {
         RoundStep::Done(Written {
             record: record.clone(),
             successful: in_order(&self.needs.write, |id| answered.contains(id)),
+            slowest: answered.last().cloned(),
             failed: self.round.missing().keys().cloned().collect(),
             quorum_achieved: self.quorum.is_met_by(answered),
             fence: None,

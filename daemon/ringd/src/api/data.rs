@@ -7,10 +7,12 @@ mod lifetime;
 pub mod list;
 pub mod records;
 pub mod renew;
-mod service;
+pub mod service;
 mod value;
 pub mod wait;
 pub mod watch;
+
+use std::time::{Duration, Instant};
 
 use axum::{
     Json,
@@ -45,6 +47,7 @@ use super::{
     error::{ApiError, ApiResult},
     openapi::RawBytes,
     query::{NoParameters, Query},
+    recording::note_delay,
 };
 use crate::api::state::SharedApi;
 
@@ -120,9 +123,31 @@ pub async fn read(
         let waiting = wait::read(&service, &api, &key, &parts, seconds, options.consistency);
         return Box::pin(waiting).await;
     }
+    let began = Instant::now();
     let outcome = service.read(&key, options.consistency).await?;
-    let answer = read_answer(&service, &key, &parts.headers, &outcome)?;
+    let mut answer = read_answer(&service, &key, &parts.headers, &outcome).into_response();
+    note_delay(&mut answer, began, outcome.responded.last(), Duration::ZERO);
     api.answers.answer(answer).await
+}
+
+/// The body of a read in JSON; `None` if the key has no value.
+pub fn read_response(
+    service: &DataService,
+    key: &Key,
+    outcome: &ReadOutcome,
+) -> ApiResult<Option<ReadResponse>> {
+    let Some(head) = outcome.record.winner().and_then(|s| s.value.as_ref()) else {
+        return Ok(None);
+    };
+    let token = service.token(key, &outcome.record.clock);
+    let answer = value::read_answer(key, token, outcome, head, |value| service.time_left(value))?;
+    let body = serde_json::to_string(&answer).and_then(|text| serde_json::from_str(&text));
+    body.map_err(|e| {
+        ApiError::new(
+            ErrorCode::Internal,
+            format!("the answer cannot be written: {e}"),
+        )
+    })
 }
 
 fn read_answer(
@@ -315,14 +340,16 @@ fn order(
 async fn carry_out(service: &DataService<'_>, order: WriteRequest) -> ApiResult<Response> {
     let (key, mut value) = (order.key.clone(), order.value.clone());
     let keeps_deadline = order.keeps_deadline;
+    let began = Instant::now();
     let outcome = service.write(order).await?;
     if keeps_deadline && let Some(deadline) = outcome.record.presence().deadline() {
         value = value.map(|value| value.until(deadline));
     }
     let token = service.token(&key, &outcome.context);
     let left = value.as_ref().and_then(|value| service.time_left(value));
-    let answer =
+    let mut answer =
         value::write_answer(&key, token.clone(), &outcome, value.as_ref(), left)?.response()?;
+    note_delay(&mut answer, began, outcome.slowest.as_ref(), outcome.waited);
     // the ETag that a read in the same form returns
     let form = match value {
         Some(value) if value.is_raw() => Form::Raw,

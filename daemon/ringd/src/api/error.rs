@@ -13,6 +13,7 @@ use ringd_node::{Node, stage::Running};
 use ringd_replication::coordinator::{ReplicationError, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 use ringmaster_shared::api::expiry::{REASON_DEADLINES_NOT_ACCEPTED, REASON_NO_DEADLINE};
 use ringmaster_shared::error::ErrorCode;
+use ringmaster_shared::id::NodeId;
 use serde::Serialize;
 use serde_json::{
     Value, json,
@@ -125,6 +126,12 @@ impl ApiError {
 
     pub fn code(&self) -> ErrorCode {
         self.0.code
+    }
+
+    /// The replicas that a quorum lacked.
+    pub fn missing_replicas(&self) -> Vec<NodeId> {
+        let missing = self.0.details["missing"].as_object().into_iter().flatten();
+        missing.filter_map(|(id, _)| NodeId::new(id).ok()).collect()
     }
 
     pub fn message(&self) -> &str {

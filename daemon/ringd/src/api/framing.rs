@@ -17,7 +17,7 @@ use axum::{
 };
 use futures_util::FutureExt;
 use ringd_base::time::unix_ms;
-use ringd_node::status::metrics::Metrics;
+use ringd_node::{access::tokens::Token, status::metrics::Metrics};
 use ringmaster_shared::{
     api::{HEADER_REQUEST_ID, HEADER_RING_EPOCH},
     error::ErrorCode,
@@ -30,6 +30,7 @@ use super::{
     error::ApiError,
     forwarding::{Forwarded, Forwarder},
     login::Login,
+    recording::{Arrival, Recording},
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static(HEADER_REQUEST_ID);
@@ -43,6 +44,7 @@ pub struct Frame {
     pub epoch: Box<dyn Fn() -> Epoch + Send + Sync>,
     /// How long the response to an overloaded request waits.
     pub refusal_wait: Box<dyn Fn() -> Duration + Send + Sync>,
+    pub recording: Recording,
     pub guard: BrowserGuard,
     pub login: Option<Login>,
     pub forwarder: Option<Forwarder>,
@@ -101,7 +103,11 @@ pub async fn around<F: Future<Output = Response>>(
     let request_id = id.to_str().unwrap_or_default();
     // errors of inner layers name the same request
     request.headers_mut().insert(REQUEST_ID, id.clone());
-    let answer = AssertUnwindSafe(if_allowed(frame, route, request, handler))
+    let login = frame.login.as_ref().filter(|login| login.is_needed());
+    let login = login.map(|login| (login, login.token(&request)));
+    let token = login.as_ref().and_then(|(_, token)| token.as_ref());
+    let arrival = Arrival::of(&request, route, token);
+    let answer = AssertUnwindSafe(if_allowed(frame, login, route, request, handler))
         .catch_unwind()
         .await;
     let response = answer.unwrap_or_else(|_| {
@@ -116,6 +122,12 @@ pub async fn around<F: Future<Output = Response>>(
         .extensions()
         .get()
         .map_or(Duration::ZERO, |Waited(time)| *time);
+    let took = started.elapsed().saturating_sub(waited);
+    if let Some(arrival) = arrival {
+        frame
+            .recording
+            .record(&arrival, &response, request_id, took);
+    }
     let error = response.extensions().get::<ApiError>();
     let overloaded = error.is_some_and(ApiError::is_overloaded);
     // a response that this node only passes on has no `ApiError`: its coordinator has counted it
@@ -147,12 +159,7 @@ pub async fn around<F: Future<Output = Response>>(
         response.headers_mut().insert(header::CONNECTION, upgrade);
     }
     let code = response.status().as_u16();
-    frame.metrics.answered(
-        method,
-        route,
-        code,
-        started.elapsed().saturating_sub(waited),
-    );
+    frame.metrics.answered(method, route, code, took);
     drop(in_flight);
     if overloaded {
         // rare, so boxed: its state would enlarge the future of every request
@@ -163,6 +170,7 @@ pub async fn around<F: Future<Output = Response>>(
 
 async fn if_allowed<F: Future<Output = Response>>(
     frame: &Frame,
+    login: Option<(&Login, Option<Arc<Token>>)>,
     route: &str,
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
@@ -170,8 +178,8 @@ async fn if_allowed<F: Future<Output = Response>>(
     if let Err(refusal) = frame.guard.check(&request) {
         return refusal.into_response();
     }
-    let login = frame.login.as_ref().filter(|login| login.is_needed());
-    let permit = match login.map(|login| login.admit(&request, route)).transpose() {
+    let permit = login.map(|(login, token)| login.admit(&request, route, token));
+    let permit = match permit.transpose() {
         Ok(permit) => permit,
         Err(refusal) => return refusal.close().into_response(),
     };
@@ -306,6 +314,10 @@ mod tests {
             metrics: Arc::default(),
             epoch: Box::new(|| 7),
             refusal_wait: Box::new(|| WAIT),
+            recording: Recording {
+                node: ringmaster_shared::id::NodeId::new("n").expect("valid"),
+                recorder: Arc::default(),
+            },
             guard: BrowserGuard::default(),
             login: None,
             forwarder: None,

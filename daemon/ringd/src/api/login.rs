@@ -90,11 +90,16 @@ impl Login {
     }
 
     /// The permit of the client, if its token allows the request as far as the path shows.
-    pub fn admit(&self, request: &Request, route: &str) -> Result<Permit, ApiError> {
+    pub fn admit(
+        &self,
+        request: &Request,
+        route: &str,
+        token: Option<Arc<Token>>,
+    ) -> Result<Permit, ApiError> {
         let right = self.right(request.method(), route);
         let permit = Permit {
             node: self.node.clone(),
-            token: self.token(request),
+            token,
             has_token: bearer(request).is_some(),
             connection: request.extensions().get().copied(),
             operates: right == Right::Operate,
@@ -127,7 +132,8 @@ impl Login {
         right.copied().unwrap_or(Right::Operate)
     }
 
-    fn token(&self, request: &Request) -> Option<Arc<Token>> {
+    /// The valid token of a request.
+    pub fn token(&self, request: &Request) -> Option<Arc<Token>> {
         self.node.access.token(bearer(request)?, Timestamp::now())
     }
 }
@@ -145,6 +151,15 @@ impl Permit {
 
     pub fn token_name(&self) -> Option<String> {
         self.token.as_ref().map(|token| token.name.clone())
+    }
+
+    /// `None` if the client can read all keys, as every client can while access is not enforced.
+    pub fn readable_prefixes(&self) -> Option<Vec<String>> {
+        if !self.node.access.has_login() || !self.node.access.is_enforced() {
+            return None;
+        }
+        let token = self.token.as_ref();
+        token.map_or(Some(Vec::new()), |token| token.readable_prefixes())
     }
 
     /// Refuses what the token does not allow. While access is not enforced, that is only recorded.

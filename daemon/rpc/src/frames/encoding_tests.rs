@@ -256,6 +256,9 @@ fn requests() -> Vec<Request> {
             issued: Hlc(1),
             is_background: true,
         },
+        Request::Usage {
+            json: "{}".to_owned(),
+        },
     ]
 }
 
@@ -459,6 +462,9 @@ fn responses() -> Vec<Response> {
         },
     ];
     all.push(Response::Batch { answers });
+    all.push(Response::Usage {
+        json: "{}".to_owned(),
+    });
     all
 }
 

@@ -52,7 +52,8 @@ impl Core {
             && summary.partition_count == self.partition_count
             && summary.keys_in.len() == self.keys_in.len()
             && summary.expiring_in.len() == self.expiring_in.len()
-            && summary.tombstones_in.len() == self.tombstones_in.len();
+            && summary.tombstones_in.len() == self.tombstones_in.len()
+            && summary.rare_keys.len() == self.keys_in.len();
         if !fits || !self.digests.restore(&summary.leaves) {
             return Ok(false);
         }
@@ -65,6 +66,7 @@ impl Core {
             count.store(*value, Ordering::Relaxed);
         }
         self.tombstones.store(summary.tombstones, Ordering::Relaxed);
+        self.rare_keys.restore(&summary.rare_keys);
         for (key_hash, old, new) in changes.records {
             self.tally(key_hash, old, Some(new));
         }
@@ -90,6 +92,7 @@ impl Core {
     /// Rebuilds digests and counters, and removes bodies that a kill left orphaned.
     pub fn recount(&self) -> Result<(), TableError> {
         self.digests.clear();
+        self.rare_keys.clear();
         for count in self.keys_in.iter().chain(&self.expiring_in) {
             count.store(0, Ordering::Relaxed);
         }
@@ -174,6 +177,7 @@ impl Core {
             }
             self.count(&key, None, Some(&row.meta));
             bodies.extend(row.meta.body.map(|b| b.lsn));
+            self.index_row(&key, row)?;
         }
         Ok(())
     }

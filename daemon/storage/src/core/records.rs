@@ -88,6 +88,7 @@ impl Core {
         let item = self.add_to_filter(key);
         let (old, new) = self.table.records.put(&item, record, lsn)?;
         self.count(key, old.as_ref(), Some(&new));
+        self.rare_keys.note_stored(key, record, &new);
         self.remove_if_decided(key, &record.clock)
     }
 
@@ -127,6 +128,7 @@ impl Core {
         self.remove_if_decided(key, &record.clock)?;
         // last, because the entry is applied again if one of its writes finds the disk full
         self.note_change(key, old, Some(Brief::from(&new)));
+        self.rare_keys.note_stored(key, record, &new);
         Ok(())
     }
 

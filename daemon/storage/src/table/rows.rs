@@ -56,6 +56,13 @@ pub(crate) struct Row {
     head: IVec,
 }
 
+impl Row {
+    /// Contains the values of a record without a body.
+    pub fn head(&self) -> &[u8] {
+        &self.head
+    }
+}
+
 /// An item key as the table returned it.
 pub(crate) struct IVecKey(IVec);
 

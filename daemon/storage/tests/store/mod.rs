@@ -16,6 +16,7 @@ mod memtable;
 mod model;
 mod power_failure;
 mod proposals;
+mod rare_keys;
 mod read_only;
 
 use std::{fs, path::Path, time::Duration};

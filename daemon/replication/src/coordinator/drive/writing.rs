@@ -450,6 +450,7 @@ impl Drive {
             partition,
             replicas: self.quorums.topology.replicas(partition),
             successful: written.successful,
+            slowest: written.slowest,
             failed: written.failed,
             quorum_achieved: written.quorum_achieved,
             context: written.record.context_for_writer(write.context.as_ref()),

@@ -48,6 +48,7 @@ use crate::api::{
     error::{ApiError, ApiResult},
     login::{self, Permit},
     query::{NoParameters, Query},
+    recording::BatchKeys,
     state::{Api, SharedApi},
 };
 
@@ -62,6 +63,8 @@ struct KeyResult {
     key: String,
     status: u16,
     answer: Box<RawValue>,
+    #[serde(skip)]
+    error: Option<ErrorCode>,
 }
 
 /// `BatchResponse`, with values as text.
@@ -297,7 +300,9 @@ fn whole(results: Vec<KeyResult>) -> Response {
         succeeded,
         failed,
     };
-    Json(answer).into_response()
+    let response = Json(&answer).into_response();
+    let keys = answer.results.into_iter().map(|r| (r.key, r.error));
+    (Extension(BatchKeys(keys.collect())), response).into_response()
 }
 
 impl<'a> Batch<'a> {
@@ -476,6 +481,7 @@ impl<'a> Batch<'a> {
     }
 
     fn result(&self, key: String, answer: Answer) -> KeyResult {
+        let error = answer.as_ref().err().map(ApiError::code);
         let (status, answer) = match answer {
             Ok(answer) => (200, answer),
             Err(error) => {
@@ -490,6 +496,7 @@ impl<'a> Batch<'a> {
             key,
             status,
             answer,
+            error,
         }
     }
 }

@@ -21,6 +21,12 @@ pub fn of_route(path: &str, route: &str) -> Option<String> {
     from_path(path).ok().map(|key| key.to_string())
 }
 
+/// The part of a path that names a key, still encoded.
+pub fn segment(path: &str) -> Option<&str> {
+    let rest = path.strip_prefix(PREFIX)?;
+    Some(rest.strip_suffix("/renew").unwrap_or(rest))
+}
+
 /// The key in the last segment of a path.
 pub fn from_path(path: &str) -> ApiResult<Key> {
     decode(path.strip_prefix(PREFIX).unwrap_or_default())

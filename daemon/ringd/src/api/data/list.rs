@@ -14,6 +14,7 @@ use crate::api::{
     error::{ApiError, ApiResult},
     login::{self, Permit},
     query::{page_size, with_repeated},
+    recording::Listed,
 };
 
 /// Ends a cursor that stands behind a folder. No UTF-8 contains it, so a node without folders refuses such a cursor.
@@ -48,7 +49,7 @@ pub async fn list(
     State(node): State<SharedNode>,
     permit: Option<Extension<Permit>>,
     uri: Uri,
-) -> ApiResult<Json<ListResponse>> {
+) -> ApiResult<(Extension<Listed>, Json<ListResponse>)> {
     let (page, mut delimiters) = with_repeated::<Page>(&uri, "delimiter")?;
     login::check(permit.as_deref(), Need::List(&page.prefix))?;
     delimiters.retain(|delimiter| !delimiter.is_empty());
@@ -74,7 +75,9 @@ pub async fn list(
         .list(&request, service.timeout())
         .await?;
     node.jobs.clients().served(began.elapsed());
-    Ok(Json(ListResponse {
+    let counted: u64 = found.folders.iter().map(|f| f.count.unwrap_or(1)).sum();
+    let listed = Listed(found.keys.len() as u64 + counted);
+    let page = ListResponse {
         keys: found.keys.iter().map(ToString::to_string).collect(),
         sizes: found.sizes,
         partial: found.is_partial,
@@ -85,7 +88,8 @@ pub async fn list(
             .into_iter()
             .map(|at| Some(TimeLeft::until(service.coordinator(), at?).ttl))
             .collect(),
-    }))
+    };
+    Ok((Extension(listed), Json(page)))
 }
 
 fn cursor(position: &str) -> String {

@@ -23,6 +23,7 @@ use crate::api::{
     error::{ApiError, ApiResult},
     login::{self, Permit},
     query::Query,
+    recording::Listed,
     state::SharedApi,
 };
 
@@ -107,7 +108,8 @@ pub async fn records(
             .collect::<ApiResult<_>>()?,
         after: found.after,
     };
-    let response = Json(&answer).into_response();
+    let listed = Extension(Listed(answer.records.len() as u64));
+    let response = (listed, Json(&answer)).into_response();
     exempt_if_trivial(step, answer.records.len(), answer.after.as_ref());
     drop(turn);
     api.answers.answer(response).await

@@ -403,6 +403,7 @@ mod tests {
         );
 
         let write = WriteOutcome {
+            slowest: None,
             partition: 0,
             replicas: vec![id("a")],
             successful: vec![id("a")],

@@ -12,7 +12,7 @@ use ringd_replication::{
     watch::{Content, Event, Form, KeyState, Scope, Subject, Watcher},
 };
 use ringmaster_shared::{
-    api::{data::Consistency, watch::WAIT_MAX_SECONDS},
+    api::{data::Consistency, top::WatchKind, watch::WAIT_MAX_SECONDS},
     error::ErrorCode,
     key::Key,
 };
@@ -27,6 +27,7 @@ use crate::api::{
     error::{ApiError, ApiResult},
     framing::Waited,
     query::{self, Query},
+    recording::client_of,
     state::Api,
 };
 
@@ -50,6 +51,8 @@ pub async fn read(
         key,
         request,
     };
+    let (recorder, client) = (&service.node().recorder, client_of(request));
+    let _counted = recorder.watching(key.as_str(), WatchKind::Wait, client);
     let interruptions = Interruptions::new(&request.extensions);
     let began = Instant::now();
     let answer = tokio::select! {

@@ -14,10 +14,13 @@ use axum::{
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
-use ringd_node::{SharedNode, access::tokens::Need};
+use ringd_node::{SharedNode, access::tokens::Need, usage::Watching};
 use ringd_replication::watch::{Digest, Event, Form, Lag, Scope, Subject, Watcher};
 use ringmaster_shared::{
-    api::watch::{HEADER_LAST_EVENT_ID, WatchEvent},
+    api::{
+        top::WatchKind,
+        watch::{HEADER_LAST_EVENT_ID, WatchEvent},
+    },
     id::ClusterId,
     key::KEY_MAX_BYTES,
 };
@@ -32,6 +35,7 @@ use crate::api::{
     framing::Waited,
     login,
     query::Query,
+    recording::client_of,
     state::SharedApi,
 };
 
@@ -138,7 +142,14 @@ async fn open(
         .has_state
         .then(|| Ids::new(service.cluster(), &subject));
     let known = ids.and_then(|ids| ids.known(&request.headers));
+    let kind = match subject.scope {
+        Scope::Key(_) => WatchKind::Key,
+        Scope::Prefix(_) => WatchKind::Prefix,
+    };
     let mut events = Events {
+        _counted: node
+            .recorder
+            .watching(subject.scope.text(), kind, client_of(request)),
         watcher: watching::open(&service, api, subject, known)?,
         interruptions: Interruptions::new(&request.extensions),
         node: node.clone(),
@@ -165,6 +176,7 @@ async fn open(
 }
 
 struct Events {
+    _counted: Watching,
     watcher: Watcher,
     interruptions: Interruptions,
     node: SharedNode,

@@ -85,6 +85,7 @@ pub fn request(target: &Target, me: &NodeId, parts: &Parts, body: Bytes) -> Requ
     for name in NOT_FORWARDED {
         headers.remove(name);
     }
+    crate::api::recording::name_client(headers, parts);
     // addresses and IDs hold no character that a header may not have
     if let Ok(host) = HeaderValue::from_str(&target.address) {
         headers.insert(header::HOST, host);

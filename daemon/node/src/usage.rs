@@ -1,0 +1,132 @@
+//! What applications do to the cluster: their load, the sizes of their data, and their locks.
+//!
+//! Each node keeps a bounded record of the requests that it coordinates. The node that a client asks collects the
+//! reports of all members, and merges them. Names that the client may not read stay on the member that knows them.
+
+mod load;
+pub mod locks;
+pub(crate) mod members;
+mod request_log;
+mod request_sample;
+mod size_sample;
+pub mod sizes;
+pub mod top;
+mod watchers;
+
+use std::{net::IpAddr, sync::Arc};
+
+use parking_lot::Mutex;
+use ringmaster_shared::{
+    api::top::{ClientId, LoggedRequest, WatchKind},
+    folder::{DELIMITERS, folder_of},
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+use request_log::RequestLog;
+pub use request_sample::Access;
+use request_sample::RequestSample;
+pub use watchers::Watching;
+
+/// A client as its request names it; see [`ClientId`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Client<'a> {
+    pub token: &'a str,
+    pub address: IpAddr,
+    pub agent: &'a str,
+}
+
+impl Client<'_> {
+    pub fn id(&self) -> ClientId {
+        ClientId {
+            token: self.token.to_owned(),
+            address: self.address.to_string(),
+            agent: self.agent.to_owned(),
+        }
+    }
+}
+
+/// The record of one node.
+pub struct Recorder {
+    sample: Mutex<RequestSample>,
+    log: Mutex<RequestLog>,
+    watchers: watchers::Registry,
+    /// One report of each kind is computed at a time, which bounds the CPU time and memory of reports.
+    turns: [Arc<Semaphore>; 3],
+}
+
+impl Default for Recorder {
+    fn default() -> Self {
+        Self {
+            sample: Mutex::new(RequestSample::new(rand::random())),
+            log: Mutex::default(),
+            watchers: watchers::Registry::default(),
+            turns: std::array::from_fn(|_| Arc::new(Semaphore::new(1))),
+        }
+    }
+}
+
+impl Recorder {
+    /// Counts what one request did. `now_s` is in Unix seconds.
+    pub fn count<'a>(
+        &self,
+        now_s: u64,
+        client: Client<'_>,
+        accesses: impl IntoIterator<Item = Access<'a>>,
+    ) {
+        let mut sample = self.sample.lock();
+        for access in accesses {
+            sample.add(now_s, client, &access);
+        }
+    }
+
+    /// Keeps a slow or refused request.
+    pub fn log(&self, request: LoggedRequest) {
+        self.log.lock().add(request);
+    }
+
+    /// Counts a watcher until the result is dropped.
+    pub fn watching(&self, key: &str, kind: WatchKind, client: ClientId) -> Watching {
+        self.watchers.add(key, kind, client)
+    }
+}
+
+/// The keys that a report is about, and those that it may name.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Scope {
+    pub prefix: String,
+    /// The prefixes that the client may read; `None` for all keys.
+    pub readable: Option<Vec<String>>,
+}
+
+/// How a report treats a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Disclosure<'a> {
+    Named(&'a str),
+    /// It counts, without its name.
+    Anonymous,
+    Excluded,
+}
+
+impl Scope {
+    /// `None` stands for an unknown key.
+    fn disclosure<'a>(&self, key: Option<&'a str>) -> Disclosure<'a> {
+        let is_readable = |key: &str| {
+            let readable = self.readable.as_deref();
+            readable.is_none_or(|prefixes| prefixes.iter().any(|p| key.starts_with(p)))
+        };
+        match key {
+            Some(key) if key.starts_with(&self.prefix) && is_readable(key) => {
+                Disclosure::Named(key)
+            }
+            // with a prefix, the figures alone would let a client guess a name letter by letter
+            _ if self.prefix.is_empty() => Disclosure::Anonymous,
+            _ => Disclosure::Excluded,
+        }
+    }
+
+    /// The folder directly below the prefix, or the prefix itself.
+    fn folder<'a>(&self, key: &'a str) -> &'a str {
+        folder_of(key, &self.prefix, &DELIMITERS).unwrap_or(&key[..self.prefix.len()])
+    }
+}

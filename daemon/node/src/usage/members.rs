@@ -1,0 +1,164 @@
+//! Asks the members for their reports, and answers their questions.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use ringd_rpc::{
+    frames::{Request, Response},
+    peers::{Class, PeerError},
+};
+use ringmaster_shared::{
+    api::top::Absence,
+    id::{NodeId, PartitionId},
+    member::MemberStatus,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{Scope, load::ClientFilter, locks, size_sample, top};
+use crate::{Node, SharedNode, stage::Running};
+
+/// Members that are asked at the same time.
+const CONCURRENCY: usize = 64;
+/// A member does not begin a report that it could not start within this time.
+const TURN_WAIT: Duration = Duration::from_secs(3);
+
+/// Part of the protocol between nodes: it may gain optional fields, and keeps its names.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Question {
+    Top {
+        scope: Scope,
+        clients: ClientFilter,
+        rows: usize,
+    },
+    Sizes {
+        scope: Scope,
+        partitions: Vec<PartitionId>,
+        rows: usize,
+    },
+    Locks {
+        scope: Scope,
+        after: Option<String>,
+        rows: usize,
+    },
+}
+
+pub(super) struct Answers<T> {
+    pub reports: BTreeMap<NodeId, T>,
+    pub missing: BTreeMap<NodeId, Absence>,
+}
+
+pub(super) async fn ask_all<T: DeserializeOwned>(
+    node: &SharedNode,
+    running: &Running,
+    question: &Question,
+    time: Duration,
+) -> Answers<T> {
+    let members = running.gossip.members();
+    let members = members.iter().map(|member| &member.state);
+    let members = members.filter(|member| member.status != MemberStatus::Left);
+    let questions = members.map(|member| (member.id.clone(), question.clone()));
+    ask(node, running, questions.collect(), time).await
+}
+
+/// Asks each member its own question, and waits up to `time` for it. Members that are marked dead are not asked.
+pub(super) async fn ask<T: DeserializeOwned>(
+    node: &SharedNode,
+    running: &Running,
+    questions: Vec<(NodeId, Question)>,
+    time: Duration,
+) -> Answers<T> {
+    let asking = stream::iter(questions).map(|(id, question)| async move {
+        let json = ask_one(node, running, &id, question, time).await;
+        (id, json)
+    });
+    let mut asking = asking.buffer_unordered(CONCURRENCY);
+    let (mut reports, mut missing) = (BTreeMap::new(), BTreeMap::new());
+    while let Some((id, json)) = asking.next().await {
+        match json.and_then(|json| serde_json::from_str(&json).or(Err(Absence::Unreachable))) {
+            Ok(report) => drop(reports.insert(id, report)),
+            Err(absence) => drop(missing.insert(id, absence)),
+        }
+    }
+    Answers { reports, missing }
+}
+
+async fn ask_one(
+    node: &SharedNode,
+    running: &Running,
+    id: &NodeId,
+    question: Question,
+    time: Duration,
+) -> Result<String, Absence> {
+    if *id == node.facts.id {
+        let json = timeout(time, report(node.clone(), question)).await;
+        return json.ok().flatten().ok_or(Absence::Unreachable);
+    }
+    if !is_alive(running, id) {
+        return Err(Absence::Unreachable);
+    }
+    let json = serde_json::to_string(&question).or(Err(Absence::Unreachable))?;
+    let request = Request::Usage { json };
+    match running.peers.call(id, Class::Bulk, 0, request, time).await {
+        Ok(Response::Usage { json }) => Ok(json),
+        Err(PeerError::Unsupported { .. }) => Err(Absence::TooOld),
+        _ => Err(Absence::Unreachable),
+    }
+}
+
+pub(super) fn is_alive(running: &Running, id: &NodeId) -> bool {
+    let members = running.gossip.members();
+    // sorted by ID
+    let at = members.binary_search_by(|member| member.state.id.cmp(id));
+    at.is_ok_and(|at| members[at].state.status.is_reachable())
+}
+
+/// The response to another member's [`Request::Usage`].
+pub(crate) async fn respond(node: SharedNode, json: &str) -> Option<Response> {
+    let json = report(node, serde_json::from_str(json).ok()?).await?;
+    Some(Response::Usage { json })
+}
+
+async fn report(node: SharedNode, question: Question) -> Option<String> {
+    let [top, sizes, locks] = &node.recorder.turns;
+    let turns = match question {
+        Question::Top { .. } => top,
+        Question::Sizes { .. } => sizes,
+        Question::Locks { .. } => locks,
+    };
+    let asked = std::time::Instant::now();
+    let turn = timeout(TURN_WAIT, turns.clone().acquire_owned()).await;
+    let turn = turn.ok()?.ok()?;
+    let computing = spawn_blocking(move || {
+        let _turn = turn;
+        computed(&node, &question, asked)
+    });
+    computing.await.ok()?
+}
+
+fn computed(node: &Node, question: &Question, asked: std::time::Instant) -> Option<String> {
+    // a node that has lost its data would report too little
+    let running = || node.running().filter(|_| !node.identity.needs_refill());
+    let json = match question {
+        Question::Top {
+            scope,
+            clients,
+            rows,
+        } => serde_json::to_string(&top::of_member(&node.recorder, scope, clients, *rows)),
+        Question::Sizes {
+            scope,
+            partitions,
+            rows,
+        } => {
+            let pace = size_sample::paced(&node.jobs, asked);
+            let report = size_sample::of(&running()?.store, scope, partitions, *rows, pace);
+            serde_json::to_string(&report.ok()?)
+        }
+        Question::Locks { scope, after, rows } => {
+            let keys = locks::of_member(&running()?.store, scope, after.as_deref(), *rows);
+            serde_json::to_string(&keys.ok()?)
+        }
+    };
+    json.ok()
+}

@@ -1,0 +1,302 @@
+//! Records each request for keys: its client, its keys, and why it was slow or refused.
+//!
+//! The node that coordinates a request records it. Handlers add what only they know as extensions of their response.
+
+use std::{
+    borrow::Cow,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use axum::{
+    body::HttpBody,
+    extract::{Query, Request},
+    http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Parts},
+    response::Response,
+};
+use jiff::Timestamp;
+use percent_encoding::percent_decode_str;
+use ringd_base::time::unix_ms;
+use ringd_node::{
+    access::tokens::Token,
+    usage::{Access, Client, Recorder},
+};
+use ringmaster_shared::{
+    api::{
+        HEADER_COORDINATOR,
+        top::{ClientId, LoggedRequest, Operation, SLOW_MS},
+    },
+    error::ErrorCode,
+    id::NodeId,
+};
+use serde::Deserialize;
+
+use super::{data::key, error::ApiError, login::Permit, server::ClientConnection};
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
+const SLOW: Duration = Duration::from_millis(SLOW_MS);
+const AGENT_BYTES_MAX: usize = 32;
+
+/// An extension of a response: the keys of a batch, each with its error.
+#[derive(Clone)]
+pub struct BatchKeys(pub Vec<(String, Option<ErrorCode>)>);
+
+/// An extension of a response: the keys that a listing has read.
+#[derive(Clone, Copy)]
+pub struct Listed(pub u64);
+
+/// An extension of a response: what a slow read or write waited for.
+#[derive(Clone, Default)]
+struct Delay {
+    replica: Option<NodeId>,
+    queued: Duration,
+}
+
+/// Explains an operation that `began` long ago, and was `queued` behind other writes of its key for a part of that.
+pub fn note_delay(
+    response: &mut Response,
+    began: Instant,
+    slowest: Option<&NodeId>,
+    queued: Duration,
+) {
+    let took = began.elapsed();
+    if took > SLOW {
+        let replica = slowest.filter(|_| queued < took / 2).cloned();
+        response.extensions_mut().insert(Delay { replica, queued });
+    }
+}
+
+/// The client of a request that a handler has.
+pub fn client_of(request: &Parts) -> ClientId {
+    let token = request.extensions.get::<Permit>().and_then(Permit::token);
+    let client = Client {
+        token: token.map_or("", |token| &token.name),
+        address: address(&request.headers, &request.extensions),
+        agent: agent(request.headers.get(header::USER_AGENT)),
+    };
+    client.id()
+}
+
+/// Names the client in the headers of a request that this node forwards.
+pub fn name_client(headers: &mut HeaderMap, request: &Parts) {
+    let address = address(&request.headers, &request.extensions).to_string();
+    if let Ok(address) = HeaderValue::from_str(&address) {
+        headers.insert(FORWARDED_FOR, address);
+    }
+}
+
+/// The last proxy has added the last address.
+fn address(headers: &HeaderMap, extensions: &Extensions) -> IpAddr {
+    let forwarded = headers.get_all(FORWARDED_FOR).iter().next_back();
+    let forwarded = forwarded.and_then(|list| {
+        let last = list.to_str().ok()?.rsplit(',').next()?.trim();
+        let with_port = || last.parse().ok().map(|socket: SocketAddr| socket.ip());
+        last.parse().ok().or_else(with_port)
+    });
+    let connected = || extensions.get::<ClientConnection>().map(|c| c.from.ip());
+    let address = forwarded.or_else(connected);
+    address.map_or(Ipv4Addr::UNSPECIFIED.into(), |a: IpAddr| a.to_canonical())
+}
+
+fn agent(header: Option<&HeaderValue>) -> &str {
+    let text = header.map_or(&[][..], HeaderValue::as_bytes);
+    let name = text.iter().take(AGENT_BYTES_MAX);
+    let name = name.take_while(|byte| byte.is_ascii_graphic() && **byte != b'/');
+    str::from_utf8(&text[..name.count()]).unwrap_or_default()
+}
+
+fn operation(method: &Method, route: &str) -> Option<Operation> {
+    Some(match route.strip_prefix("/api/v1/")? {
+        "data/{key}" => match *method {
+            Method::GET | Method::HEAD => Operation::Get,
+            Method::PUT => Operation::Put,
+            Method::DELETE => Operation::Delete,
+            _ => return None,
+        },
+        "data/{key}/renew" => Operation::Renew,
+        "data" => Operation::List,
+        "batch/get" => Operation::BatchGet,
+        "batch/put" => Operation::BatchPut,
+        "batch/delete" => Operation::BatchDelete,
+        "batch/renew" => Operation::BatchRenew,
+        "records" => Operation::Records,
+        "watch" => Operation::Watch,
+        _ => return None,
+    })
+}
+
+/// A missing key, a failed condition and a write that became a sibling are results, not refusals.
+fn is_refusal(code: ErrorCode) -> bool {
+    use ErrorCode::{Conflict, KeyNotFound, PreconditionFailed};
+    !matches!(code, KeyNotFound | PreconditionFailed | Conflict)
+}
+
+/// Where a node records its requests.
+pub struct Recording {
+    pub node: NodeId,
+    pub recorder: Arc<Recorder>,
+}
+
+/// What is kept of a request while its handler runs.
+pub struct Arrival {
+    operation: Operation,
+    uri: Uri,
+    token: Option<Arc<Token>>,
+    address: IpAddr,
+    agent: Option<HeaderValue>,
+    body_bytes: u64,
+}
+
+impl Arrival {
+    /// `None` for a request that is not about keys.
+    pub fn of(request: &Request, route: &str, token: Option<&Arc<Token>>) -> Option<Self> {
+        Some(Self {
+            operation: operation(request.method(), route)?,
+            uri: request.uri().clone(),
+            token: token.cloned(),
+            address: address(request.headers(), request.extensions()),
+            agent: request.headers().get(header::USER_AGENT).cloned(),
+            body_bytes: request.body().size_hint().lower(),
+        })
+    }
+
+    /// The key or prefix in the URI.
+    fn key(&self) -> Option<Cow<'_, str>> {
+        #[derive(Deserialize)]
+        struct Named {
+            key: Option<String>,
+            #[serde(default)]
+            prefix: String,
+        }
+        if matches!(self.operation, Operation::List | Operation::Watch) {
+            let Query(named) = Query::<Named>::try_from_uri(&self.uri).ok()?;
+            return Some(named.key.unwrap_or(named.prefix).into());
+        }
+        let segment = key::segment(self.uri.path())?;
+        percent_decode_str(segment).decode_utf8().ok()
+    }
+}
+
+impl Recording {
+    /// `response` still has its [`ApiError`].
+    pub fn record(&self, request: &Arrival, response: &Response, id: &str, took: Duration) {
+        let (operation, extensions) = (request.operation, response.extensions());
+        let error = extensions.get::<ApiError>();
+        let is_passed_on = response.headers().contains_key(COORDINATOR);
+        if is_passed_on || error.is_some_and(|error| !error.reaches_client()) {
+            return;
+        }
+        let client = Client {
+            token: request.token.as_ref().map_or("", |token| &token.name),
+            address: request.address,
+            agent: agent(request.agent.as_ref()),
+        };
+        let mut refusal = error.map(ApiError::code).filter(|code| is_refusal(*code));
+        // a refused body may have been announced, and never sent
+        let received = if refusal.is_some() {
+            0
+        } else {
+            request.body_bytes
+        };
+        let sent = response.body().size_hint().lower();
+        let mut key = request.key();
+        let mut keys = extensions.get().map_or(1, |Listed(keys)| *keys);
+        let whole = Access {
+            key: key.as_deref(),
+            is_listing: operation == Operation::List,
+            is_write: operation.is_write(),
+            is_refused: refusal.is_some(),
+            requests: 1.0,
+            keys: keys.max(1) as f32,
+            bytes: received.saturating_add(sent) as f32,
+        };
+        let now_s = unix_ms() / 1000;
+        if let Some(BatchKeys(batch)) = extensions.get().filter(|BatchKeys(b)| !b.is_empty()) {
+            let share = 1.0 / batch.len() as f32;
+            let accesses = batch.iter().map(|(key, error)| Access {
+                key: Some(key),
+                is_refused: error.is_some_and(is_refusal),
+                requests: share,
+                bytes: whole.bytes * share,
+                ..whole
+            });
+            self.recorder.count(now_s, client, accesses);
+            let refused = batch.iter().find(|(_, e)| e.is_some_and(is_refusal));
+            refusal = refused.and_then(|(_, error)| *error);
+            key = Some(refused.unwrap_or(&batch[0]).0.as_str().into());
+            keys = batch.len() as u64;
+        } else {
+            self.recorder.count(now_s, client, [whole]);
+        }
+        // the node itself slows backups down
+        let is_slow = took > SLOW && operation != Operation::Records;
+        if is_slow || refusal.is_some() {
+            let delay = extensions.get::<Delay>().cloned().unwrap_or_default();
+            let missing = error.map(ApiError::missing_replicas).unwrap_or_default();
+            self.recorder.log(LoggedRequest {
+                at: Timestamp::now(),
+                node: self.node.clone(),
+                request_id: id.to_owned(),
+                operation,
+                key: key.map(Cow::into_owned),
+                client: client.id(),
+                took_ms: took.as_millis() as u64,
+                status: refusal.map_or(response.status().as_u16(), ErrorCode::http_status),
+                error: refusal,
+                keys,
+                bytes: request.body_bytes.saturating_add(sent),
+                waited_for: delay.replica.into_iter().chain(missing).collect(),
+                queued_ms: delay.queued.as_millis() as u64,
+                repeats: 0,
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_route_for_keys_is_recorded() {
+        let document = crate::api::data_keys().into_openapi();
+        let routes = document.paths.paths.keys().map(String::as_str);
+        let unrecorded: Vec<_> = routes
+            .filter(|route| operation(&Method::GET, route).is_none())
+            .collect();
+        // only operators ask these
+        assert_eq!(unrecorded, ["/api/v1/data/{key}/replicas", "/api/v1/locks"]);
+    }
+
+    #[test]
+    fn a_client_is_named_by_its_last_proxy_and_its_first_product() {
+        for (forwarded, expected) in [
+            ("1.2.3.4, 10.0.0.7", "10.0.0.7"),
+            ("10.0.0.7:4711", "10.0.0.7"),
+            ("::ffff:10.0.0.7", "10.0.0.7"),
+            ("2001:db8::1", "2001:db8::1"),
+            ("unknown", "127.0.0.1"),
+        ] {
+            let headers =
+                HeaderMap::from_iter([(FORWARDED_FOR, HeaderValue::from_static(forwarded))]);
+            let mut extensions = Extensions::new();
+            extensions.insert(ClientConnection {
+                from: ([127, 0, 0, 1], 9).into(),
+                is_encrypted: false,
+            });
+            assert_eq!(address(&headers, &extensions).to_string(), expected);
+        }
+        let long = "x".repeat(100);
+        for (header, expected) in [
+            (&b"curl/8.5.0"[..], "curl"),
+            (b"billing worker", "billing"),
+            (b"caf\xc3\xa9", "caf"),
+            (long.as_bytes(), &long[..AGENT_BYTES_MAX]),
+        ] {
+            let header = HeaderValue::from_bytes(header).expect("valid");
+            assert_eq!(agent(Some(&header)), expected);
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! `GET /api/v1/top`, `/sizes` and `/locks`: what applications do to the cluster.
+//!
+//! They take no admission slot, because an operator needs them most during an overload.
+
+use axum::{Extension, Json, extract::State};
+use futures_util::{StreamExt, stream};
+use ringd_node::{
+    Node, SharedNode,
+    usage::{self, Scope, top::ClientFilter},
+};
+use ringd_replication::coordinator::SINGLES_AT_ONCE;
+use ringmaster_shared::{
+    api::{
+        contents::{LocksResponse, SizesResponse},
+        data::{Consistency, ReadResponse},
+        top::{ROWS_DEFAULT, TopQuery, TopResponse},
+    },
+    error::ErrorCode,
+    key::{KEY_MAX_BYTES, Key},
+};
+use serde::Deserialize;
+use serde_json::json;
+
+use super::{
+    data::{self, service::DataService},
+    error::{ApiError, ApiResult, not_serving, running},
+    login::Permit,
+    query::{Query, page_size},
+};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SizesQuery {
+    #[serde(default)]
+    prefix: String,
+    limit: Option<usize>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LocksQuery {
+    #[serde(default)]
+    prefix: String,
+    after: Option<String>,
+    limit: Option<usize>,
+}
+
+fn scope(prefix: String, permit: Option<&Permit>) -> ApiResult<Scope> {
+    if prefix.len() > KEY_MAX_BYTES {
+        return Err(ApiError::bad_request(format!(
+            "query string: prefix may have {KEY_MAX_BYTES} bytes, like a key"
+        )));
+    }
+    let readable = permit.and_then(Permit::readable_prefixes);
+    Ok(Scope { prefix, readable })
+}
+
+fn rows(limit: Option<usize>) -> ApiResult<usize> {
+    page_size(limit.or(Some(ROWS_DEFAULT)))
+}
+
+/// The load of the last ten seconds by prefix, key and client; watchers; slow and refused requests.
+#[utoipa::path(get, path = "/api/v1/top", tag = "usage", security(("token" = ["observe"])),
+    params(("prefix" = Option<String>, Query, description = "Only requests for keys with this prefix"),
+           ("token" = Option<String>, Query, description = "Only clients with the token of this name; empty for those without"),
+           ("address" = Option<String>, Query, description = "Only clients at this IP address"),
+           ("agent" = Option<String>, Query, description = "Only clients whose User-Agent begins with this product"),
+           ("limit" = Option<usize>, Query, description = "Rows of each list: 1 to 1000, 50 by default")),
+    responses((status = 200, body = TopResponse)))]
+pub async fn top(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    Query(query): Query<TopQuery>,
+) -> ApiResult<Json<TopResponse>> {
+    let clients = ClientFilter::of(&query)
+        .map_err(|_| ApiError::bad_request("query string: address must be an IP address"))?;
+    let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
+    let running = running(&node)?;
+    let report = usage::top::of_cluster(&node, &running, (scope, clients), rows);
+    Ok(Json(report.await))
+}
+
+/// The keys and bytes of each folder, from a sample.
+#[utoipa::path(get, path = "/api/v1/sizes", tag = "usage", security(("token" = ["observe"])),
+    params(("prefix" = Option<String>, Query, description = "The folders below this prefix"),
+           ("limit" = Option<usize>, Query, description = "Rows of each list: 1 to 1000, 50 by default")),
+    responses((status = 200, body = SizesResponse)))]
+pub async fn sizes(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    Query(query): Query<SizesQuery>,
+) -> ApiResult<Json<SizesResponse>> {
+    let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
+    let running = running(&node)?;
+    let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
+    let report = usage::sizes::of_cluster(&node, (&running, &ring), scope, rows).await;
+    report.map(Json).map_err(|missing| {
+        ApiError::new(
+            ErrorCode::TooBusy,
+            "no member has reported its sizes in time",
+        )
+        .details(json!({"missing": missing}))
+        .retry_after(5)
+    })
+}
+
+/// The keys whose value is a lock of the client library or of `ringmaster lock`.
+#[utoipa::path(get, path = "/api/v1/locks", tag = "usage", security(("token" = ["observe"])),
+    params(("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
+           ("after" = Option<String>, Query, description = "`next` of the previous page"),
+           ("limit" = Option<usize>, Query, description = "1 to 1000, 50 by default")),
+    responses((status = 200, body = LocksResponse)))]
+pub async fn locks(
+    State(node): State<SharedNode>,
+    permit: Option<Extension<Permit>>,
+    Query(query): Query<LocksQuery>,
+) -> ApiResult<Json<LocksResponse>> {
+    let (scope, rows) = (scope(query.prefix, permit.as_deref())?, rows(query.limit)?);
+    let running = running(&node)?;
+    let ring = node.topology.current().ok_or_else(|| not_serving(&node))?;
+    let found = usage::locks::of_cluster(&node, (&running, &ring), scope, query.after, rows).await;
+    let last = found.keys.last().filter(|_| found.has_more);
+    let mut page = LocksResponse {
+        locks: Vec::new(),
+        next: last.map(ToString::to_string),
+        partial: found.is_partial,
+        missing: found.missing,
+    };
+    let reads = stream::iter(found.keys).map(|key| read(&node, key));
+    let mut reads = reads.buffered(SINGLES_AT_ONCE);
+    while let Some(read) = reads.next().await {
+        match read {
+            Ok(lock) => page.locks.extend(lock),
+            Err(_) => page.partial = true,
+        }
+    }
+    Ok(Json(page))
+}
+
+/// A quorum read that counts as no client's load.
+async fn read(node: &Node, key: Key) -> ApiResult<Option<ReadResponse>> {
+    let service = DataService::open(node)?;
+    let reading = service
+        .coordinator()
+        .read(key.clone(), Consistency::Quorum, service.timeout());
+    data::read_response(&service, &key, &reading.await?)
+}
