@@ -2,6 +2,7 @@
 
 mod company_ca;
 mod init;
+mod names;
 mod operator;
 mod port;
 mod proxy;

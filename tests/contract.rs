@@ -23,5 +23,6 @@ mod threads;
 mod times;
 mod transport;
 mod unread_responses;
+mod usage;
 mod watch;
 mod web_pages;

@@ -11,4 +11,5 @@ mod formats;
 mod lock;
 mod scripts;
 mod upgrade;
+mod usage;
 mod watch;

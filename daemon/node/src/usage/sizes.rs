@@ -20,7 +20,7 @@ use crate::{SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = TIME_MAX.saturating_add(Duration::from_secs(1));
 /// In each further round, other replicas stand in for those that have failed.
-const ROUNDS: usize = 2;
+const ROUNDS: usize = 3;
 
 /// Fails with the missing members if none has reported.
 pub async fn of_cluster(

@@ -243,7 +243,7 @@ impl Acceptor {
             received: timer_received,
             header_timeout: self.header_timeout,
         };
-        let (router, slot, has_tls) = (self.router, place.clone(), self.tls.is_some());
+        let (router, slot) = (self.router, place.clone());
         let entrance = Arc::new(entrance);
         let proved = Arc::clone(&entrance);
         let has_request = Arc::new(AtomicBool::new(false));
@@ -255,11 +255,7 @@ impl Acceptor {
                 .refusal(&request)
                 .or_else(|| host_refusal(&request));
             let ends = entrance.ends_after(&request);
-            let request = if has_tls {
-                entrance.mark(request, from)
-            } else {
-                request
-            };
+            let request = entrance.mark(request, from);
             async move {
                 if let Some(refusal) = refusal {
                     return Ok(refused(refusal));

@@ -1,0 +1,69 @@
+//! Key names can be secrets: a report has only those that the token may read.
+
+use reqwest::Method;
+use serde_json::{Value, json};
+use test_support::{
+    access::AccessFiles,
+    client::Api,
+    cluster::Cluster,
+    wait::{GENEROUS, eventually, holds},
+};
+
+#[tokio::test]
+async fn reports_name_only_the_keys_that_the_token_may_read() {
+    let files = AccessFiles::create(3);
+    files.add_token("reader", &["--read", "ours:"]);
+    let cluster = Cluster::start_secure(3, &files).await;
+    let admin = cluster.api(0);
+    let reader = Api::secure(files.client(Some("reader")), cluster.nodes[1].port);
+    let lock = json!({"holder": "h", "pid": 1});
+    let mut watches = Vec::new();
+    for key in ["ours:1", "secret:1"] {
+        admin.put(key, &lock).await.expect("a response");
+        let watch = admin.request(Method::GET, &format!("/api/v1/watch?key={key}"));
+        watches.push(watch.send().await.expect("a stream"));
+    }
+    assert_eq!(
+        reader.read("secret:1").await.expect("a response").status,
+        403
+    );
+
+    for route in ["top", "sizes", "locks"] {
+        let path = format!("/api/v1/{route}");
+        eventually("both tokens see their keys", GENEROUS, async || {
+            for key in ["ours:1", "secret:1"] {
+                admin.read(key).await?;
+            }
+            let (all, own): (Value, Value) = (admin.get(&path).await?, reader.get(&path).await?);
+            assert!(!own.to_string().contains("secret"), "{own}");
+            holds(
+                route != "top" || own["other"]["reads"].as_f64() > Some(0.0),
+                &own,
+            )?;
+            holds(own.to_string().contains("ours:1"), &own)?;
+            holds(all.to_string().contains("secret:1"), &all)
+        })
+        .await;
+        let guess = async |prefix: &str| {
+            let report = reader
+                .get::<Value>(&format!("{path}?prefix={prefix}"))
+                .await;
+            let mut report = report.expect("a report");
+            // a member may be late for one of them
+            report
+                .as_object_mut()
+                .expect("an object")
+                .retain(|name, _| name != "missing" && name != "partial");
+            report["total"]["estimated"] = Value::Null;
+            report["other"]["estimated"] = Value::Null;
+            report["estimated"] = Value::Null;
+            report
+        };
+        assert_eq!(guess("secret:").await, guess("absent:").await, "{route}");
+    }
+    eventually("the refusal has its token", GENEROUS, async || {
+        let report: Value = admin.get("/api/v1/top?token=reader").await?;
+        holds(report["requests"][0]["status"] == 403, report)
+    })
+    .await;
+}
