@@ -12,7 +12,7 @@ use std::{
 use axum::{
     body::HttpBody,
     extract::{Query, Request},
-    http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header, request::Parts},
     response::Response,
 };
 use jiff::Timestamp;
@@ -32,12 +32,17 @@ use ringmaster_shared::{
 };
 use serde::Deserialize;
 
-use super::{data::key, error::ApiError, login::Permit, server::ClientConnection};
+use super::{data::key, error::ApiError, login::Permit};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
 const SLOW: Duration = Duration::from_millis(SLOW_MS);
 const AGENT_BYTES_MAX: usize = 32;
+
+tokio::task_local! {
+    /// Of the connection that this task serves. As an extension of each request, it would cost a read 2 % more.
+    pub static CONNECTED_FROM: IpAddr;
+}
 
 /// An extension of a response: the keys of a batch, each with its error.
 #[derive(Clone)]
@@ -73,29 +78,29 @@ pub fn client_of(request: &Parts) -> ClientId {
     let token = request.extensions.get::<Permit>().and_then(Permit::token);
     let client = Client {
         token: token.map_or("", |token| &token.name),
-        address: address(&request.headers, &request.extensions),
+        address: address(&request.headers),
         agent: agent(request.headers.get(header::USER_AGENT)),
     };
     client.id()
 }
 
 /// Names the client in the headers of a request that this node forwards.
-pub fn name_client(headers: &mut HeaderMap, request: &Parts) {
-    let address = address(&request.headers, &request.extensions).to_string();
+pub fn name_client(headers: &mut HeaderMap) {
+    let address = address(headers).to_string();
     if let Ok(address) = HeaderValue::from_str(&address) {
         headers.insert(FORWARDED_FOR, address);
     }
 }
 
 /// The last proxy has added the last address.
-fn address(headers: &HeaderMap, extensions: &Extensions) -> IpAddr {
+fn address(headers: &HeaderMap) -> IpAddr {
     let forwarded = headers.get_all(FORWARDED_FOR).iter().next_back();
     let forwarded = forwarded.and_then(|list| {
         let last = list.to_str().ok()?.rsplit(',').next()?.trim();
         let with_port = || last.parse().ok().map(|socket: SocketAddr| socket.ip());
         last.parse().ok().or_else(with_port)
     });
-    let connected = || extensions.get::<ClientConnection>().map(|c| c.from.ip());
+    let connected = || CONNECTED_FROM.try_with(|address| *address).ok();
     let address = forwarded.or_else(connected);
     address.map_or(Ipv4Addr::UNSPECIFIED.into(), |a: IpAddr| a.to_canonical())
 }
@@ -156,7 +161,7 @@ impl Arrival {
             operation: operation(request.method(), route)?,
             uri: request.uri().clone(),
             token: token.cloned(),
-            address: address(request.headers(), request.extensions()),
+            address: address(request.headers()),
             agent: request.headers().get(header::USER_AGENT).cloned(),
             body_bytes: request.body().size_hint().lower(),
         })
@@ -281,12 +286,8 @@ mod tests {
         ] {
             let headers =
                 HeaderMap::from_iter([(FORWARDED_FOR, HeaderValue::from_static(forwarded))]);
-            let mut extensions = Extensions::new();
-            extensions.insert(ClientConnection {
-                from: ([127, 0, 0, 1], 9).into(),
-                is_encrypted: false,
-            });
-            assert_eq!(address(&headers, &extensions).to_string(), expected);
+            let found = CONNECTED_FROM.sync_scope([127, 0, 0, 1].into(), || address(&headers));
+            assert_eq!(found.to_string(), expected);
         }
         let long = "x".repeat(100);
         for (header, expected) in [

@@ -46,6 +46,7 @@ use tower::{Service, util::BoxCloneSyncService};
 use super::{
     data::{wait, watch},
     error::ApiError,
+    recording::CONNECTED_FROM,
 };
 use connection_slots::{ConnectionSlot, ConnectionSlots};
 use entrance::Entrance;
@@ -157,8 +158,9 @@ impl Acceptor {
                         place = self.places.enter() => place,
                     };
                     let Some(place) = place else { return };
+                    let serving = self.clone().serve(stream, from, place);
                     self.connections
-                        .spawn(self.clone().serve(stream, from, place));
+                        .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }
                 Err(error) if is_of_one_connection(&error) => {}
                 Err(error) => {
@@ -243,7 +245,7 @@ impl Acceptor {
             received: timer_received,
             header_timeout: self.header_timeout,
         };
-        let (router, slot) = (self.router, place.clone());
+        let (router, slot, has_tls) = (self.router, place.clone(), self.tls.is_some());
         let entrance = Arc::new(entrance);
         let proved = Arc::clone(&entrance);
         let has_request = Arc::new(AtomicBool::new(false));
@@ -255,7 +257,11 @@ impl Acceptor {
                 .refusal(&request)
                 .or_else(|| host_refusal(&request));
             let ends = entrance.ends_after(&request);
-            let request = entrance.mark(request, from);
+            let request = if has_tls {
+                entrance.mark(request, from)
+            } else {
+                request
+            };
             async move {
                 if let Some(refusal) = refusal {
                     return Ok(refused(refusal));

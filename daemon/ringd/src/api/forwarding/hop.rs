@@ -29,7 +29,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::error::ApiError;
+use crate::api::{error::ApiError, recording};
 
 /// For connecting to a node.
 const CONNECT: Duration = Duration::from_secs(1);
@@ -85,7 +85,7 @@ pub fn request(target: &Target, me: &NodeId, parts: &Parts, body: Bytes) -> Requ
     for name in NOT_FORWARDED {
         headers.remove(name);
     }
-    crate::api::recording::name_client(headers, parts);
+    recording::name_client(headers);
     // addresses and IDs hold no character that a header may not have
     if let Ok(host) = HeaderValue::from_str(&target.address) {
         headers.insert(header::HOST, host);

@@ -71,7 +71,7 @@ impl Entrance {
         }
     }
 
-    /// Passes on what the connection knows of its client: its address, and the certificate that a connection
+    /// Passes on what the connection knows of its client: for the login, and the certificate that a connection
     /// between nodes ends with.
     pub fn mark(&self, mut request: Request<Incoming>, from: SocketAddr) -> Request<Incoming> {
         let extensions = request.extensions_mut();
