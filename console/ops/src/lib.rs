@@ -39,6 +39,7 @@ pub mod setup;
 pub mod snapshot;
 pub mod staged;
 pub mod timeline;
+pub mod top;
 pub mod value;
 pub mod wait;
 pub mod watch;

@@ -7,6 +7,7 @@
 //! The client's [`LockKey`] sends the requests. This file decides how long to try, and what the operator reads.
 
 pub mod expiring;
+mod holders;
 
 use std::{pin::pin, time::Duration};
 
@@ -19,6 +20,7 @@ use ringmaster_client::{
 use ringmaster_shared::error::ErrorCode;
 
 use self::expiring::Expiring;
+pub use self::holders::{Held, held};
 use crate::{
     format::{age, between, shell_word},
     procedure::lease::operator,
