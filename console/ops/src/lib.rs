@@ -43,3 +43,4 @@ pub mod top;
 pub mod value;
 pub mod wait;
 pub mod watch;
+pub mod work;
