@@ -15,6 +15,7 @@ pub enum ScreenId {
     Events,
     Procedures,
     Doctor,
+    Top,
     Log,
     Help,
 }
@@ -28,8 +29,8 @@ pub struct Tab {
 }
 
 impl ScreenId {
-    /// In the order of their keys, 1 to 8, then `l` and `?`.
-    pub const ALL: [Self; 10] = [
+    /// In the order of their keys, 1 to 9, then `l` and `?`.
+    pub const ALL: [Self; 11] = [
         Self::Overview,
         Self::Members,
         Self::Quorum,
@@ -38,6 +39,7 @@ impl ScreenId {
         Self::Events,
         Self::Procedures,
         Self::Doctor,
+        Self::Top,
         Self::Log,
         Self::Help,
     ];
@@ -57,6 +59,7 @@ impl ScreenId {
             Self::Events => tab("Events", &[Char('6')], ["6", "events", ":events", "event log"]),
             Self::Procedures => tab("Procedures", &[Char('7')], ["7", "procedures: restarts, ring changes", ":procedures", "restarts and ring changes"]),
             Self::Doctor => tab("Doctor", &[Char('8'), Char('d')], ["8 d", "doctor: problems and fixes", ":doctor", "problems and how to fix them"]),
+            Self::Top => tab("Top", &[Char('9')], ["9", "top: load, sizes, clients, locks", ":top", "load, sizes, clients and locks"]),
             Self::Log => tab("Log", &[Char('l')], ["l", "log of the selected node", ":log", "log of the selected node"]),
             Self::Help => tab("Help", &[Char('?'), Code(KeyCode::F(1))], ["?", "help", ":help", "keys and commands"]),
         }
@@ -64,6 +67,14 @@ impl ScreenId {
 
     pub fn title(self) -> &'static str {
         self.tab().title
+    }
+
+    /// For a row of tabs that is too narrow for the titles.
+    pub fn short_title(self) -> &'static str {
+        match self {
+            Self::Procedures => "Procs",
+            _ => self.title(),
+        }
     }
 
     /// The key that opens it.
@@ -128,6 +139,12 @@ pub enum Action {
     ToggleLog,
     /// Carries out the second proposal of the doctor.
     Alternative,
+    /// Shows the selected prefix or key on the data screen.
+    OpenInData,
+    /// Toggles between the hottest and the largest keys.
+    LargestKeys,
+    /// Asks first.
+    ReleaseLock,
 }
 
 /// What the operator wants from the selected node.

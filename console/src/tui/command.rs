@@ -28,6 +28,8 @@ pub enum Command {
     Data(DataOp),
     /// Opens the editor for a key, which may be new.
     Edit(String),
+    /// Lists the folder of this prefix on the data screen.
+    Browse(String),
     Locate(String),
     /// Opens the details of a node.
     Node(NodeId),

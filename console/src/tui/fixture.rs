@@ -7,6 +7,7 @@ pub mod overlays;
 pub mod procedures;
 pub mod shapes;
 pub mod store;
+pub mod top;
 
 pub use matrix::{matrix, matrix_large, with_dead};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
@@ -109,5 +110,6 @@ pub fn all() -> Vec<(&'static str, App)> {
     all.extend(overlays::overlays());
     all.extend(changes::all());
     all.extend(procedures::all());
+    all.extend(top::all());
     all
 }

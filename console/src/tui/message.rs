@@ -1,5 +1,7 @@
 //! The messages that change the console's state, and the effects it requests.
 
+pub mod top;
+
 use std::time::Duration;
 
 use crossterm::event::{KeyEvent, MouseEvent};
@@ -49,6 +51,8 @@ pub enum Msg {
     Followed(Box<DataAnswer>),
     /// The changes that a [`WatchRequest`] has found, with its id.
     Watched(u64, Batch),
+    /// The answer to [`Effect::Top`], with its id.
+    Top(u64, Box<top::Answer>),
     /// The answer to a [`ChangeRequest`].
     ChangeAnswered(Box<ChangeAnswer>),
     Progress(Box<Progress>),
@@ -85,6 +89,12 @@ pub enum Effect {
         endpoint: String,
         id: u64,
         request: KeysRequest,
+    },
+    /// Read a report for the top screen, in place of the one of its kind that is on its way.
+    Top {
+        endpoint: String,
+        id: u64,
+        request: top::Request,
     },
     /// Read the log lines of a node, after the line with this number.
     Log {

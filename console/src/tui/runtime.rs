@@ -39,7 +39,7 @@ use crate::{
         app::{App, update},
         context::{Context, Tone},
         editor, frame,
-        message::{ChangeAnswer, ChangeOutcome, ChangeRequest, Effect, Msg},
+        message::{ChangeAnswer, ChangeOutcome, ChangeRequest, Effect, Msg, top},
         terminal::{self, Input, Screen},
     },
 };
@@ -119,6 +119,8 @@ struct Loop {
     /// Among them the page of keys, and the read that follows the cursor.
     listing: data::Latest,
     following: data::Latest,
+    /// The reports of the top screen, one of each kind.
+    reports: [data::Latest; top::Request::KINDS],
     /// And the watches of the listed folder and the selected key.
     watches: [data::Watching; 2],
     /// The procedure that was started last.
@@ -164,6 +166,7 @@ impl Loop {
             tasks: JoinSet::new(),
             listing: data::Latest::default(),
             following: data::Latest::default(),
+            reports: Default::default(),
             watches: Default::default(),
             procedure: None,
             draw_at: Some(epoch),
@@ -315,6 +318,16 @@ impl Loop {
             } => {
                 let page = data::list(client, endpoint, id, request, sender);
                 self.listing.spawn(&mut self.tasks, page);
+            }
+            Effect::Top {
+                endpoint,
+                id,
+                request,
+            } => {
+                self.reports[request.kind()].spawn(&mut self.tasks, async move {
+                    let answer = request.send(&client, &endpoint).await;
+                    let _ = sender.send(Msg::Top(id, Box::new(answer))).await;
+                });
             }
             Effect::Log {
                 endpoint,

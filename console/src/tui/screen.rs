@@ -16,6 +16,7 @@ pub mod quorum;
 pub mod ring;
 #[cfg(test)]
 mod tests;
+pub mod top;
 
 use crate::tui::{action::ScreenId, keymap::Keymap};
 pub use interface::Screen;
@@ -32,6 +33,7 @@ pub const KEYMAP: Keymap = &[
     log::KEYS,
     procedures::KEYS,
     doctor::KEYS,
+    top::KEYS,
 ];
 
 macro_rules! screens {
@@ -60,6 +62,7 @@ screens! {
     Events => events: events::Events,
     Procedures => procedures: procedures::Procedures,
     Doctor => doctor: doctor::Doctor,
+    Top => top: top::Top,
     Log => log: log::Log,
     Help => help: help::Help,
 }

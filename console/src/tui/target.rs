@@ -20,6 +20,8 @@ pub enum Target {
     Column(usize),
     /// A row or cell of the named list, by its index.
     Item(&'static str, usize),
+    /// The named panel; a click gives it the focus.
+    Focus(&'static str),
     /// The named panel, which the wheel scrolls.
     Panel(&'static str),
 }

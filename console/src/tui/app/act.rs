@@ -15,6 +15,7 @@ use crate::{
             Screen,
             data::{edit, guard, operation, undo},
             procedures::{restart, ring_change, takeover},
+            top::release,
         },
     },
 };
@@ -73,6 +74,13 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Quit => quit(ctx),
         Command::Data(op) => operation::begin(&mut screens.data, ctx, op)?,
         Command::Edit(key) => edit::edit_key(&mut screens.data, ctx, &key)?,
+        Command::Browse(prefix) => {
+            run(app, Command::Open(ScreenId::Data))?;
+            // as a key, a prefix lies in its own folder
+            app.screens.data.reveal(&prefix);
+            app.screens.data.select("");
+            app.screens.data.browser.rewind();
+        }
         Command::Locate(key) => {
             screens.ring.locate(ctx, &key)?;
             ctx.open(ScreenId::Ring);
@@ -129,6 +137,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
     match action {
         ConfirmAction::Write(op) => guard::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Undo(op) => undo::confirmed(&mut app.screens.data, ctx, op)?,
+        ConfirmAction::Release(op) => release::confirmed(&mut app.screens.top, ctx, op)?,
         ConfirmAction::Order { order, targets } => {
             ctx.may_write()?;
             let nodes: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();

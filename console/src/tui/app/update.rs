@@ -17,6 +17,7 @@ use crate::tui::{
         KEYMAP,
         data::{edit, live, operation},
         procedures::ring_change,
+        top::release,
     },
 };
 
@@ -72,7 +73,11 @@ fn handle(app: &mut App, msg: Msg) {
             take(ctx, report);
             ring_change::follow(procedures, ctx);
         }
-        Msg::Answer(answer) => operation::answered(data, ctx, *answer),
+        Msg::Answer(answer) => {
+            release::answered(&mut app.screens.top, ctx, &answer);
+            operation::answered(data, ctx, *answer);
+        }
+        Msg::Top(id, answer) => app.screens.top.reports.answered(ctx, id, *answer),
         Msg::Edited(result) => edit::edited(data, ctx, result),
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),

@@ -80,6 +80,8 @@ pub enum ConfirmAction {
     Write(DataOp),
     /// The write that reverts the last change of data.
     Undo(DataOp),
+    /// The delete of a lock on the top screen.
+    Release(DataOp),
     /// Applies the displayed plan.
     Change {
         change: Change,

@@ -14,8 +14,8 @@ use crate::tui::{
     widget::{self, cells},
 };
 
-/// Cells for the count of the doctor's tab, so that it moves nothing when it appears.
-const COUNT_WIDTH: usize = 3;
+/// Cells for the count of the doctor's tab, so that the form of the tabs stays when it appears.
+const COUNT_WIDTH: usize = 2;
 
 /// The name from the config file, or else the start of the cluster's ID.
 pub(super) fn cluster_name(view: &View) -> Option<Span<'static>> {
@@ -38,43 +38,56 @@ pub(super) fn cluster_name(view: &View) -> Option<Span<'static>> {
     Some(Span::styled(name.to_owned(), view.theme.bold()))
 }
 
+/// How the tabs are written.
+#[derive(Clone, Copy)]
+struct Form {
+    /// The name of a tab that is not open.
+    name: Option<fn(ScreenId) -> &'static str>,
+    /// Otherwise only the open tab has a blank before it.
+    is_padded: bool,
+}
+
+/// From the widest to the narrowest.
+#[rustfmt::skip]
+const FORMS: [Form; 4] = [
+    Form { name: Some(ScreenId::title), is_padded: true },
+    Form { name: Some(ScreenId::title), is_padded: false },
+    Form { name: Some(ScreenId::short_title), is_padded: false },
+    Form { name: None, is_padded: true },
+];
+
+impl Form {
+    fn tabs(self, view: &View) -> impl Iterator<Item = (ScreenId, Line<'static>)> {
+        let all = ScreenId::ALL.into_iter().filter(|id| has_tab(*id));
+        all.map(move |id| (id, tab(view, id, self)))
+    }
+
+    fn width(self, view: &View) -> usize {
+        let tabs: usize = self.tabs(view).map(|(_, line)| line.width()).sum();
+        tabs + COUNT_WIDTH + usize::from(!self.is_padded)
+    }
+}
+
+fn has_tab(id: ScreenId) -> bool {
+    id.key().is_ascii_digit()
+}
+
 pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
-    let theme = &view.theme;
-    let has_tab = |id: &ScreenId| id.key().is_ascii_digit();
-    let all = |names: bool, padded: bool| -> Vec<(ScreenId, Line)> {
-        ScreenId::ALL
-            .into_iter()
-            .filter(has_tab)
-            .map(|id| (id, tab(view, id, names, padded)))
-            .collect()
-    };
-    let width_of = |tabs: &[(ScreenId, Line)]| {
-        tabs.iter().map(|(_, line)| line.width()).sum::<usize>() + COUNT_WIDTH
-    };
-    let width = usize::from(area.width);
-    let fits = |padded| width_of(&all(true, padded)) <= width;
-    let (has_names, is_padded) = (fits(false), fits(true) || !fits(false));
-    let tabs = all(has_names, is_padded);
-    let right = match size {
-        _ if !has_tab(&view.ctx.screen) => tab(view, view.ctx.screen, true, true),
-        Size::Compact => Line::default(),
-        Size::Normal => Line::styled(format!("{}Z ", format::clock(view.ctx.utc)), theme.quiet()),
-        Size::Large => Line::styled(
-            format!("{} UTC ", format::clock(view.ctx.utc)),
-            theme.quiet(),
-        ),
-    };
+    let (open, width) = (view.ctx.screen, usize::from(area.width));
+    let fitting = FORMS.into_iter().find(|form| form.width(view) <= width);
+    let form = fitting.unwrap_or(FORMS[FORMS.len() - 1]);
+    let mut room = width.saturating_sub(form.width(view));
     let mut x = area.x;
     if size > Size::Compact {
-        let clock_width = "00:00:00Z ".len();
-        let brand = brand(view, width.saturating_sub(width_of(&tabs) + clock_width));
+        let brand = brand(view, room.saturating_sub("00:00Z ".len()));
         widget::draw_line(buf, area, &brand);
         x += cells(brand.width());
+        room = room.saturating_sub(brand.width());
     }
-    for (id, mut line) in tabs {
-        if id == ScreenId::Doctor {
-            line.spans.extend(count(view));
-        }
+    for (id, mut line) in form.tabs(view) {
+        let count = count(view).filter(|_| id == ScreenId::Doctor);
+        let is_crowded = !form.is_padded && (id == open || count.is_some());
+        line.spans.extend(count);
         let place = Rect {
             x,
             width: cells(line.width()),
@@ -83,11 +96,25 @@ pub(super) fn draw(view: &View, buf: &mut Buffer, area: Rect, size: Size) {
         .intersection(area);
         widget::draw_line(buf, place, &line);
         view.ctx.targets.add(place, Target::Key(Action::Open(id)));
-        // without padding, a blank follows the open tab
-        let is_crowded = id == view.ctx.screen && id != ScreenId::Doctor && !is_padded;
         x = place.right() + u16::from(is_crowded);
     }
+    let right = if has_tab(open) {
+        Line::styled(clock(view, size, room), view.theme.quiet())
+    } else {
+        tab(view, open, FORMS[0])
+    };
     widget::draw_right(buf, area, &right, usize::from(x - area.x));
+}
+
+/// Without seconds if they would take more than `room` cells.
+fn clock(view: &View, size: Size, room: usize) -> String {
+    let time = format::clock(view.ctx.utc);
+    match size {
+        Size::Compact => String::new(),
+        Size::Normal if room < "00:00:00Z ".len() => view.ctx.utc.strftime("%H:%MZ ").to_string(),
+        Size::Normal => format!("{time}Z "),
+        Size::Large => format!("{time} UTC "),
+    }
 }
 
 /// ` ringmaster · prod  `; the name alone if both do not fit.
@@ -106,14 +133,14 @@ fn brand(view: &View, room: usize) -> Line<'static> {
     line
 }
 
-/// Without `padded`, a tab has no blank before it, unless it is open.
-fn tab(view: &View, id: ScreenId, has_name: bool, padded: bool) -> Line<'static> {
-    let (theme, key, title) = (&view.theme, id.key(), id.title());
+fn tab(view: &View, id: ScreenId, form: Form) -> Line<'static> {
+    let (theme, key) = (&view.theme, id.key());
+    let title = form.name.map_or(id.title(), |name| name(id));
     if id == view.ctx.screen {
         return Span::styled(format!(" {key} {title} "), theme.selected()).into();
     }
-    let before = if padded { " " } else { "" };
-    let name = if has_name {
+    let before = if form.is_padded { " " } else { "" };
+    let name = if form.name.is_some() {
         format!(" {title} ")
     } else {
         " ".to_owned()

@@ -167,7 +167,10 @@ fn screens_of_the_fixtures() {
     let mut log = failed;
     log.screens.procedures.show_log = true;
     snap("failed_restart_log", &log);
-    for (name, app) in fixture::procedures::all() {
+    for (name, app) in fixture::procedures::all()
+        .into_iter()
+        .chain(fixture::top::all())
+    {
         snap(name, &app);
     }
     snap("matrix", &fixture::matrix());

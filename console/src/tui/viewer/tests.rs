@@ -99,7 +99,8 @@ fn an_opened_file_shows_what_the_console_showed() {
             for keys in [screen.key().to_string(), "<".to_owned(), "\x1b".to_owned()] {
                 press(&mut then, &keys);
                 press(&mut opened, &keys);
-                if screen == ScreenId::Data {
+                // a bundle has no keys and no reports of their load
+                if matches!(screen, ScreenId::Data | ScreenId::Top) {
                     continue;
                 }
                 let ((_, then), (footer, now)) = (drawn(&then), drawn(&opened));

@@ -96,9 +96,11 @@ pub struct Places {
     pub rows: Vec<(usize, Rect)>,
 }
 
-const GAP: usize = 2;
-/// Cells before the first column, for the mark of the selection, and after the last one.
-const MARGINS: (usize, usize) = (2, 1);
+pub const GAP: usize = 2;
+/// Cells before the first column, for the mark of the selection.
+const INDENT: usize = 2;
+/// Cells after the last column.
+const MARGIN: usize = 1;
 
 /// A column that fits.
 struct Slot {
@@ -108,6 +110,10 @@ struct Slot {
 }
 
 impl Table<'_> {
+    fn has_heading(&self) -> bool {
+        self.columns.iter().any(|column| !column.title.is_empty())
+    }
+
     fn title(&self, column: usize, theme: &Theme) -> String {
         let arrow = match self.sort.filter(|sort| sort.column == column) {
             Some(sort) if sort.descending => theme.glyphs.sort_down,
@@ -117,8 +123,8 @@ impl Table<'_> {
         format!("{}{arrow}", self.columns[column].title)
     }
 
-    fn slots(&self, width: usize, theme: &Theme) -> Vec<Slot> {
-        let room = width.saturating_sub(MARGINS.0 + MARGINS.1);
+    fn slots(&self, width: usize, indent: usize, theme: &Theme) -> Vec<Slot> {
+        let room = width.saturating_sub(indent + MARGIN);
         let wanted = |(i, column): (usize, &Column)| {
             let cells = self
                 .rows
@@ -156,7 +162,7 @@ impl Table<'_> {
             *widest = widest.saturating_sub(excess);
         }
         let gaps = kept.len().saturating_sub(1).max(1);
-        let mut x = MARGINS.0;
+        let mut x = indent;
         let place = |(n, (column, width)): (usize, (usize, usize))| {
             let slot = Slot {
                 column,
@@ -172,7 +178,7 @@ impl Table<'_> {
     /// The visible rows for `height` lines, including heading and totals, and whether a line counts the
     /// others.
     fn window(&self, height: u16) -> (Range<usize>, bool) {
-        let fixed = 1 + u16::from(self.total.is_some());
+        let fixed = u16::from(self.has_heading()) + u16::from(self.total.is_some());
         let room = usize::from(height.saturating_sub(fixed));
         let is_cut = self.rows.len() > room && room > 1;
         let room = room - usize::from(is_cut);
@@ -185,10 +191,21 @@ impl Table<'_> {
 
     /// `area` reaches from border to border of a panel.
     pub fn render(&self, buf: &mut Buffer, area: Rect, theme: &Theme) -> Places {
+        self.render_indented(buf, area, INDENT, theme)
+    }
+
+    /// With `indent` cells before the first column.
+    pub fn render_indented(
+        &self,
+        buf: &mut Buffer,
+        area: Rect,
+        indent: usize,
+        theme: &Theme,
+    ) -> Places {
         let mut places = Places::default();
         let mut rows = widget::Rows::new(area);
-        let slots = self.slots(usize::from(area.width), theme);
-        let head = rows.take(1);
+        let slots = self.slots(usize::from(area.width), indent, theme);
+        let head = rows.take(self.has_heading().into());
         for slot in &slots {
             let sorts = self.sort.is_some_and(|sort| sort.column == slot.column);
             let style = if sorts { theme.key() } else { theme.quiet() };
@@ -214,7 +231,8 @@ impl Table<'_> {
             places.rows.push((i, row));
         }
         if is_cut {
-            rows.line(buf, &Line::styled(self.hidden(&shown), theme.quiet()));
+            let text = " ".repeat(indent) + &self.hidden(&shown);
+            rows.line(buf, &Line::styled(text, theme.quiet()));
         }
         if let Some(total) = &self.total {
             draw(buf, rows.take(1), total);
@@ -259,7 +277,7 @@ impl Table<'_> {
                 format!(": {}", each.collect::<Vec<_>>().join(", "))
             }
         };
-        format!("  {} more{counts}", self.rows.len() - shown.len())
+        format!("{} more{counts}", self.rows.len() - shown.len())
     }
 }
 

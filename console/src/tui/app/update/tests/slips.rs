@@ -11,12 +11,15 @@ use ratatui::{buffer::Buffer, layout::Rect};
 use super::*;
 use crate::tui::{
     context::Confirm,
-    fixture::store::{LOCK, Store},
+    fixture::{
+        store::{LOCK, Store},
+        top::Reporter,
+    },
     frame,
     message::{ChangeRequest, DataRequest},
 };
 
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 2 * ScreenId::ALL.len() as u64;
 const STEPS: usize = 400;
 const CLUSTERS: [(&str, &str); 2] = [
     (fixture::CLUSTER, "localhost:8081"),
@@ -29,6 +32,7 @@ const PHRASES: &[&str] = &[
     "5", "5j", "5k", "e", "e\n", "e7\n", "E", "t", "t30\n", "t2h\n", "tnever\n", "x", "u", "u\n", "p", "pdb pool\n",
     "pnew", "7\n", "\t30\n", ":get lock\n", ":get db\n", ":get lease\n", ":put db 7\n", ":put lock 7\n", ":put new 7",
     ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n\n",
+    "9", "9\n", "9d", "9b", "9xx", "9xjx", "9\t\t\n",
 ];
 #[rustfmt::skip]
 const CODES: &[KeyCode] = &[
@@ -222,6 +226,7 @@ impl World {
             if let Effect::Data { endpoint, .. }
             | Effect::Follow { endpoint, .. }
             | Effect::Keys { endpoint, .. }
+            | Effect::Top { endpoint, .. }
             | Effect::Change { endpoint, .. } = &effect
             {
                 let is_own = endpoint == CLUSTERS[self.cluster].1
@@ -230,6 +235,14 @@ impl World {
             }
             match &effect {
                 Effect::Data { endpoint, request } => self.operate(endpoint, request, consent),
+                Effect::Top { id, request, .. } => {
+                    self.require(
+                        self.app.screen == ScreenId::Top,
+                        "a report that is not shown",
+                    );
+                    let answer = Reporter::of(&self.store).answer(request);
+                    self.deliver(Msg::Top(*id, Box::new(answer)), &Consent::None);
+                }
                 Effect::Editor(text) => {
                     let saved = [text.as_str(), "8"]
                         .choose(&mut self.rng)
@@ -279,6 +292,12 @@ impl World {
             self.require(began_here && !self.is_gone, "a write for another cluster");
             let name = &format!("{key:?}");
             match (consent, &before.0, &after.0) {
+                (Consent::Confirmed(confirm), value, _)
+                    if matches!(confirm.action, ConfirmAction::Release(_)) =>
+                {
+                    self.require(value.as_deref() == Some(LOCK), "a release of another value");
+                    self.require_dialog("release", consent, &[name, "backup@db-1"]);
+                }
                 (_, Some(value), _) if value == LOCK => {
                     let is_undo =
                         matches!(consent, Consent::Confirmed(c) if c.title.starts_with("Undo"));
@@ -347,7 +366,7 @@ fn random_input_changes_only_what_the_operator_saves_or_confirms() {
         checked.append(&mut world.checked);
     }
     for kind in [
-        "save", "delete", "deadline", "lock", "undo", "order", "restart", "switch",
+        "save", "delete", "deadline", "lock", "release", "undo", "order", "restart", "switch",
     ] {
         assert!(checked.contains(kind), "no {kind} among {checked:?}");
     }

@@ -1,0 +1,94 @@
+//! The locks that are held, with their holders and waiters.
+
+use std::time::Duration;
+
+use ratatui::{buffer::Buffer, layout::Rect};
+use ringmaster_ops::{format, lock::Held, top::missing_note};
+
+use super::{
+    figures::{self, age, counted, unknown},
+    list::List,
+    section::Section,
+};
+use crate::tui::{
+    message::top::LOCKS_MAX,
+    screen::{
+        interface::{Action, View},
+        top::{Top, cursor::Pane},
+    },
+    theme::Tone,
+    widget::table::{Cell, Column},
+};
+
+/// A lock without a TTL may be forgotten once it is held this long,
+const LONG: Duration = Duration::from_secs(600);
+/// or this long while processes wait for it.
+const LONG_WITH_WAITERS: Duration = Duration::from_secs(60);
+
+pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
+    let (report, locks) = (&top.reports.locks, top.locks());
+    let mut section = Section::new(view, top, Pane::Locks, "Locks");
+    section.name_prefix();
+    section.shows(report, "locks");
+    if let Some(report) = &report.value {
+        let more = if locks.len() >= LOCKS_MAX { "+" } else { "" };
+        section.figure = format!("{}{more} held", locks.len()).into();
+        if report.is_partial {
+            section.warn("locks may be missing: too few replicas report".to_owned());
+        }
+    }
+    let load = top
+        .reports
+        .load
+        .value
+        .as_ref()
+        .filter(|_| !locks.is_empty());
+    if let Some(note) = load.and_then(|load| missing_note(&load.missing)) {
+        section.warn(format!("waiters {note}"));
+    }
+    section.keys = vec![
+        (Action::Enter, "Enter", "open"),
+        (Action::ReleaseLock, "x", "release"),
+    ];
+    let list = List {
+        columns: vec![
+            Column::left("NAME", 8, 0),
+            Column::left("HOLDER", 6, 0).at_most(usize::from(area.width / 3)),
+            Column::right("HELD", 4, 0),
+            Column::right("TTL", 4, 0),
+            Column::right("WAIT", 4, 0),
+        ],
+        rows: locks.iter().map(|lock| cells(view, top, lock)).collect(),
+        ..List::default()
+    };
+    section.list(buf, area, list, ["No lock is held.", ""]);
+}
+
+fn cells(view: &View, top: &Top, lock: &Held) -> Vec<Cell> {
+    let (theme, waiters) = (&view.theme, top.waiters(lock));
+    let held = format::between(lock.claim.since, view.utc);
+    let long = if waiters > Some(0) {
+        LONG_WITH_WAITERS
+    } else {
+        LONG
+    };
+    let is_suspect = lock.ttl.is_none() && held >= long;
+    let style = if is_suspect {
+        theme.style(Tone::Warn)
+    } else {
+        theme.plain()
+    };
+    let passed = view.now_ms.saturating_sub(top.reports.locks.received_ms) as f64 / 1_000.0;
+    let ttl = match lock.ttl {
+        Some(ttl) => age(format::whole(ttl - passed)).into(),
+        None if is_suspect => Cell::new(format!("{} none", theme.glyphs.warn), style),
+        None => Cell::new("none", theme.quiet()),
+    };
+    vec![
+        Cell::new(figures::key(&lock.key), style),
+        format::printable(&lock.claim.holder).into(),
+        Cell::new(age(held.as_secs()), style),
+        ttl,
+        waiters.map_or_else(|| unknown(theme), |count| counted(count, theme)),
+    ]
+}

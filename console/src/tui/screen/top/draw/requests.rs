@@ -1,0 +1,148 @@
+//! Slow and refused requests, and the details of one.
+
+use ratatui::{
+    buffer::Buffer,
+    layout::Rect,
+    text::{Line, Span},
+};
+use ringmaster_ops::{
+    format,
+    top::{cause, operation_name},
+};
+use ringmaster_shared::api::top::{LoggedRequest, SLOW_MS};
+
+use super::{COPY_ID, figures, list::List, section::Section};
+use crate::tui::{
+    panel::sheet::Sheet,
+    screen::{
+        interface::{Action, View},
+        top::{Top, cursor::Pane},
+    },
+    theme::Tone,
+    widget::table::{Cell, Column},
+};
+
+const LABEL_WIDTH: usize = 12;
+
+pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
+    let mut section = Section::new(view, top, Pane::Requests, "Slow and refused");
+    section.shows_load();
+    section.figure = format!("over {SLOW_MS} ms · newest first").into();
+    section.keys = vec![(Action::Enter, "Enter", "details"), COPY_ID];
+    let list = List {
+        columns: vec![
+            Column::left("", 8, 1),
+            Column::left("", 4, 0),
+            Column::left("", 8, 0),
+            Column::left("", 4, 0).at_most(usize::from(area.width / 7)),
+            Column::right("", 3, 0),
+            Column::left("", 8, 0),
+        ],
+        rows: top.requests().iter().map(|row| cells(view, row)).collect(),
+        names: 2,
+        ..List::default()
+    };
+    section.list(buf, area, list, ["No request was slow or refused.", ""]);
+}
+
+fn cells(view: &View, request: &LoggedRequest) -> Vec<Cell> {
+    let theme = &view.theme;
+    let outcome = match request.status {
+        status @ 400.. if request.error.is_some() => {
+            Cell::new(status.to_string(), theme.style(Tone::Warn))
+        }
+        _ => took(request.took_ms).into(),
+    };
+    let key = request.key.as_deref().map(figures::prefix);
+    vec![
+        Cell::new(format::event_time(request.at, view.utc), theme.quiet()),
+        operation_name(request.operation).into(),
+        key.map_or_else(|| Cell::new("other", theme.quiet()), Cell::from),
+        format::printable(request.client.name()).into(),
+        outcome,
+        Cell(why(view, request)),
+    ]
+}
+
+fn took(ms: u64) -> String {
+    match ms {
+        ..1_000 => format!("{ms} ms"),
+        _ => format::age(std::time::Duration::from_millis(ms)),
+    }
+}
+
+/// The cause, with a node at its end in its colour.
+fn why(view: &View, request: &LoggedRequest) -> Line<'static> {
+    let (theme, text) = (&view.theme, cause(request));
+    let mut spans = Vec::new();
+    if request.repeats > 0 {
+        spans.push(format!("{} x ", format::count_short(request.repeats + 1)).into());
+    }
+    let node = request.waited_for.last().unwrap_or(&request.node);
+    match text.strip_suffix(node.as_str()) {
+        Some(start) => spans.extend([
+            Span::styled(start.to_owned(), theme.quiet()),
+            view.name(node),
+        ]),
+        None => spans.push(Span::styled(text, theme.quiet())),
+    }
+    spans.into()
+}
+
+pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
+    let (theme, client) = (&view.theme, &request.client);
+    let key = request.key.as_deref().map(figures::prefix);
+    let key = key.unwrap_or_else(|| "unknown, or the token may not read it".to_owned());
+    let error = request.error.as_ref().map(format::word).unwrap_or_default();
+    let size = format!(
+        "{}, {}",
+        format::plural(request.keys as usize, "key"),
+        format::bytes(request.bytes)
+    );
+    let only = |is_shown: bool, text: String| if is_shown { text } else { String::new() };
+    let facts = [
+        (
+            "Time",
+            format!("{} UTC", format::event_time(request.at, view.utc)),
+        ),
+        ("Operation", operation_name(request.operation).to_owned()),
+        ("Key", key),
+        ("Status", format!("{} {error}", request.status)),
+        ("Cause", cause(request)),
+        ("Took", took(request.took_ms)),
+        (
+            "Queued",
+            only(
+                request.queued_ms > 0,
+                format!("{} behind other writes of the key", took(request.queued_ms)),
+            ),
+        ),
+        (
+            "Waited for",
+            only(
+                !request.waited_for.is_empty(),
+                format::names(&request.waited_for),
+            ),
+        ),
+        ("Size", size),
+        (
+            "Repeats",
+            only(
+                request.repeats > 0,
+                format!(
+                    "{} with the same outcome",
+                    format::plural(request.repeats as usize, "earlier request")
+                ),
+            ),
+        ),
+        ("Token", client.token.clone()),
+        ("Agent", client.agent.clone()),
+        ("Address", client.address.clone()),
+        ("Node", request.node.to_string()),
+        ("Request ID", request.request_id.clone()),
+    ];
+    for (label, text) in facts.iter().filter(|(_, text)| !text.is_empty()) {
+        let label = Span::styled(format::left(label, LABEL_WIDTH), theme.quiet());
+        sheet.hanging(label, text, theme.plain());
+    }
+}
