@@ -7,6 +7,7 @@ mod members;
 mod procedures;
 pub mod recorded;
 pub mod tls;
+pub mod usage;
 
 pub use changes::candidate;
 pub use connection::{disconnected, fallback, link, never_connected};

@@ -36,6 +36,7 @@ pub mod reach;
 pub mod repair;
 pub mod reports;
 pub mod setup;
+pub mod siblings;
 pub mod snapshot;
 pub mod staged;
 pub mod timeline;

@@ -9,18 +9,17 @@
 pub mod expiring;
 mod holders;
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
-use futures_util::TryStreamExt;
 use jiff::Timestamp;
 use ringmaster_client::{
     Claim, Client, Error as ClientError, Lock, Outcome,
-    admin::{Attempt, KeyAnswer, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, lock_backoff},
+    admin::{Attempt, LockKey, LockState, Node, PATIENT_TIMEOUT, Retry, lock_backoff},
 };
 use ringmaster_shared::error::ErrorCode;
 
 use self::expiring::Expiring;
-pub use self::holders::{Held, held};
+pub use self::holders::{Held, held, list};
 use crate::{
     format::{age, between, shell_word},
     procedure::lease::operator,
@@ -239,31 +238,4 @@ fn report_taken(name: &str, notice: fn(&str)) {
     notice(&format!(
         "another client released {name} while the command ran; a second command may have run"
     ));
-}
-
-/// At most `limit` keys that are locked, with their holders. A lock may be released between the list of keys and its read.
-pub async fn list(
-    client: &Client,
-    prefix: &str,
-    cursor: Option<String>,
-    limit: usize,
-) -> Result<Vec<(String, Claim)>, ClientError> {
-    let client = client.with_timeout(PATIENT_TIMEOUT);
-    let mut reads = pin!(client.read_pages(client.pages(prefix, cursor)));
-    let mut found = Vec::new();
-    while found.len() < limit
-        && let Some(answers) = reads.try_next().await?
-    {
-        for (key, answer) in answers {
-            let read = match answer {
-                KeyAnswer::Answered(read) => read.ok(),
-                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => return Err(error),
-            };
-            let read = read.and_then(|read| serde_json::from_str(read.as_str()).ok());
-            let lock = read.and_then(|read| LockState::of_read(read).other(&[]).cloned());
-            found.extend(lock.map(|lock| (key, lock)));
-        }
-    }
-    found.truncate(limit);
-    Ok(found)
 }

@@ -18,7 +18,7 @@ use ringmaster_shared::{
 use serde::Serialize;
 
 use crate::procedure::Refusal;
-pub use runner::{run, run_as_procedure};
+pub use runner::{COUNTING, run, run_as_procedure};
 
 /// The clusters to merge, each by some of its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,8 +1,11 @@
 //! Finds the locks that are held.
 
+use std::pin::pin;
+
+use futures_util::TryStreamExt;
 use ringmaster_client::{
     Claim, Client, Error as ClientError,
-    admin::{LockState, PATIENT_TIMEOUT, Versions},
+    admin::{KeyAnswer, LockState, PATIENT_TIMEOUT, Versions},
 };
 
 /// Locks of one request.
@@ -40,23 +43,29 @@ pub async fn held(
     prefix: &str,
     limit: usize,
 ) -> Result<(Vec<Held>, bool), ClientError> {
-    held_after(client, prefix, None, limit).await
+    held_from(client, prefix, "", limit).await
 }
 
-async fn held_after(
+/// As [`held`], without the keys before `first`.
+async fn held_from(
     client: &Client,
     prefix: &str,
-    mut after: Option<String>,
+    first: &str,
     limit: usize,
 ) -> Result<(Vec<Held>, bool), ClientError> {
     let client = client.with_timeout(PATIENT_TIMEOUT);
+    // the route begins after a key, and the start of a key is before it
+    let start = first.char_indices().last().map(|(at, _)| &first[..at]);
+    let start = start.filter(|start| start.len() > prefix.len());
+    let mut after = start.map(str::to_owned);
     let (mut found, mut is_partial) = (Vec::new(), false);
     while found.len() < limit {
         let wanted = PAGE.min(limit - found.len());
         let page = client.read(|node| node.locks(prefix, after.as_deref(), wanted));
         let page = page.await?;
         is_partial |= page.partial;
-        found.extend(page.locks.into_iter().filter_map(|read| {
+        let reads = page.locks.into_iter().filter(|read| *read.key >= *first);
+        found.extend(reads.filter_map(|read| {
             let response = serde_json::to_string(&read).ok()?;
             Held::of(read.key, &response)
         }));
@@ -67,4 +76,121 @@ async fn held_after(
     }
     found.truncate(limit);
     Ok((found, is_partial))
+}
+
+/// At most `limit` locks, after the `cursor` of a listing. If the nodes cannot list all locks, it reads every value.
+pub async fn list(
+    client: &Client,
+    prefix: &str,
+    cursor: Option<String>,
+    limit: usize,
+) -> Result<Vec<Held>, ClientError> {
+    let client = &client.with_timeout(PATIENT_TIMEOUT);
+    let mut first = String::new();
+    if let Some(cursor) = &cursor {
+        // only a node can read a cursor
+        let page = client
+            .read(|node| node.keys(prefix, 1, Some(cursor)))
+            .await?;
+        match page.keys.into_iter().next() {
+            Some(key) => first = key,
+            None => return scan(client, prefix, Some(cursor.clone()), limit).await,
+        }
+    }
+    match held_from(client, prefix, &first, limit).await {
+        Ok((found, false)) => Ok(found),
+        Err(error) if !error.is_unsupported() => Err(error),
+        _ => scan(client, prefix, cursor, limit).await,
+    }
+}
+
+/// A lock may be released between the list of keys and its read.
+async fn scan(
+    client: &Client,
+    prefix: &str,
+    cursor: Option<String>,
+    limit: usize,
+) -> Result<Vec<Held>, ClientError> {
+    let mut reads = pin!(client.read_pages(client.pages(prefix, cursor)));
+    let mut found = Vec::new();
+    while found.len() < limit
+        && let Some(answers) = reads.try_next().await?
+    {
+        for (key, answer) in answers {
+            match answer {
+                KeyAnswer::Answered(Ok(read)) => found.extend(Held::of(key, read.as_str())),
+                KeyAnswer::Answered(Err(_)) => {}
+                KeyAnswer::RequestFailed(error) | KeyAnswer::NotSent(error) => return Err(error),
+            }
+        }
+    }
+    found.truncate(limit);
+    Ok(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use fake_node::{FakeNode, Reply, document, ok, refused};
+    use ringmaster_shared::error::ErrorCode;
+    use serde_json::json;
+
+    use super::*;
+    use crate::fixture::{self, usage::lock};
+
+    /// The keys of the locks, and whether values were read to find them. `route` responds to the requests for locks.
+    async fn listed(
+        route: fn(&str) -> Reply,
+        cursor: Option<&str>,
+        limit: usize,
+    ) -> (Vec<String>, bool) {
+        let has_scanned = Arc::new(Mutex::new(false));
+        let scans = Arc::clone(&has_scanned);
+        let node = FakeNode::start(move |request, _| {
+            if request.contains("/locks?") {
+                route(request)
+            } else if request.contains("openapi") {
+                document(&[])
+            } else if request.contains("limit=1&") {
+                ok(&json!({"keys": ["l/bb"], "cursor": "c2"}))
+            } else {
+                *scans.lock().expect("one thread") = true;
+                ok(&json!({"keys": []}))
+            }
+        })
+        .await;
+        let client = fixture::client(std::slice::from_ref(&node.address));
+        let found = list(&client, "l/", cursor.map(str::to_owned), limit).await;
+        let keys = found.expect("listed").into_iter().map(|lock| lock.key);
+        (keys.collect(), *has_scanned.lock().expect("one thread"))
+    }
+
+    fn two_pages(request: &str) -> Reply {
+        if request.contains("after=l%2Fbb") {
+            return ok(&json!({"locks": [lock("l/c")]}));
+        }
+        ok(&json!({"locks": [lock("l/ba"), lock("l/bb")], "next": "l/bb"}))
+    }
+
+    #[tokio::test]
+    async fn pages_are_read_from_the_cursor_to_the_limit() {
+        for (cursor, limit, want) in [
+            (None, 9, vec!["l/ba", "l/bb", "l/c"]),
+            (None, 1, vec!["l/ba"]),
+            (Some("c1"), 2, vec!["l/bb", "l/c"]),
+        ] {
+            let (keys, has_scanned) = listed(two_pages, cursor, limit).await;
+            assert_eq!(keys, want);
+            assert!(!has_scanned);
+        }
+    }
+
+    #[tokio::test]
+    async fn values_are_read_if_the_nodes_cannot_list_all_locks() {
+        let old = |_: &str| refused(ErrorCode::NotFound, "no such path");
+        let partial = |_: &str| ok(&json!({"locks": [lock("l/a")], "partial": true}));
+        assert_eq!(listed(old, None, 9).await, (vec![], true));
+        assert_eq!(listed(partial, None, 9).await, (vec![], true));
+    }
 }

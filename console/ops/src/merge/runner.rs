@@ -13,7 +13,11 @@ use super::{
 use crate::{
     format,
     progress::{MERGE_TITLE, Progress, StepState, WAIT_SECONDS, record::Record},
+    siblings,
 };
+
+/// The last step of a merge, which cannot fail it.
+pub const COUNTING: &str = "counting the keys that have siblings";
 
 /// Stops at the first node that does not merge, and leaves the result of each in `plan`.
 ///
@@ -99,10 +103,17 @@ pub async fn run_as_procedure(
                 "cancelled; {id} {order}; the nodes after it got none"
             ))
         }
-        _ => Ok(format!(
-            "{count} merged in {:.1} s",
-            began.elapsed().as_secs_f64()
-        )),
+        _ => {
+            let seconds = began.elapsed().as_secs_f64();
+            record.log(COUNTING);
+            let merged = client.with_endpoints(&order.into);
+            let siblings = tokio::select! {
+                count = siblings::Count::take(&merged) => count,
+                _ = cancel.wait_for(|cancelled| *cancelled) => siblings::Count::default(),
+            };
+            let siblings = siblings.sentence(&[]);
+            Ok(format!("{count} merged in {seconds:.1} s; {siblings}"))
+        }
     };
     record.finish(outcome).await;
 }

@@ -28,6 +28,9 @@ pub struct ListArgs {
     /// Only locks of `ringmaster lock`, with their holders
     #[arg(long)]
     pub locks: bool,
+    /// Only keys with several different values, as after a merge; reads all values with the prefix
+    #[arg(long, conflicts_with_all = ["locks", "delimiter", "cursor"])]
+    pub siblings: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -5,10 +5,12 @@ use std::time::Duration;
 use ringmaster_client::{Client, admin::Access};
 use ringmaster_ops::{
     connect,
+    doctor::fix::connection_flags,
     merge::{
         self, Clients, Plan, Sides,
         order::{Cause, Failure, MergeOrder, Note},
     },
+    siblings,
 };
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
@@ -59,13 +61,32 @@ pub async fn run(client: &Client, args: &AdoptArgs) -> Result<Exit> {
         report!("this is only the plan, nothing was changed; --yes applies it");
         return Ok(exit::OK);
     }
+    let has_work = plan.pending().next().is_some();
     let exit = carry_out(clients, args, &mut plan).await;
     let ok = exit == exit::OK;
+    let siblings = if ok && has_work {
+        Some(count_siblings(&clients.into, args).await)
+    } else {
+        None
+    };
     output.json(&serde_json::json!({
         "ok": ok, "into_cluster": plan.into_cluster, "steps": plan.steps,
-        "left_out": plan.left_out,
+        "left_out": plan.left_out, "siblings": siblings,
     }))?;
     Ok(exit)
+}
+
+async fn count_siblings(client: &Client, args: &AdoptArgs) -> siblings::Count {
+    let output = args.output.output;
+    output.lines([merge::COUNTING.to_owned()]);
+    let merged = client.with_endpoints(&args.into);
+    let count = tokio::select! {
+        count = siblings::Count::take(&merged) => count,
+        () = signals::ctrl_c() => siblings::Count::default(),
+    };
+    let flags = connection_flags(Some(&args.into.join(",")), client.access());
+    output.lines([count.sentence(&flags)]);
+    count
 }
 
 async fn carry_out(clients: &Clients, args: &AdoptArgs, plan: &mut Plan) -> Exit {

@@ -1,16 +1,22 @@
-//! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks among them.
+//! `ringmaster list`: the keys and folders with a prefix, page by page; or the locks, or the keys with siblings, among them.
 
+use anyhow::Context;
 use ringmaster_client::{
     Claim, Client, ErrorCode,
     admin::{ListQuery, PAGE_MAX, PATIENT_TIMEOUT},
 };
-use ringmaster_ops::{key_lines::line, lock};
+use ringmaster_ops::{
+    key_lines::line,
+    lock::{self, Held},
+    siblings,
+};
 use ringmaster_shared::api::data::ListResponse;
 
 use crate::{
     cli::{
         args::ListArgs,
         error::Result,
+        long_work::OBSERVER,
         table::{Align, Table},
     },
     exit::{self, Exit},
@@ -20,6 +26,9 @@ use crate::{
 pub async fn run(client: &Client, args: &ListArgs) -> Result<Exit> {
     if args.locks {
         return locks(client, args).await;
+    }
+    if args.siblings {
+        return with_siblings(client, args).await;
     }
     let client = client.with_timeout(PATIENT_TIMEOUT);
     let mut left = args.limit.unwrap_or(u64::MAX);
@@ -91,14 +100,33 @@ fn print_lines(page: &ListResponse) {
     }
 }
 
+fn limit(args: &ListArgs) -> usize {
+    usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX)
+}
+
+async fn with_siblings(client: &Client, args: &ListArgs) -> Result<Exit> {
+    let keys = siblings::list(client, &args.prefix, limit(args), OBSERVER).await;
+    let keys = keys.context("cannot list the keys that have siblings")?;
+    let output = args.output.output;
+    if output == Output::Table {
+        for key in &keys {
+            print_text(&format!("{}\n", line(key)));
+        }
+    }
+    output.json(&serde_json::json!({"keys": keys}))?;
+    Ok(exit::OK)
+}
+
 async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
-    let limit = usize::try_from(args.limit.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
-    let found = lock::list(client, &args.prefix, args.cursor.clone(), limit).await?;
-    let locks = found.iter().map(lock_json);
+    let found = lock::list(client, &args.prefix, args.cursor.clone(), limit(args)).await?;
+    let locks = found.iter().map(held_json);
     let document = serde_json::json!({"locks": locks.collect::<Vec<_>>()});
     let columns = ["LOCK", "HOLDER", "PID", "SINCE", "COMMAND"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)));
-    for (key, lock) in found {
+    for Held {
+        key, claim: lock, ..
+    } in found
+    {
         let (pid, since) = (lock.pid.to_string(), lock.since.to_string());
         table.row([
             line(&key).into_owned(),
@@ -110,6 +138,12 @@ async fn locks(client: &Client, args: &ListArgs) -> Result<Exit> {
     }
     args.output.output.print(&document, table.lines())?;
     Ok(exit::OK)
+}
+
+pub(super) fn held_json(held: &Held) -> serde_json::Value {
+    let mut lock = lock_json(&(held.key.clone(), held.claim.clone()));
+    lock["ttl"] = held.ttl.into();
+    lock
 }
 
 pub(super) fn lock_json((key, lock): &(String, Claim)) -> serde_json::Value {
@@ -149,6 +183,7 @@ mod tests {
                 limit,
                 cursor: None,
                 locks: false,
+                siblings: false,
                 output: OutputArgs::default(),
             };
             let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
