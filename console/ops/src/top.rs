@@ -1,14 +1,19 @@
-//! What applications do to the cluster: the words for the reports of `top` and `sizes`.
+//! What applications do to the cluster: the reports of `top` and `sizes`, and the words for them.
+
+mod report;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use ringmaster_shared::{
-    api::top::{Absence, LoggedRequest, Operation},
+    api::top::{Absence, ClientId, LoggedRequest, Operation},
     error::ErrorCode,
     id::NodeId,
 };
 
-use crate::format::{bytes, count, names};
+pub use self::report::{Locks, Report, sizes};
+use crate::format::{bytes, count, names, printable, share, whole};
 
 /// From this many keys or bytes, the size of a request explains its time.
 const MANY_KEYS: u64 = 100;
@@ -36,7 +41,7 @@ pub fn cause(request: &LoggedRequest) -> String {
     if request.error.is_some() || request.status >= 400 {
         return refusal(request);
     }
-    if request.queued_ms > 0 && request.queued_ms >= request.took_ms / 2 {
+    if was_queued(request) {
         "waited for other writes of the key".to_owned()
     } else if !request.waited_for.is_empty() {
         format!("waited for {}", names(&request.waited_for))
@@ -49,6 +54,16 @@ pub fn cause(request: &LoggedRequest) -> String {
     }
 }
 
+fn was_queued(request: &LoggedRequest) -> bool {
+    request.queued_ms > 0 && request.queued_ms >= request.took_ms / 2
+}
+
+/// Whether the client has caused the delay, by a large request or by many writes of one key, and not a replica.
+pub(crate) fn is_costly(request: &LoggedRequest) -> bool {
+    let is_large = request.keys >= MANY_KEYS || request.bytes >= MANY_BYTES;
+    was_queued(request) || (is_large && request.waited_for.is_empty())
+}
+
 fn refusal(request: &LoggedRequest) -> String {
     use ErrorCode as E;
     use Operation::{Put, Renew};
@@ -57,7 +72,7 @@ fn refusal(request: &LoggedRequest) -> String {
             return format!("no response from {}", names(&request.waited_for));
         }
         Some(E::QuorumNotMet) => "no quorum",
-        Some(E::DeadlineExceeded) if request.queued_ms > request.took_ms / 2 => {
+        Some(E::DeadlineExceeded) if was_queued(request) => {
             "timed out behind other writes of the key"
         }
         Some(E::DeadlineExceeded) => "timed out",
@@ -96,4 +111,33 @@ pub fn missing_note(missing: &BTreeMap<NodeId, Absence>) -> Option<String> {
     ];
     let groups: Vec<_> = groups.into_iter().flatten().collect();
     (!groups.is_empty()).then(|| format!("without {}", groups.join(" and ")))
+}
+
+/// `web at 10.0.1.11`, or the address alone.
+pub fn client_name(client: &ClientId) -> String {
+    let (name, address) = (printable(client.name()), printable(&client.address));
+    if name == address {
+        name
+    } else {
+        format!("{name} at {address}")
+    }
+}
+
+/// `1,204`, `0.3`, `0`.
+pub fn rate(per_second: f64) -> String {
+    if per_second <= 0.0 || per_second >= 9.95 {
+        count(whole(per_second))
+    } else {
+        format!("{:.1}", per_second.max(0.1))
+    }
+}
+
+/// [`share`] of figures that are not whole.
+pub fn share_of(part: f64, total: f64) -> String {
+    const PARTS: usize = 1_000_000;
+    let parts = whole(part / total * PARTS as f64);
+    share(
+        usize::try_from(parts).map_or(PARTS, |n| n.min(PARTS)),
+        PARTS,
+    )
 }

@@ -15,6 +15,7 @@ mod reference;
 mod ring;
 mod setup;
 mod token;
+mod top;
 mod values;
 
 use std::{ffi::OsString, path::PathBuf};
@@ -39,6 +40,7 @@ pub use operate::{DrainArgs, EventsArgs, ListArgs, LogsArgs, StandbyArgs, StartA
 pub use ring::{ApplyArgs, ApplyFlags, ChangeVerb, RingArgs, RingVerb};
 pub use setup::{InitArgs, InstallArgs};
 pub use token::TokenVerb;
+pub use top::{DuArgs, TopArgs};
 pub use values::{OutputArgs, Timeout, ttl};
 
 /// Operator's console of a ringd cluster.
@@ -203,7 +205,7 @@ const HOW_TO_RESTART: &str = "say how to restart:\n  \
     --clean    all nodes at once; reads and writes are refused for some seconds";
 
 /// The verbs that change nothing. Only these are offered after a typo.
-const HARMLESS: [&str; 22] = [
+const HARMLESS: [&str; 24] = [
     "status",
     "members",
     "nodes",
@@ -211,6 +213,8 @@ const HARMLESS: [&str; 22] = [
     "quorum",
     "check",
     "doctor",
+    "top",
+    "du",
     "wait",
     "get",
     "list",
@@ -286,6 +290,8 @@ pub enum BatchVerb {
     Check(OutputArgs),
     /// Name the problems, their causes and what to do; exit 1 if there are any
     Doctor(OutputArgs),
+    Top(TopArgs),
+    Du(DuArgs),
     /// Events of all nodes, the latest last
     Events(EventsArgs),
     /// The latest log lines of some or all nodes
@@ -535,6 +541,11 @@ mod tests {
             "ringmaster repair",
             "ringmaster refill node-1 --accept-loss --yes",
             "ringmaster ls user: --limit 10",
+            "ringmaster list user: --siblings --limit 10",
+            "ringmaster top",
+            "ringmaster top user: --token-name web --address 10.0.0.7 --limit 5 --once",
+            "ringmaster du user: --keys",
+            "ringmaster get top du",
             "ringmaster rm k",
             "ringmaster watch k -o json",
             "ringmaster watch --prefix config/ -- nginx -s reload",
@@ -592,6 +603,9 @@ mod tests {
             "ringmaster cert create --dir certs --days 0 node-1",
             "ringmaster cert create --dir certs node-1=db:8081",
             "ringmaster --endpoint nowhere",
+            "ringmaster list --siblings --locks",
+            "ringmaster top --limit 0",
+            "ringmaster du --limit 1001",
             "ringmaster open",
             "ringmaster backup",
             "ringmaster backup d --keep 0",

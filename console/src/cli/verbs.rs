@@ -12,6 +12,7 @@ mod change;
 mod check;
 mod del;
 mod doctor;
+mod du;
 mod events;
 mod export;
 mod get;
@@ -38,6 +39,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 pub mod token;
+mod top;
 mod verify;
 mod wait;
 mod watch;
@@ -116,6 +118,8 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Quorum(args) => reads(quorum::run(client, args)),
         V::Check(args) => reads(check::run(client, args)),
         V::Doctor(args) => reads(doctor::run(client, args)),
+        V::Top(args) => reads(top::run(client, args)).warns_of_split(),
+        V::Du(args) => reads(du::run(client, args)).warns_of_split(),
         V::Events(args) => reads(events::run(client, args)),
         V::Logs(args) => reads(logs::run(client, args)),
         V::Bundle(args) => reads(bundle::run(client, common, args)).interruptible(),

@@ -1,0 +1,114 @@
+//! `ringmaster du`: the prefixes or keys that take the most space.
+
+use ringmaster_client::Client;
+use ringmaster_ops::{
+    format::{bytes, count},
+    key_lines::line,
+    top::{self, missing_note, share_of},
+};
+use ringmaster_shared::api::contents::{Size, SizesResponse};
+
+use super::top::{OTHER, folder_name};
+use crate::{
+    cli::{
+        args::DuArgs,
+        error::Result,
+        table::{
+            Align::{Left, Right},
+            Table,
+        },
+    },
+    exit::{self, Exit},
+    output::report,
+};
+
+pub async fn run(client: &Client, args: &DuArgs) -> Result<Exit> {
+    let sizes = top::sizes(client, &args.prefix, args.limit).await?;
+    if let Some(note) = missing_note(&sizes.missing) {
+        report!("the report is {note}");
+    }
+    let table = if args.keys {
+        if sizes.total.estimated {
+            report!("these are the largest keys of a sample; a longer prefix may show others");
+        }
+        keys(&sizes)
+    } else {
+        folders(&sizes, &args.prefix)
+    };
+    args.output.output.print(&sizes, table.lines())?;
+    Ok(exit::OK)
+}
+
+fn folders(sizes: &SizesResponse, prefix: &str) -> Table {
+    let mut table = Table::new(&[
+        ("SIZE", Right),
+        ("SHARE", Right),
+        ("KEYS", Right),
+        ("WITH TTL", Right),
+        ("PREFIX", Left),
+    ]);
+    let mut row = |name: String, size: Size| {
+        let mark = if size.estimated { "~" } else { "" };
+        table.row([
+            format!("{mark}{}", bytes(size.bytes)),
+            share_of(size.bytes as f64, sizes.total.bytes as f64),
+            format!("{mark}{}", count(size.keys)),
+            share_of(size.expiring as f64, size.keys as f64),
+            name,
+        ]);
+    };
+    let mut shown = sizes.other;
+    for folder in &sizes.prefixes {
+        shown += folder.size;
+        row(folder_name(&folder.prefix, prefix), folder.size);
+    }
+    let rest = Size {
+        keys: sizes.total.keys.saturating_sub(shown.keys),
+        bytes: sizes.total.bytes.saturating_sub(shown.bytes),
+        expiring: sizes.total.expiring.saturating_sub(shown.expiring),
+        estimated: sizes.total.estimated,
+    };
+    for (name, size) in [("(smaller folders)", rest), (OTHER, sizes.other)] {
+        if size.keys > 0 {
+            row(name.to_owned(), size);
+        }
+    }
+    row("(total)".to_owned(), sizes.total);
+    table
+}
+
+fn keys(sizes: &SizesResponse) -> Table {
+    let mut table = Table::new(&[("SIZE", Right), ("KEY", Left)]);
+    for key in &sizes.largest {
+        table.row([bytes(key.bytes), line(&key.key).into_owned()]);
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmaster_ops::fixture::usage;
+
+    use super::*;
+
+    #[test]
+    fn the_rows_add_up_to_the_total() {
+        let mut sizes = usage::sizes(&[("a/b/", 70), ("a/", 20), ("a/c/", 10)]);
+        sizes.prefixes.pop();
+        sizes.prefixes[0].size.estimated = true;
+        sizes.prefixes[1].size.expiring = 6;
+        sizes.total.expiring = 6;
+        assert_eq!(
+            folders(&sizes, "a/").lines(),
+            [
+                "  SIZE  SHARE  KEYS  WITH TTL  PREFIX",
+                "~70 MB    70%   ~10        0%  a/b/",
+                " 20 MB    20%    10       60%  a/ (no subfolder)",
+                " 10 MB    10%    10        0%  (smaller folders)",
+                "100 MB   100%    30       20%  (total)",
+            ]
+        );
+        let empty = folders(&SizesResponse::default(), "").lines();
+        assert_eq!(empty[1], " 0 B     0%     0        0%  (total)");
+    }
+}
