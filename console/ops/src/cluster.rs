@@ -36,6 +36,7 @@ use std::{
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
+        contents::SizesResponse,
         figures::FiguresResponse,
         health::StatusResponse,
         history::HistoryResponse,
@@ -43,6 +44,7 @@ use ringmaster_shared::{
         membership::{MembersResponse, ObservationsResponse, Observer},
         procedure::ProcedureStatus,
         ring::{ClusterResponse, RingResponse},
+        top::TopResponse,
     },
     event::Event,
     feed::Frame,
@@ -209,6 +211,10 @@ pub enum Report {
         figures: Box<FiguresResponse>,
         interval_ms: u64,
     },
+    /// The load of all keys and clients, which may explain a finding.
+    Top(Box<TopResponse>),
+    /// The sizes of the top-level folders, which may explain a finding.
+    Sizes(Box<SizesResponse>),
     Events(Vec<Event>),
     /// The load of a node before this console knew it.
     History(Box<HistoryResponse>),
@@ -253,6 +259,9 @@ pub struct Cluster {
     pub observations: Option<Known<ObservationsResponse>>,
     /// What the connected node has heard from the members; read it through [`Self::figures`].
     pub relayed_figures: Option<Known<FiguresResponse>>,
+    /// Requested only for [some findings](crate::doctor::culprits::Inquiry). Both contain the names of keys.
+    pub top: Option<Known<TopResponse>>,
+    pub sizes: Option<Known<SizesResponse>>,
     /// Derived from `ring` whenever that changes.
     pub topology: Option<Topology>,
     /// The members, and configured endpoints that are not members; each is queried directly.

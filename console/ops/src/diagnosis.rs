@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{EventMark, Node, ObservationScope},
+    admin::{EventMark, Node, ObservationScope, PATIENT_TIMEOUT},
 };
 use ringmaster_shared::{
     api::{health::UnreachedMember, ring::ClusterResponse},
@@ -17,7 +17,7 @@ use tokio::time::sleep;
 
 use crate::{
     cluster::{Arrival, Cluster, NodeReport, ROUND_INTERVAL_MS, Report, paths::add_failed_paths},
-    doctor::{Finding, code::Code, diagnose, verdict::Verdict},
+    doctor::{Finding, code::Code, culprits::Inquiry, diagnose, verdict::Verdict},
     link::{LinkView, same_address},
     snapshot::{Snapshot, members_of, probe_paths, probes_for_any_token, state_at},
 };
@@ -51,6 +51,8 @@ pub struct Diagnosis {
     link: LinkView,
     client: Client,
     began: Instant,
+    /// When the last round arrived.
+    judged: Arrival,
 }
 
 impl Diagnosis {
@@ -70,6 +72,10 @@ impl Diagnosis {
             },
             client: client.with_timeout(ANSWER_TIMEOUT),
             began: Instant::now(),
+            judged: Arrival {
+                now_ms: 0,
+                utc: Timestamp::now(),
+            },
         };
         diagnosis.judge(nodes).await;
         Ok(diagnosis)
@@ -124,8 +130,23 @@ impl Diagnosis {
             self.cluster.apply(report, at);
         }
         self.cluster.sample(at);
+        self.judged = at;
         self.findings = diagnose(&self.cluster, &self.link, at.now_ms, at.utc);
         self.verdict = Verdict::of(&self.cluster, &self.findings, at.now_ms);
+    }
+
+    /// Adds the clients, keys and prefixes that cause the findings to their evidence. The verdict stays.
+    pub async fn name_culprits(&mut self) {
+        let viewer = self.cluster.nodes.get(&self.newest.status.node.id);
+        let Some(viewer) = viewer.and_then(|node| node.answers_at.first().cloned()) else {
+            return;
+        };
+        let client = self.client.with_timeout(PATIENT_TIMEOUT);
+        let at = self.judged;
+        for report in Inquiry::of(&self.findings).ask(client.node(&viewer)).await {
+            self.cluster.apply(report, at);
+        }
+        self.findings = diagnose(&self.cluster, &self.link, at.now_ms, at.utc);
     }
 
     /// Whether nothing needs an operator.

@@ -76,7 +76,10 @@ impl Proposal {
             Operation::OpenDashboard(_)
             | Operation::Diagnose(_)
             | Operation::ReadCanary(_)
+            | Operation::ListSiblings
             | Operation::ReadSiblings
+            | Operation::ShowLoad
+            | Operation::ShowSizes
             | Operation::SaveRing
             | Operation::AcceptLoss(_) => return None,
         };

@@ -22,6 +22,7 @@ use super::{
     state_age::date_own_stop,
     trouble::{median, push},
 };
+use crate::doctor::culprits::{SIZES_INTERVAL_MS, TOP_INTERVAL_MS};
 
 /// Maximum length of [`Cluster::unidentified`].
 const NAMELESS_MAX: usize = 64;
@@ -68,6 +69,8 @@ impl Cluster {
                 self.add_seconds(&mut figures, at);
                 self.relayed_figures = Some(Stamp::new(at, interval_ms).of(*figures));
             }
+            Report::Top(top) => self.top = Some(Stamp::new(at, TOP_INTERVAL_MS).of(*top)),
+            Report::Sizes(sizes) => self.sizes = Some(Stamp::new(at, SIZES_INTERVAL_MS).of(*sizes)),
             Report::Events(events) => self.add_events(events),
             Report::History(history) => self.add_history(&history, at),
             Report::Log(node, answer) => {

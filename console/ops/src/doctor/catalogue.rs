@@ -126,7 +126,7 @@ impl Code {
             ),
             Self::NodeSlow => (
                 "A node answers much later than the others.",
-                "Check CPU, memory and disk of its machine; [drain \
+                "Check its machine and `ringmaster top`; [drain \
                  it](../operations/restart.md#drain) while you do.",
             ),
             Self::NodeStandby => (

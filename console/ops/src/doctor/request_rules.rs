@@ -14,6 +14,7 @@ use ringmaster_shared::{
 use super::{
     case::{Case, names_of},
     code::Code,
+    culprits,
     finding::Finding,
     fix::Operation,
 };
@@ -38,15 +39,21 @@ pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
 fn overloaded(case: &Case) -> Option<Finding> {
     let events = case.recent_events(EventCode::Overloaded);
     let newest = events.first()?;
-    let nodes = format::names(&events.iter().map(|e| &e.reporter).collect::<Vec<_>>());
-    let title = format!("{nodes} refused requests: too many at once");
+    let nodes: Vec<_> = events.iter().map(|e| &e.reporter).collect();
+    let title = format!(
+        "{} refused requests: too many at once",
+        format::names(&nodes)
+    );
     let finding = Finding::warning(Code::Overloaded, title)
         .explain(
             "Beyond its limit a node refuses requests at once (429 with Retry-After) instead of \
              queueing them. A refused request has no effect. Clients should back off and use all \
              nodes; if this persists, the cluster is too small.",
         )
+        .evidence(culprits::of_overload(case, &nodes))
         .evidence(events.iter().map(|e| e.message.clone()))
+        .advise("Find the clients and keys that cause the load:")
+        .step(case.run(Operation::ShowLoad))
         .advise("Compare the nodes' rates and latency on Overview (1): does one get more requests?")
         .advise("If so, spread the clients over all nodes. Otherwise add a node.");
     Some(finding.since(newest.time))
@@ -122,6 +129,7 @@ fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
             advice.push(line);
         }
     }
+    let nodes: Vec<_> = failing.iter().map(|(id, _)| *id).collect();
     let title = format!("Requests fail at {}", names_of(&failing));
     let finding = Finding::warning(Code::RequestsRefused, title)
         .explain(
@@ -129,11 +137,15 @@ fn failing(case: &Case, found: &[Finding]) -> Option<Finding> {
              that timed out may have been stored. This finding ends half a minute after the last \
              failure.",
         )
-        .evidence(failing.iter().map(|(id, f)| format!("{id}: {}", f.summary)));
+        .evidence(failing.iter().map(|(id, f)| format!("{id}: {}", f.summary)))
+        .evidence(culprits::of_overload(case, &nodes))
+        .evidence(culprits::of_slow_requests(case, &nodes));
     let finding = advice.into_iter().fold(finding, Finding::advise);
     let read = Operation::ReadCanary(case.address_of(first).to_owned());
     let advice = "The errors that clients get name the cause; try a read through that node:";
-    Some(finding.advise(advice).step(case.run(read)))
+    let finding = finding.advise(advice).step(case.run(read));
+    let advice = "List the failed requests with their clients and keys:";
+    Some(finding.advise(advice).step(case.run(Operation::ShowLoad)))
 }
 
 fn advice_for(code: ErrorCode) -> Option<&'static str> {

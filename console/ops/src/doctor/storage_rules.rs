@@ -9,6 +9,7 @@ use ringmaster_shared::{
 use super::{
     case::Case,
     code::Code,
+    culprits,
     finding::Finding,
     fix::{Fix, Operation},
     quorum_rules::replace_quorum_finding,
@@ -76,12 +77,15 @@ fn full(case: &Case, id: &NodeId, storage: &StorageStatus) -> Finding {
         )
         .evidence(storage.read_only_reason.clone())
         .evidence([format!("this node uses {used}{free}")])
+        .evidence(culprits::of_full_disk(case, storage))
         .step(case.on_machine(id, ", free some space:"))
         .step(case.disk_command(id))
         .advise(
             "Or delete keys. Values under 64 KiB free their space when the node compacts its \
-             table, which needs room for a copy of the rest: see Disk full in the runbook.",
+             table, which needs room for a copy of the rest: see Disk full in the runbook. \
+             List the largest prefixes:",
         )
+        .step(case.run(Operation::ShowSizes))
         .since(events.find(|e| e.reporter == *id).map(|e| e.time))
 }
 
@@ -94,8 +98,11 @@ fn nearly_full(case: &Case, id: &NodeId, storage: &StorageStatus, free: u64) -> 
              compact. Deleted keys take space until every replica has confirmed the deletion.",
         )
         .evidence([format!("this node uses {used}")])
+        .evidence(culprits::of_full_disk(case, storage))
         .step(case.on_machine(id, ", free some space, or add a node to the cluster:"))
         .step(case.disk_command(id))
+        .advise("Or delete keys. List the largest prefixes:")
+        .step(case.run(Operation::ShowSizes))
 }
 
 /// The time of a sync on `id` and on the other nodes, microseconds, if its disk is much slower.
@@ -170,6 +177,8 @@ fn siblings(case: &Case) -> Option<Finding> {
              read.",
         )
         .evidence(events.iter().map(|e| e.message.clone()))
+        .advise("Find the key:")
+        .step(case.run(Operation::ListSiblings))
         .advise("Read its versions, then write the correct value without a context:")
         .step(case.run(Operation::ReadSiblings));
     Some(finding.since(newest.time))

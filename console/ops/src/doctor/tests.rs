@@ -3,6 +3,7 @@
 mod acceptors;
 mod access;
 mod commands;
+mod culprits;
 mod progress;
 mod proposals;
 mod quorum;

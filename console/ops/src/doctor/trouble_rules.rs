@@ -11,6 +11,7 @@ use ringmaster_shared::{
 use super::{
     case::Case,
     code::Code,
+    culprits,
     finding::Finding,
     fix::{Fix, Operation},
     storage_rules::slow_syncs,
@@ -180,8 +181,11 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
              need its replica.",
         )
         .evidence([evidence])
+        .evidence(culprits::of_slow_requests(case, &[id]))
         .step(case.on_machine(id, ", look at CPU, memory and disk:"))
         .steps(pid.map(|pid| Fix::Shell(format!("top -b -n 1 -p {pid}"))))
         .shell("iostat -x 1 3")
+        .advise("List the slow requests with their clients and keys:")
+        .step(case.run(Operation::ShowLoad))
         .steps(drain_advice(case, id))
 }

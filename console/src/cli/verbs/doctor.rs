@@ -9,7 +9,8 @@ use crate::{
 };
 
 pub async fn run(client: &Client, args: &OutputArgs) -> Result<Exit> {
-    let found = Box::pin(Diagnosis::watch(client)).await?;
+    let mut found = Box::pin(Diagnosis::watch(client)).await?;
+    found.name_culprits().await;
     let (findings, is_well) = (&found.findings, found.is_well());
     let text = if !findings.is_empty() {
         findings.iter().flat_map(lines).collect()
