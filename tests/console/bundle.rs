@@ -39,6 +39,13 @@ async fn a_colleague_sees_the_incident() {
     let left = dir.path().read_dir().expect("a directory").count();
     assert_eq!(left, 1, "no other file is left");
 
+    let named = dir.path().join("named.json.gz");
+    let with_names = ["bundle", "--key-names", named.to_str().expect("UTF-8")];
+    let saved = ringmaster(&all, &with_names).await;
+    assert_eq!(saved.code, Some(0), "{saved:?}");
+    let text = bundle_text(&named);
+    assert!(text.contains(KEY) && !text.contains(VALUE), "{saved:?}");
+
     let text = bundle_text(&file);
     assert!(!text.contains(KEY) && !text.contains(VALUE));
     let content: Value = serde_json::from_str(&text).expect("JSON");

@@ -13,11 +13,13 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
+        contents::SizesResponse,
         figures::FiguresResponse,
         history::HistoryResponse,
         log::{LogLevel, LogResponse},
         membership::ObservationsResponse,
         ring::ClusterResponse,
+        top::TopResponse,
     },
     event::Event,
 };
@@ -65,6 +67,11 @@ pub struct NodeAnswers {
     /// Only of the viewer, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub figures: Option<FiguresResponse>,
+    /// Only of the viewer, and only on request: these two contain the names of keys, which may be secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub top: Option<TopResponse>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sizes: Option<SizesResponse>,
     pub events: Vec<Event>,
     pub history: Option<HistoryResponse>,
     pub log: Option<LogResponse>,
@@ -122,6 +129,12 @@ impl Bundle {
         silent.collect()
     }
 
+    /// The reports with key names that were requested but not received, with the reason.
+    pub fn missing_key_names(&self) -> impl Iterator<Item = (&String, &String)> {
+        let missing = self.nodes.iter().flat_map(|node| &node.missing);
+        missing.filter(|(route, _)| ["top", "sizes"].contains(&route.as_str()))
+    }
+
     /// The knowledge of a console that watched the cluster, and the moment of the last look.
     pub fn replay(&self) -> (Cluster, Arrival) {
         let mut cluster = Cluster::default();
@@ -155,6 +168,12 @@ impl Bundle {
                 interval_ms: ROUND_INTERVAL_MS,
             };
             cluster.apply(report, at);
+        }
+        if let Some(top) = viewer.and_then(|node| node.top.clone()) {
+            cluster.apply(Report::Top(Box::new(top)), at);
+        }
+        if let Some(sizes) = viewer.and_then(|node| node.sizes.clone()) {
+            cluster.apply(Report::Sizes(Box::new(sizes)), at);
         }
         for history in self.nodes.iter().filter_map(|node| node.history.clone()) {
             cluster.apply(Report::History(Box::new(history)), at);

@@ -9,10 +9,13 @@ use futures_util::future::{join, join_all};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{EventMark, ObservationScope},
+    admin::{EventMark, ObservationScope, PATIENT_TIMEOUT},
 };
 use ringmaster_shared::{
-    api::ring::ClusterResponse,
+    api::{
+        ring::ClusterResponse,
+        top::{ROWS_DEFAULT, TopQuery},
+    },
     id::{Generation, NodeId},
 };
 use tokio::time::sleep;
@@ -53,8 +56,8 @@ impl Collector {
         members.chain(answered).collect::<BTreeSet<_>>().len()
     }
 
-    /// Takes at least [`WATCH`].
-    pub async fn collect(self) -> Bundle {
+    /// Takes at least [`WATCH`]. Only with `key_names` does the bundle name keys, prefixes and clients.
+    pub async fn collect(self, key_names: bool) -> Bundle {
         let client = &self.client;
         let viewer = self.newest.status.node.address.clone();
         let mut addresses = addresses_to_probe(&self.snapshot);
@@ -81,6 +84,9 @@ impl Collector {
         if let Some(node) = nodes.iter_mut().find(|node| node.address == viewer) {
             // it may have died since
             node.cluster.get_or_insert(self.newest);
+            if key_names {
+                add_key_names(client, node).await;
+            }
         }
         Bundle::new(client.endpoints(), viewer, nodes, looks)
     }
@@ -140,9 +146,23 @@ async fn answers_of(client: &Client, address: &str, is_viewer: bool) -> NodeAnsw
         metrics: given("metrics", metrics, &mut missing),
         observations: observations.and_then(|views| given("observations", views, &mut missing)),
         figures: figures.and_then(|figures| given("figures", figures, &mut missing)),
-        missing: BTreeMap::new(),
+        ..NodeAnswers::default()
     };
     NodeAnswers { missing, ..node }
+}
+
+async fn add_key_names(client: &Client, answers: &mut NodeAnswers) {
+    let client = client.with_timeout(PATIENT_TIMEOUT);
+    let (node, all) = (client.node(&answers.address), TopQuery::default());
+    let (top, sizes) = join(node.top(&all), node.sizes("", ROWS_DEFAULT)).await;
+    // the operator has asked for them, so a node that is too old counts as missing, too
+    let mut note = |route: &str, error: ClientError| {
+        answers
+            .missing
+            .insert(route.to_owned(), error.why().to_owned());
+    };
+    answers.top = top.map_err(|error| note("top", error)).ok();
+    answers.sizes = sizes.map_err(|error| note("sizes", error)).ok();
 }
 
 fn given<T>(

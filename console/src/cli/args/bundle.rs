@@ -8,13 +8,16 @@ use super::values::OutputArgs;
 
 /// Save what all nodes report in one file, to show an incident to a colleague.
 ///
-/// It has findings, events, views, metrics, graphs and the latest log lines, but no keys, values or tokens.
+/// It has findings, events, views, metrics, graphs and the latest log lines, but no values or tokens, and by default no keys.
 /// `ringmaster open` shows it.
 #[derive(Debug, Clone, Args)]
 pub struct BundleArgs {
     /// The new file [default: ringmaster-CLUSTER-TIME.json.gz]
     #[arg(value_name = "FILE", value_parser = super::paths::destination())]
     pub file: Option<PathBuf>,
+    /// Add the reports of `top` and `du`, which name keys, prefixes and clients
+    #[arg(long)]
+    pub key_names: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

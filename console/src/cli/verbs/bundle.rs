@@ -28,7 +28,7 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     let collector = Collector::find_nodes(client).await?;
     let nodes = format::plural(collector.node_count(), "node");
     report!("watching {nodes} for {} s", WATCH.as_secs());
-    let bundle = collector.collect().await;
+    let bundle = collector.collect(args.key_names).await;
     let path = args
         .file
         .clone()
@@ -36,6 +36,9 @@ pub async fn run(client: &Client, common: &Common, args: &BundleArgs) -> Result<
     let silent = bundle.silent();
     for (address, why) in &silent {
         report!("{address} does not answer: {why}");
+    }
+    for (route, why) in bundle.missing_key_names() {
+        report!("the bundle lacks `{route}`: {why}");
     }
     let (verdict, findings) = (bundle.verdict, bundle.findings.len());
     let target = path.clone();
