@@ -32,6 +32,7 @@ mod split;
 mod supervisor;
 mod suspend;
 mod terminal;
+mod top;
 mod top_screen;
 mod ttl;
 mod values;
