@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use jiff::Timestamp;
 use ringmaster_client::{
     Client, Error as ClientError,
-    admin::{EventMark, Node, ObservationScope, PATIENT_TIMEOUT},
+    admin::{EventMark, Node, ObservationScope},
 };
 use ringmaster_shared::{
     api::{health::UnreachedMember, ring::ClusterResponse},
@@ -141,9 +141,8 @@ impl Diagnosis {
         let Some(viewer) = viewer.and_then(|node| node.answers_at.first().cloned()) else {
             return;
         };
-        let client = self.client.with_timeout(PATIENT_TIMEOUT);
         let at = self.judged;
-        for report in Inquiry::of(&self.findings).ask(client.node(&viewer)).await {
+        for report in Inquiry::of(&self.findings).ask(&self.client, &viewer).await {
             self.cluster.apply(report, at);
         }
         self.findings = diagnose(&self.cluster, &self.link, at.now_ms, at.utc);

@@ -11,6 +11,7 @@ use ringmaster_client::{
 };
 use ringmaster_ops::{
     cluster::Report,
+    doctor::culprits::Inquiry,
     lifetime::{Lifetime, set_ttl},
     link::{LinkView, driver::Update},
     merge::{Plan, Sides},
@@ -111,6 +112,11 @@ pub enum Effect {
     Procedure(ProcedureCommand),
     Order(NodeOrder, Vec<Target>),
     PlanMerge(Sides),
+    /// Read the reports that name the causes of findings.
+    Inquire {
+        endpoint: String,
+        inquiry: Inquiry,
+    },
     /// Open this text in the operator's editor.
     Editor(String),
     /// Copy text to the terminal's clipboard.

@@ -355,6 +355,13 @@ impl Loop {
             Effect::PlanMerge(sides) => {
                 self.tasks.spawn(plan_merge(client, sides, sender));
             }
+            Effect::Inquire { endpoint, inquiry } => {
+                self.tasks.spawn(async move {
+                    for report in inquiry.ask(&client, &endpoint).await {
+                        let _ = sender.send(Msg::Report(report)).await;
+                    }
+                });
+            }
             Effect::Yank(text) => yank(&mut self.app, &text),
             Effect::Editor(text) => {
                 let edited = screen.lend(|| editor::edit(&text))?;

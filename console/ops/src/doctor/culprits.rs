@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join;
-use ringmaster_client::{Error as ClientError, admin::Node};
+use ringmaster_client::{Client, Error as ClientError};
 use ringmaster_shared::{
     api::{
         contents::SizesResponse,
@@ -53,7 +53,7 @@ impl Inquiry {
     }
 
     /// The reports that the node sends within some seconds. Errors are dropped.
-    pub async fn ask(self, node: Node<'_>) -> Vec<Report> {
+    pub async fn ask(self, client: &Client, endpoint: &str) -> Vec<Report> {
         async fn optional<T>(
             is_wanted: bool,
             request: impl Future<Output = Result<T, ClientError>>,
@@ -63,7 +63,8 @@ impl Inquiry {
             }
             timeout(TIMEOUT, request).await.ok()?.ok().map(Box::new)
         }
-        let all = TopQuery::default();
+        let client = client.with_timeout(TIMEOUT);
+        let (node, all) = (client.node(endpoint), TopQuery::default());
         let top = optional(self.top, node.top(&all));
         let sizes = optional(self.sizes, node.sizes("", ROWS_DEFAULT));
         let (top, sizes) = join(top, sizes).await;

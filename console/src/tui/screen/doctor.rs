@@ -109,6 +109,12 @@ impl Screen for Doctor {
         detail::draw(view, buf, beside, self, finding);
     }
 
+    fn poll(&mut self, ctx: &mut Context, is_second: bool) {
+        if is_second && ctx.screen == ScreenId::Doctor {
+            self.inquire(ctx);
+        }
+    }
+
     fn back(&mut self, _: &mut Context) -> bool {
         self.command.take().is_some()
     }

@@ -2,14 +2,20 @@
 
 use std::cell::{Cell, RefCell};
 
-use ringmaster_ops::doctor::{Finding, code::Code};
+use ringmaster_ops::doctor::{
+    Finding,
+    code::Code,
+    culprits::{Inquiry, SIZES_INTERVAL_MS, TOP_INTERVAL_MS},
+};
 
 use crate::tui::{
     command::Command,
     context::{Context, Tone},
+    message::Effect,
     panel::finding::{self, steps::Steps},
     proposal::proposals,
     scroll::Scroll,
+    view::View,
 };
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,9 +28,32 @@ pub struct Doctor {
     pub(super) details: RefCell<Scroll>,
     /// Set until a frame has scrolled to the selected command.
     pub(super) seeks_command: Cell<bool>,
+    /// When the load and the sizes may be requested again, on the console's clock.
+    due_ms: [u64; 2],
 }
 
 impl Doctor {
+    /// Requests the reports that may explain the findings, if they are due.
+    pub(super) fn inquire(&mut self, ctx: &mut Context) {
+        let Some(endpoint) = ctx.link.endpoint.clone().filter(|_| !ctx.link.is_file) else {
+            return;
+        };
+        let mut inquiry = Inquiry::of(&View::live(ctx).findings);
+        let [top_due, sizes_due] = &mut self.due_ms;
+        for (is_wanted, due_ms, interval_ms) in [
+            (&mut inquiry.top, top_due, TOP_INTERVAL_MS),
+            (&mut inquiry.sizes, sizes_due, SIZES_INTERVAL_MS),
+        ] {
+            *is_wanted &= ctx.now_ms >= *due_ms;
+            if *is_wanted {
+                *due_ms = ctx.now_ms + interval_ms;
+            }
+        }
+        if inquiry != Inquiry::default() {
+            ctx.effects.push(Effect::Inquire { endpoint, inquiry });
+        }
+    }
+
     /// The index of the selected finding. One whose title has changed is found by its code.
     pub(super) fn position(&self, findings: &[Finding]) -> usize {
         let Some((code, title)) = &self.selected else {
@@ -40,7 +69,10 @@ impl Doctor {
     pub(super) fn select(&mut self, findings: &[Finding], at: usize) {
         let at = at.min(findings.len().saturating_sub(1));
         if at != self.position(findings) {
-            *self = Self::default();
+            *self = Self {
+                due_ms: self.due_ms,
+                ..Self::default()
+            };
         }
         self.selected = findings.get(at).map(|f| (f.code, f.title.clone()));
     }

@@ -1,8 +1,12 @@
 //! Findings on the doctor's screen and in the panel of the overview.
 
+use ringmaster_ops::fixture::changes::read_only_node;
+
 use crate::tui::{
-    app::App,
+    action::ScreenId,
+    app::{App, update},
     fixture::{self, operator::Operator},
+    message::{Effect, Msg},
 };
 
 /// Every node is a service on its own machine.
@@ -84,4 +88,18 @@ fn only_a_current_view_passes_checks() {
     doctor(fixture::one_dead()).sees(&["▲ Members answer", "✓ Keys have a quorum"]);
     doctor(fixture::disconnected()).sees_no("checks pass");
     doctor(fixture::connected_to_standby()).sees_no("checks pass");
+}
+
+#[test]
+fn sizes_are_requested_rarely_and_only_for_a_full_disk_on_this_screen() {
+    let requests = |mut app: App, screen| {
+        app.ctx.screen = screen;
+        let effects = (0..3).flat_map(|_| update(&mut app, Msg::Second));
+        effects
+            .filter(|e| matches!(e, Effect::Inquire { .. }))
+            .count()
+    };
+    assert_eq!(requests(read_only_node().into(), ScreenId::Doctor), 1);
+    assert_eq!(requests(read_only_node().into(), ScreenId::Overview), 0);
+    assert_eq!(requests(fixture::two_dead(), ScreenId::Doctor), 0);
 }
