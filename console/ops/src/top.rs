@@ -132,9 +132,12 @@ pub fn rate(per_second: f64) -> String {
     }
 }
 
-/// [`share`] of figures that are not whole.
+/// [`share`] of figures that are not whole, or `<1%`: many small rows must not add up to more than the total.
 pub fn share_of(part: f64, total: f64) -> String {
     const PARTS: usize = 1_000_000;
+    if part > 0.0 && part < total / 100.0 {
+        return "<1%".to_owned();
+    }
     let parts = whole(part / total * PARTS as f64);
     share(
         usize::try_from(parts).map_or(PARTS, |n| n.min(PARTS)),

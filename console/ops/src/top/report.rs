@@ -1,5 +1,6 @@
 //! Asks for one report of the load with its locks, or of the sizes.
 
+use futures_util::future::join;
 use ringmaster_client::{
     Client, Error as ClientError,
     admin::{Node, PATIENT_TIMEOUT},
@@ -30,42 +31,49 @@ pub struct Locks {
 
 impl Report {
     pub async fn take(client: &Client, query: &TopQuery) -> Result<Self, ClientError> {
-        let top = client.read(|node| node.top(query)).await?;
+        let limit = query.limit.unwrap_or(ROWS_DEFAULT);
         let of_client = [&query.token, &query.address, &query.agent];
-        let locks = if of_client.iter().all(|field| field.is_none()) {
-            Some(locks(client, query, &top).await)
-        } else {
-            None
+        let has_locks = of_client.iter().all(|field| field.is_none());
+        // the limit must not cut off the waiters
+        let whole = TopQuery {
+            limit: Some(if has_locks { ROWS_MAX } else { limit }),
+            ..query.clone()
         };
+        let held = async {
+            if !has_locks {
+                return None;
+            }
+            Some(lock::held(client, &query.prefix, limit + 1).await)
+        };
+        // at once, because each waits for a node that hangs
+        let (top, held) = join(client.read(|node| node.top(&whole)), held).await;
+        let mut top = top?;
+        let locks = held.map(|held| Ok(Locks::of(held?, &top.watches, limit)));
+        top.prefixes.truncate(limit);
+        top.keys.truncate(limit);
+        top.clients.truncate(limit);
+        top.watches.truncate(limit);
+        top.requests.truncate(limit);
         Ok(Self { top, locks })
     }
 }
 
-async fn locks(client: &Client, query: &TopQuery, top: &TopResponse) -> Result<Locks, ClientError> {
-    let limit = query.limit.unwrap_or(ROWS_DEFAULT);
-    let (mut held, is_partial) = lock::held(client, &query.prefix, limit + 1).await?;
-    let has_more = held.len() > limit;
-    held.truncate(limit);
-    // the limit may have cut off the waiters
-    let watches = if !held.is_empty() && top.watches.len() >= limit {
-        let all = TopQuery {
-            limit: Some(ROWS_MAX),
-            ..query.clone()
+impl Locks {
+    fn of((mut held, is_partial): (Vec<Held>, bool), watches: &[Watchers], limit: usize) -> Self {
+        let has_more = held.len() > limit;
+        held.truncate(limit);
+        let with_waiters = |lock: Held| {
+            let waits =
+                |w: &&Watchers| w.kind == WatchKind::Wait && w.key.as_ref() == Some(&lock.key);
+            let waiters = watches.iter().filter(waits).map(|w| w.count).sum();
+            (lock, waiters)
         };
-        client.read(|node| node.top(&all)).await?.watches
-    } else {
-        top.watches.clone()
-    };
-    let with_waiters = |lock: Held| {
-        let waits = |w: &&Watchers| w.kind == WatchKind::Wait && w.key.as_ref() == Some(&lock.key);
-        let waiters = watches.iter().filter(waits).map(|w| w.count).sum();
-        (lock, waiters)
-    };
-    Ok(Locks {
-        held: held.into_iter().map(with_waiters).collect(),
-        is_partial,
-        has_more,
-    })
+        Self {
+            held: held.into_iter().map(with_waiters).collect(),
+            is_partial,
+            has_more,
+        }
+    }
 }
 
 /// Not hedged, because each request makes all nodes read a sample of their data.
