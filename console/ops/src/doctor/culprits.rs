@@ -175,8 +175,8 @@ pub(super) fn of_full_disk(case: &Case, storage: &StorageStatus) -> Option<Strin
     let size = row.size;
     let stored_here = (storage.key_count as f64 / sizes.total.keys as f64).min(1.0);
     let here = size.bytes as f64 * stored_here;
-    let free = storage.disk_free_bytes.unwrap_or(0) as f64;
-    if row.prefix.is_empty() || here < FILLS_BYTES_MIN.max(free / 2.0) {
+    let is_store_large = storage.bytes_on_disk >= storage.disk_free_bytes.unwrap_or(0) / 2;
+    if row.prefix.is_empty() || here < FILLS_BYTES_MIN || !is_store_large {
         return None;
     }
     let mark = if size.estimated { "~" } else { "" };

@@ -109,6 +109,7 @@ fn a_full_disk_names_a_prefix_that_matters_for_it() {
         let mut scene = fixture::healthy();
         change_status(&mut scene, "node-1", |s| {
             (s.storage.key_count, s.storage.disk_free_bytes) = (20, Some(500_000_000));
+            s.storage.bytes_on_disk = usage::sizes(rows).total.bytes;
         });
         let sizes = Box::new(usage::sizes(rows));
         added(scene, Code::DiskNearlyFull, Report::Sizes(sizes))
