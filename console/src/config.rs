@@ -44,6 +44,8 @@ pub struct Settings {
     pub clusters: Clusters,
     /// The name and colour of the cluster, if it was chosen by its name.
     pub name: Option<(String, NameColor)>,
+    /// The dashboard opens on Top, narrowed to this prefix.
+    pub top: Option<String>,
     /// `--read-only`, which holds for every cluster.
     always_read_only: bool,
     theme: ThemeChoice,
@@ -79,6 +81,7 @@ impl Settings {
             warnings,
             clusters,
             name: None,
+            top: None,
             always_read_only: common.read_only,
         };
         let chosen = common.cluster.as_deref();

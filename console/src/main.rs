@@ -63,6 +63,11 @@ async fn run(cli: args::Cli, warnings: Vec<String>) -> ExitCode {
             )))
             .await
         }
+        Some(args::Verb::Batch(args::BatchVerb::Top(top))) if top.opens_dashboard() => {
+            let mut settings = config::Settings::new(&cli.common, warnings);
+            settings.top = Some(top.prefix);
+            Box::pin(tui::runtime::run(settings)).await
+        }
         Some(args::Verb::Demo(demo)) => Box::pin(demo::run(&cli.common, demo)).await,
         Some(args::Verb::Open(args)) => Box::pin(tui::viewer::open(&args.file, &cli.common)).await,
         Some(args::Verb::Batch(verb)) => verbs::run(&cli.common, &verb).await,

@@ -3,8 +3,11 @@
 use futures_util::future::join_all;
 use serde_json::json;
 use test_support::{
+    binaries::binaries,
     cluster::Cluster,
-    command::{endpoints, ringmaster, spawn, succeeds},
+    command::{endpoints, flags, ringmaster, spawn, succeeds},
+    dashboard::{COLUMNS, ROWS, quits},
+    pty::Terminal,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -115,4 +118,21 @@ async fn a_merge_counts_the_keys_with_siblings() {
         let listed = succeeds(&all, &["list", prefix, "--siblings"]).await;
         assert_eq!(listed.out, want, "{prefix}");
     }
+}
+
+#[tokio::test]
+async fn on_a_terminal_top_opens_the_dashboard_on_its_prefix() {
+    let cluster = Cluster::start(1).await;
+    let all = endpoints(&cluster);
+    for key in ["cart:eu:1", "user:1"] {
+        cluster.write(0, key, &json!(1), GENEROUS).await;
+    }
+    let args = [vec!["top", "cart:"], flags(&all)].concat();
+    let mut console = Terminal::spawn(&binaries().ringmaster, &args, ROWS, COLUMNS);
+    console.wait_for("the folder of the prefix", GENEROUS, |s| {
+        s.contains("Hot keys") && s.contains("eu:") && !s.contains("user:")
+    });
+    console.press("\x1b");
+    console.wait_for("all prefixes", GENEROUS, |s| s.contains("user:"));
+    quits(&mut console);
 }

@@ -96,6 +96,7 @@ impl Cli {
         }
         let purpose = match &cli.verb {
             None => Purpose::Dashboard,
+            Some(Verb::Batch(BatchVerb::Top(top))) if top.opens_dashboard() => Purpose::Dashboard,
             Some(Verb::Batch(verb)) if !verb.is_local() => Purpose::Verb,
             Some(_) => Purpose::Local,
         };

@@ -36,6 +36,7 @@ use crate::{
     exit,
     output::{queue, report},
     tui::{
+        action::ScreenId,
         app::{App, update},
         context::{Context, Tone},
         editor, frame,
@@ -140,7 +141,7 @@ struct Run {
 type Step = Option<exit::Exit>;
 
 impl Loop {
-    fn new(settings: Settings, client: Client, screen: &Screen) -> anyhow::Result<Self> {
+    fn new(mut settings: Settings, client: Client, screen: &Screen) -> anyhow::Result<Self> {
         let epoch = Instant::now();
         let (sender, messages) = mpsc::channel(QUEUE);
         let link = driver::spawn(&client, epoch, sender.clone());
@@ -152,6 +153,10 @@ impl Loop {
         app.ctx.size = screen.size()?;
         app.ctx.clusters.clone_from(&settings.clusters);
         app.ctx.name.clone_from(&settings.name);
+        if let Some(prefix) = settings.top.take() {
+            app.ctx.open(ScreenId::Top);
+            app.screens.top.narrow_to(prefix);
+        }
         if !settings.warnings.is_empty() {
             app.ctx.notify(Tone::Warning, settings.warnings.join("; "));
         }

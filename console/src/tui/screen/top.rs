@@ -82,6 +82,11 @@ impl Top {
         (self.details, self.scroll) = (Some(details), Scroll::default());
     }
 
+    pub fn narrow_to(&mut self, prefix: String) {
+        let client = None;
+        self.narrow(Scope { prefix, client });
+    }
+
     fn narrow(&mut self, scope: Scope) {
         if scope != *self.reports.scope() {
             let cursor = Cursor::on(self.cursor.pane);
