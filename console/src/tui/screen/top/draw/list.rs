@@ -17,7 +17,7 @@ use crate::tui::{
 
 /// It follows the names, and is the first column to be omitted.
 pub const BAR: Column = Column::left("", BAR_MIN, u8::MAX);
-const BAR_MIN: usize = 5;
+const BAR_MIN: usize = 4;
 const BAR_MAX: usize = 40;
 /// Names are cut to this width before other columns are omitted,
 const NAME_MIN: usize = 14;
@@ -33,6 +33,8 @@ pub struct List {
     pub rows: Vec<Vec<Cell>>,
     /// The column with the names.
     pub names: usize,
+    /// A column of text that is cut before the names get too short.
+    pub yields: Option<usize>,
     /// A value for each row. The largest fills its bar.
     pub bars: Option<(Vec<f64>, Style)>,
     pub sort: Option<Sort>,
@@ -64,7 +66,14 @@ impl List {
             |column: &usize| *column != self.names && (bars.is_none() || *column != after);
         let figures = (0..self.columns.len()).filter(is_figure);
         let taken: usize = figures.map(|column| self.width_of(column) + GAP).sum();
-        let room = width.saturating_sub(taken + 2 * MARGIN);
+        let mut taken = taken + 2 * MARGIN;
+        if let Some(column) = self.yields {
+            let excess = (taken + self.width_of(self.names).min(NAME_MIN)).saturating_sub(width);
+            let before = self.width_of(column);
+            self.columns[column].max = before.saturating_sub(excess);
+            taken -= before - self.width_of(column);
+        }
+        let room = width.saturating_sub(taken);
         let most = match room.checked_sub(BAR_MIN + GAP) {
             Some(rest @ NAME_BESIDE_BAR..) if bars.is_some() => rest,
             _ => room.max(NAME_MIN),

@@ -59,6 +59,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
             Column::right("WAIT", 4, 0),
         ],
         rows: locks.iter().map(|lock| cells(view, top, lock)).collect(),
+        yields: Some(1),
         ..List::default()
     };
     section.list(buf, area, list, ["No lock is held.", ""]);

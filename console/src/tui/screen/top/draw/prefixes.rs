@@ -70,7 +70,6 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
     let list = List {
         columns: COLUMNS.map(|(column, _)| column).to_vec(),
         rows: rows.iter().map(|row| cells(view, top, row)).collect(),
-        names: 0,
         bars: Some((
             rows.iter().map(|row| top.order.measure(row)).collect(),
             theme.node(NodeColor(1)),
@@ -81,6 +80,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect, is_compact: bo
                 column,
                 descending: true,
             }),
+        ..List::default()
     };
     let empty = if reports.sizes.value.is_some() && reports.scope().client.is_none() {
         "No keys, and no requests."

@@ -32,14 +32,15 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let list = List {
         columns: vec![
             Column::left("", 8, 1),
-            Column::left("", 4, 0),
+            Column::left("", 4, 0).at_most("BATCH GET".len()),
             Column::left("", 8, 0),
             Column::left("", 4, 0).at_most(usize::from(area.width / 7)),
             Column::right("", 3, 0),
-            Column::left("", 8, 0),
+            Column::left("", 12, 0),
         ],
         rows: top.requests().iter().map(|row| cells(view, row)).collect(),
         names: 2,
+        yields: Some(5),
         ..List::default()
     };
     section.list(buf, area, list, ["No request was slow or refused.", ""]);
@@ -75,9 +76,6 @@ fn took(ms: u64) -> String {
 fn why(view: &View, request: &LoggedRequest) -> Line<'static> {
     let (theme, text) = (&view.theme, cause(request));
     let mut spans = Vec::new();
-    if request.repeats > 0 {
-        spans.push(format!("{} x ", format::count_short(request.repeats + 1)).into());
-    }
     let node = request.waited_for.last().unwrap_or(&request.node);
     match text.strip_suffix(node.as_str()) {
         Some(start) => spans.extend([
@@ -85,6 +83,9 @@ fn why(view: &View, request: &LoggedRequest) -> Line<'static> {
             view.name(node),
         ]),
         None => spans.push(Span::styled(text, theme.quiet())),
+    }
+    if request.repeats > 0 {
+        spans.push(format!(" {}x", format::count_short(request.repeats + 1)).into());
     }
     spans.into()
 }
