@@ -81,6 +81,23 @@ impl KnownFigures {
 
 /// The figures of all members; of those that do not answer, the last known ones.
 pub async fn of_cluster(node: &Node) -> FiguresResponse {
+    let reports = reports(node).await;
+    let ring = node.topology.current();
+    FiguresResponse {
+        current_node: node.facts.id.clone(),
+        keys: ring.and_then(|ring| distinct_keys(&ring, &reports)),
+        members: reports.into_iter().map(|(id, r)| (id, r.figures)).collect(),
+    }
+}
+
+/// The keys in each partition, of the members that answer.
+pub(crate) async fn keys_by_member(node: &Node) -> BTreeMap<NodeId, Vec<u64>> {
+    let reports = reports(node).await.into_iter();
+    let answered = reports.filter(|(_, report)| report.figures.answered);
+    answered.map(|(id, report)| (id, report.keys)).collect()
+}
+
+async fn reports(node: &Node) -> BTreeMap<NodeId, Report> {
     let (began, own) = (Instant::now(), &node.facts.id);
     if let Some(running) = node.running() {
         let members = running.gossip.members();
@@ -100,12 +117,7 @@ pub async fn of_cluster(node: &Node) -> FiguresResponse {
         }
         reports.insert(id.clone(), report);
     }
-    let ring = node.topology.current();
-    FiguresResponse {
-        current_node: own.clone(),
-        keys: ring.and_then(|ring| distinct_keys(&ring, &reports)),
-        members: reports.into_iter().map(|(id, r)| (id, r.figures)).collect(),
-    }
+    reports
 }
 
 pub(crate) async fn keep_current(node: SharedNode, running: Arc<Running>) {

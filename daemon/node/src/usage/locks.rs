@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{SharedNode, stage::Running};
 
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+const ANSWER_TIME: Duration = Duration::from_secs(1);
 
 pub struct Candidates {
     /// The first ones in byte order. Only a read tells whether a key is a lock.

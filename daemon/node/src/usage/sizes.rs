@@ -1,6 +1,6 @@
-//! The sizes of the cluster's folders: one replica of each partition reports, and the reports are added up.
+//! The sizes of the cluster's folders: the fullest replica of each partition reports, and the reports are added up.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use ringmaster_shared::{
     api::{
@@ -16,7 +16,7 @@ use super::{
     members::{self, Question},
     size_sample::{Report, TIME_MAX, keep_largest, scaled},
 };
-use crate::{SharedNode, stage::Running};
+use crate::{SharedNode, stage::Running, status::figures};
 
 const ANSWER_TIME: Duration = TIME_MAX.saturating_add(Duration::from_secs(1));
 /// In each further round, other replicas stand in for those that have failed.
@@ -35,11 +35,15 @@ pub async fn of_cluster(
     let all = usize::from(ring.partition_count());
     let mut open: Vec<PartitionId> = (0..ring.partition_count()).collect();
     let mut reports = Vec::new();
+    // a replica with a full disk lacks the very keys that an operator looks for
+    let keys = figures::keys_by_member(node).await;
+    let keys_in = |id: &NodeId, partition| keys.get(id)?.get(usize::from(partition));
     for _ in 0..ROUNDS {
         let mut assigned: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for &partition in &open {
-            let mut replicas = ring.replicas(partition).into_iter();
-            if let Some(id) = replicas.find(|id| !missing.contains_key(id)) {
+            let replicas = ring.replicas(partition).into_iter();
+            let replicas = replicas.filter(|id| !missing.contains_key(id));
+            if let Some(id) = replicas.min_by_key(|id| Reverse(keys_in(id, partition))) {
                 assigned.entry(id).or_default().push(partition);
             }
         }

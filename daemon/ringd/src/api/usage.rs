@@ -2,6 +2,8 @@
 //!
 //! They take no admission slot, because an operator needs them most during an overload.
 
+use std::time::{Duration, Instant};
+
 use axum::{Extension, Json, extract::State};
 use futures_util::{StreamExt, stream};
 use ringd_node::{
@@ -27,6 +29,9 @@ use super::{
     login::Permit,
     query::{Query, page_size},
 };
+
+/// For the reads of a page of locks. A screen waits for it, so a lock without a quorum is soon left out.
+const READ_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -126,7 +131,9 @@ pub async fn locks(
         partial: found.is_partial,
         missing: found.missing,
     };
-    let reads = stream::iter(found.keys).map(|key| read(&node, key));
+    let began = Instant::now();
+    let left = || READ_TIME.saturating_sub(began.elapsed());
+    let reads = stream::iter(found.keys).map(|key| read(&node, key, left()));
     let mut reads = reads.buffered(SINGLES_AT_ONCE);
     while let Some(read) = reads.next().await {
         match read {
@@ -138,10 +145,10 @@ pub async fn locks(
 }
 
 /// A quorum read that counts as no client's load.
-async fn read(node: &Node, key: Key) -> ApiResult<Option<ReadResponse>> {
+async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadResponse>> {
     let service = DataService::open(node)?;
     let reading = service
         .coordinator()
-        .read(key.clone(), Consistency::Quorum, service.timeout());
+        .read(key.clone(), Consistency::Quorum, time);
     data::read_response(&service, &key, &reading.await?)
 }
