@@ -4,6 +4,7 @@
 //! They are interrupted at the end, and killed if they ignore that. If this process is killed, they
 //! stop as well, because their standard input is a pipe that closes with it.
 
+mod apps;
 pub mod daemon;
 mod examples;
 mod restarted;
@@ -112,7 +113,9 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         Box::pin(runtime::run(Settings::new(&common, Vec::new()))).await
     };
     to_stderr(format_args!("stopping the nodes ..."));
-    drop(traffic);
+    if let Some(traffic) = traffic {
+        traffic.stop().await;
+    }
     cluster.stop().await;
     code
 }
@@ -128,7 +131,7 @@ async fn add_data(cluster: &DemoCluster, args: &DemoArgs) -> anyhow::Result<Opti
         return Ok(None);
     }
     let status = client.node(&endpoints[0]).status().await?;
-    Ok(Some(Traffic::start(&client, status.cluster.cluster_id)))
+    Ok(Some(Traffic::start(&client, status.cluster.cluster_id)?))
 }
 
 async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {

@@ -158,9 +158,9 @@ async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart(
     has_load(&demo.endpoints[2]).await;
     let flags = third.status().await.expect("response").node.start_flags;
     third.signal(Signal::KILL).await;
-    eventually("all examples are stored", LONG, async || {
+    eventually("all examples and two locks are stored", LONG, async || {
         let figures: FiguresResponse = first.get("/api/v1/figures").await?;
-        holds(figures.keys == Some(1_000), format!("{:?}", figures.keys))
+        holds(figures.keys == Some(1_002), format!("{:?}", figures.keys))
     })
     .await;
     let limits = first
@@ -186,6 +186,27 @@ async fn a_busy_demo_has_examples_and_a_load_that_outlives_a_kill_and_a_restart(
     demo.stop().await;
     let ended = timeout(LONG, by_hand.wait()).await;
     assert!(ended.expect("it stops too").expect("a child").success());
+}
+
+#[tokio::test]
+async fn a_busy_demo_holds_a_lock_and_leaves_none_for_the_next_run() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let flag = format!("--data-dir={}", dir.path().display());
+    let demo = Running::start(&[&flag, "--nodes=1", "--busy"]).await;
+    eventually("a worker leads", GENEROUS, async || {
+        let claim = api(&demo.endpoints[0]).value("lock:leader").await?;
+        holds(claim.is_some(), "no holder".to_owned())
+    })
+    .await;
+    demo.stop().await;
+    let demo = Running::start(&[&flag, "--nodes=1"]).await;
+    // a lock that was not released in time expires
+    eventually("the lock is free", GENEROUS, async || {
+        let claim = api(&demo.endpoints[0]).value("lock:leader").await?;
+        holds(claim.is_none(), format!("{claim:?}"))
+    })
+    .await;
+    demo.stop().await;
 }
 
 #[tokio::test]

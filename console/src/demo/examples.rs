@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use base64::{Engine, engine::general_purpose::STANDARD};
 use rand::{Rng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
@@ -21,6 +22,7 @@ const FLAGS: [&str; 8] = [
     "recommendations",
 ];
 const JOBS: [&str; 3] = ["invoices", "newsletter", "search-index"];
+const PARTNERS: [&str; 6] = ["acme", "globex", "hooli", "initech", "umbrella", "wonka"];
 const FIRST_NAMES: [&str; 8] = [
     "Ada", "Björn", "Chiara", "Diego", "Emeka", "Hana", "Noor", "Zoë",
 ];
@@ -37,30 +39,35 @@ const PRODUCTS: [(&str, u32); 6] = [
     ("paper filters", 320),
 ];
 const SESSION_TTL: Duration = Duration::from_secs(30 * 60);
+const LIMIT_TTL: Duration = Duration::from_secs(10 * 60);
 const FIRST_USER: usize = 1_001;
 const FIRST_ORDER: usize = 88_001;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+pub enum Kind {
     Cart,
     Config,
     Flag,
     Job,
+    Limit,
     Order,
     ApiSession,
     WebSession,
+    Thumbnail,
     User,
 }
 
 impl Kind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::Cart,
         Self::Config,
         Self::Flag,
         Self::Job,
+        Self::Limit,
         Self::Order,
         Self::ApiSession,
         Self::WebSession,
+        Self::Thumbnail,
         Self::User,
     ];
 
@@ -70,9 +77,11 @@ impl Kind {
             Self::Config => STAGES.len() * SERVICES.len() * SETTINGS.len(),
             Self::Flag => FLAGS.len(),
             Self::Job => JOBS.len(),
-            Self::Order => 412,
+            Self::Limit => PARTNERS.len(),
+            Self::Order => 366,
             Self::ApiSession => 37,
             Self::WebSession => 164,
+            Self::Thumbnail => 40,
             Self::User => 232,
         }
     }
@@ -81,7 +90,7 @@ impl Kind {
 /// One key.
 #[derive(Debug, Clone, Copy)]
 pub struct Example {
-    kind: Kind,
+    pub kind: Kind,
     number: usize,
 }
 
@@ -106,6 +115,8 @@ impl Example {
             }
             Kind::Flag => format!("flag:{}", FLAGS[n]),
             Kind::Job => format!("job:{}", JOBS[n]),
+            Kind::Limit => format!("limit:api:{}", PARTNERS[n]),
+            Kind::Thumbnail => format!("thumb:{}", 501 + n),
             Kind::Order => format!("order:{}", FIRST_ORDER + n),
             Kind::ApiSession => format!("session:api:{:08x}", !session),
             Kind::WebSession => format!("session:web:{session:08x}"),
@@ -113,14 +124,22 @@ impl Example {
         }
     }
 
-    /// Whether the load writes it again and again. What a user writes to the others stays.
-    pub fn changes(self) -> bool {
-        matches!(self.kind, Kind::Cart | Kind::ApiSession | Kind::WebSession)
+    /// How often it is used, compared with the others of its kind.
+    pub fn popularity(self) -> u32 {
+        match (self.kind, self.number) {
+            (Kind::Flag | Kind::User, 0) => 40,
+            (Kind::Limit, 0) => 20,
+            (Kind::Limit, 1) => 6,
+            _ => 1,
+        }
     }
 
     pub fn ttl(self) -> Option<Duration> {
-        let is_session = matches!(self.kind, Kind::ApiSession | Kind::WebSession);
-        is_session.then_some(SESSION_TTL)
+        match self.kind {
+            Kind::ApiSession | Kind::WebSession => Some(SESSION_TTL),
+            Kind::Limit => Some(LIMIT_TTL),
+            _ => None,
+        }
     }
 
     pub fn value(self, rng: &mut impl Rng) -> Value {
@@ -137,6 +156,12 @@ impl Example {
                 json!({"enabled": percent > 0, "rollout_percent": percent})
             }
             Kind::Job => json!({"schedule": format!("0 {} * * *", n + 2), "last_result": "ok"}),
+            Kind::Limit => json!({"used": rng.random_range(0..1_000), "of": 1_000}),
+            Kind::Thumbnail => {
+                let mut image = vec![0_u8; 3_000 + n * 997 % 9_000];
+                rng.fill(image.as_mut_slice());
+                json!({"format": "webp", "width": 160, "image": STANDARD.encode(image)})
+            }
             Kind::Order => {
                 let (items, total) = basket(rng);
                 let status = ["paid", "packed", "shipped", "delivered"].choose(rng);
@@ -240,13 +265,22 @@ mod tests {
         assert_eq!((keys.len(), all().len()), (1_000, 1_000));
         for example in all() {
             let value = example.value(&mut rand::rng()).to_string();
-            assert!(value.len() < 400, "{}: {value}", example.key());
+            let is_image = example.kind == Kind::Thumbnail;
+            assert!(
+                value.len() < if is_image { 20_000 } else { 400 },
+                "{}: {value}",
+                example.key()
+            );
         }
     }
 
     #[test]
     fn the_first_keys_show_every_folder() {
-        let first: Vec<Kind> = all().iter().take(8).map(|example| example.kind).collect();
+        let first: Vec<Kind> = all()
+            .iter()
+            .take(Kind::ALL.len())
+            .map(|example| example.kind)
+            .collect();
         assert_eq!(first, Kind::ALL);
     }
 }

@@ -16,34 +16,82 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::examples::{self, Example};
+use super::{
+    apps::{App, Clients, Job, PAUSE, Serving, keep_watching},
+    examples::{self, Example, Kind},
+};
 
-const TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks of which nodes serve.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Further requests are left out, so a slow machine gets less load.
 const IN_FLIGHT_MAX: usize = 32;
 /// The share of writes while examples are missing.
 const STORING_SHARE: f64 = 0.9;
 
-/// Runs until it is dropped.
+/// What each application reads, and how often, in percent of all reads.
+const READS: [(App, Kind, u32); 10] = [
+    (App::Web, Kind::WebSession, 32),
+    (App::Web, Kind::Flag, 24),
+    (App::Web, Kind::User, 12),
+    (App::Web, Kind::Cart, 7),
+    (App::Web, Kind::Thumbnail, 2),
+    (App::Gateway, Kind::ApiSession, 8),
+    (App::Worker, Kind::Order, 8),
+    (App::Worker, Kind::Config, 4),
+    (App::Cron, Kind::Order, 2),
+    (App::Cron, Kind::Job, 1),
+];
+/// The same for writes. What a user writes to other keys stays.
+const WRITES: [(App, Kind, u32); 5] = [
+    (App::Gateway, Kind::Limit, 45),
+    (App::Gateway, Kind::ApiSession, 8),
+    (App::Web, Kind::WebSession, 30),
+    (App::Web, Kind::Cart, 15),
+    (App::Worker, Kind::Thumbnail, 2),
+];
+const WATCHES: [(App, &str); 2] = [(App::Web, "flag:"), (App::Gateway, "config/prod/")];
+#[rustfmt::skip]
+const JOBS: [(App, Job); 3] = [
+    (App::Worker, Job { lock: "lock:leader", holder: "worker-1", begins_after: Duration::ZERO, lasts: Duration::MAX }),
+    (App::Worker, Job { lock: "lock:leader", holder: "worker-2", begins_after: PAUSE, lasts: Duration::MAX }),
+    (App::Cron, Job { lock: "lock:invoices", holder: "cron-1", begins_after: PAUSE, lasts: Duration::from_secs(45) }),
+];
+
+/// Runs until it is stopped or dropped.
 pub struct Traffic {
-    _tasks: JoinSet<()>,
+    tasks: JoinSet<()>,
+    jobs: JoinSet<()>,
+    /// Dropping it ends the jobs.
+    stop: watch::Sender<()>,
 }
 
 impl Traffic {
-    pub fn start(client: &Client, cluster_id: String) -> Self {
-        let client = client.with_timeout(TIMEOUT).checking_after(Duration::MAX);
+    pub fn start(client: &Client, cluster_id: String) -> ringmaster_client::Result<Self> {
+        let (client, clients) = (client.with_timeout(CHECK_TIMEOUT), Clients::new()?);
         let (serving, nodes) = watch::channel(Vec::new());
-        let mut tasks = JoinSet::new();
+        let (stop, stopped) = watch::channel(());
+        let (mut tasks, mut jobs) = (JoinSet::new(), JoinSet::new());
+        for (app, prefix) in WATCHES {
+            tasks.spawn(keep_watching(clients.of(app), nodes.clone(), prefix));
+        }
+        for (app, job) in JOBS {
+            jobs.spawn(job.repeat(clients.of(app), nodes.clone(), stopped.clone()));
+        }
         tasks.spawn(find_serving(client, cluster_id, serving));
-        tasks.spawn(send_requests(nodes));
-        Self { _tasks: tasks }
+        tasks.spawn(send_requests(clients, nodes));
+        Ok(Self { tasks, jobs, stop })
+    }
+
+    /// Returns when the locks are released.
+    pub async fn stop(self) {
+        drop((self.stop, self.tasks));
+        self.jobs.join_all().await;
     }
 }
 
-/// Publishes a client for each node that serves.
-async fn find_serving(client: Client, cluster_id: String, serving: watch::Sender<Vec<Client>>) {
+/// Publishes the addresses of the nodes that serve.
+async fn find_serving(client: Client, cluster_id: String, serving: watch::Sender<Vec<String>>) {
     loop {
         let check = |address| if_serving(&client, address, &cluster_id);
         let checks: Vec<_> = client.endpoints().iter().cloned().map(check).collect();
@@ -52,13 +100,13 @@ async fn find_serving(client: Client, cluster_id: String, serving: watch::Sender
     }
 }
 
-async fn if_serving(client: &Client, address: String, cluster_id: &str) -> Option<Client> {
+async fn if_serving(client: &Client, address: String, cluster_id: &str) -> Option<String> {
     let status = client.node(&address).status().await.ok()?;
     let serves = status.node.lifecycle == Lifecycle::Serving;
-    (serves && status.cluster.cluster_id == cluster_id).then(|| client.with_endpoints(&[address]))
+    (serves && status.cluster.cluster_id == cluster_id).then_some(address)
 }
 
-async fn send_requests(nodes: watch::Receiver<Vec<Client>>) {
+async fn send_requests(clients: Clients, nodes: Serving) {
     let (began, mut shop, mut in_flight) = (Instant::now(), Shop::new(), JoinSet::new());
     let mut due = began;
     for turn in 0_usize.. {
@@ -73,9 +121,12 @@ async fn send_requests(nodes: watch::Receiver<Vec<Client>>) {
             }
         }
         let nodes = nodes.borrow();
-        if !nodes.is_empty() && in_flight.len() < IN_FLIGHT_MAX {
-            let request = shop.next(seconds, &mut rand::rng());
-            in_flight.spawn(send(nodes[turn % nodes.len()].clone(), request));
+        if !nodes.is_empty()
+            && in_flight.len() < IN_FLIGHT_MAX
+            && let Some((app, request)) = shop.next(seconds, &mut rand::rng())
+        {
+            let node = std::slice::from_ref(&nodes[turn % nodes.len()]);
+            in_flight.spawn(send(clients.of(app).with_endpoints(node), request));
         }
     }
 }
@@ -120,46 +171,50 @@ enum Request {
 /// Chooses the requests. Pure.
 struct Shop {
     missing: VecDeque<Example>,
-    all: Vec<Example>,
-    changing: Vec<Example>,
+    stored: Vec<Example>,
 }
 
 impl Shop {
     fn new() -> Self {
-        let all = examples::all();
         Self {
-            missing: all.iter().copied().collect(),
-            changing: all.iter().copied().filter(|e| e.changes()).collect(),
-            all,
+            missing: examples::all().into(),
+            stored: Vec::new(),
         }
     }
 
-    fn next(&mut self, seconds: f64, rng: &mut impl Rng) -> Request {
+    /// `None` if no example of the chosen kind is stored yet.
+    fn next(&mut self, seconds: f64, rng: &mut impl Rng) -> Option<(App, Request)> {
         if rng.random_bool(STORING_SHARE)
             && let Some(example) = self.missing.pop_front()
         {
-            return Request::Store(example, example.value(rng));
+            let (app, ..) = WRITES.iter().chain(&READS).find(|u| u.1 == example.kind)?;
+            return Some((*app, Request::Store(example, example.value(rng))));
         }
         let writes = self.missing.is_empty() && rng.random_bool(write_share(seconds));
-        let among = if writes { &self.changing } else { &self.all };
-        let example = *among.choose(rng).expect("there are examples");
-        if writes {
+        let uses: &[_] = if writes { &WRITES } else { &READS };
+        let &(app, kind, _) = uses.choose_weighted(rng, |(.., share)| *share).ok()?;
+        let among: Vec<&Example> = self.stored.iter().filter(|e| e.kind == kind).collect();
+        let example = **among.choose_weighted(rng, |e| e.popularity()).ok()?;
+        let request = if writes {
             Request::Change(example, example.value(rng))
         } else {
             Request::Read(example)
-        }
+        };
+        Some((app, request))
     }
 
     fn ended(&mut self, request: &Request, succeeded: bool) {
-        if let (Request::Store(example, _), false) = (request, succeeded) {
-            self.missing.push_back(*example);
+        match request {
+            Request::Store(example, _) if succeeded => self.stored.push(*example),
+            Request::Store(example, _) => self.missing.push_back(*example),
+            Request::Read(_) | Request::Change(..) => {}
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use rand::{SeedableRng, rngs::StdRng};
 
@@ -174,22 +229,46 @@ mod tests {
     }
 
     #[test]
-    fn every_example_is_stored_although_requests_fail_and_only_some_change() {
+    fn every_example_is_stored_before_it_is_used_although_requests_fail() {
         let (mut shop, mut rng) = (Shop::new(), StdRng::seed_from_u64(1));
-        let (mut stored, mut changes) = (BTreeSet::new(), 0);
+        let mut stored = BTreeSet::new();
         for turn in 0..3_000 {
-            let (request, succeeded) = (shop.next(0.0, &mut rng), turn % 3 > 0);
+            let Some((_, request)) = shop.next(0.0, &mut rng) else {
+                continue;
+            };
+            let succeeded = turn % 3 > 0;
             match &request {
-                Request::Store(example, _) if succeeded => assert!(stored.insert(example.key())),
-                Request::Change(example, _) => {
-                    assert!(example.changes(), "{example:?}");
-                    changes += 1;
+                Request::Store(example, _) => assert!(!succeeded || stored.insert(example.key())),
+                Request::Read(example) | Request::Change(example, _) => {
+                    assert!(stored.contains(&example.key()), "{example:?}");
                 }
-                Request::Store(..) | Request::Read(_) => {}
             }
             shop.ended(&request, succeeded);
         }
         assert_eq!(stored.len(), examples::all().len());
-        assert!(changes > 100, "{changes}");
+    }
+
+    #[test]
+    fn two_keys_are_hot_and_only_some_folders_change() {
+        let (mut shop, mut rng) = (Shop::new(), StdRng::seed_from_u64(1));
+        shop.stored.extend(shop.missing.drain(..));
+        let (mut counts, mut changed) = (BTreeMap::new(), BTreeSet::new());
+        for _ in 0..2_000 {
+            let (_, request) = shop.next(13.0, &mut rng).expect("a request");
+            let (Request::Read(example) | Request::Store(example, _) | Request::Change(example, _)) =
+                request;
+            let key = example.key();
+            if matches!(request, Request::Change(..)) {
+                changed.extend(key.split(':').next().map(str::to_owned));
+            }
+            *counts.entry(key).or_insert(0) += 1;
+        }
+        counts.retain(|_, count| *count > 120);
+        let hot = Vec::from_iter(counts.into_keys());
+        assert_eq!(hot, ["flag:dark-mode", "limit:api:acme"]);
+        assert_eq!(
+            Vec::from_iter(changed),
+            ["cart", "limit", "session", "thumb"]
+        );
     }
 }
