@@ -116,6 +116,38 @@ async fn folders_are_browsed_with_counts_and_sizes() {
 }
 
 #[tokio::test]
+async fn a_folder_has_a_size_and_is_deleted_except_for_its_held_lock() {
+    let cluster = Cluster::start(1).await;
+    for key in ["old:1", "old:deep:2", "older"] {
+        cluster.write(0, key, &json!(1), GENEROUS).await;
+    }
+    let all = endpoints(&cluster);
+    let client = Client::new(&all).expect("a client");
+    let lock = client.lock("old:lock", "keeper", Duration::from_secs(3_600));
+    let lock = lock.await.expect("it is free");
+    // without the tree, the only folder is the first row
+    let mut console = Terminal::spawn(&binaries().ringmaster, &flags(&all), 24, 80);
+    console.wait_for("a connection", GENEROUS, |s| s.contains("Connected"));
+    console.press("5");
+    console.wait_for("the size of the folder", GENEROUS, |s| {
+        s.contains("folder · 3 keys · ")
+    });
+    console.press("x");
+    console.wait_for("the question", GENEROUS, |s| {
+        s.contains(r#"deletes 2 keys with the prefix "old:""#)
+            && s.contains(r#"keeps 1 held lock: "old:lock" of keeper"#)
+    });
+    console.press("delete 2 keys\rH");
+    console.wait_for("the outcome in the history", GENEROUS, |s| {
+        s.contains("del old:*") && s.contains("deleted 2 keys; kept 1")
+    });
+    let left = ringmaster(&all, &["list"]).await;
+    assert_eq!(left.out, "old:lock\nolder\n", "{left:?}");
+    assert!(lock.release().await.expect("released"));
+    quits(&mut console);
+}
+
+#[tokio::test]
 async fn the_screen_follows_other_clients_for_as_long_as_it_is_open() {
     let cluster = Cluster::start(1).await;
     cluster.write(0, "a", &json!("first"), GENEROUS).await;

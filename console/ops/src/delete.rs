@@ -3,7 +3,7 @@
 //! Each key is read first, and deleted with the context of that read. So a lock is recognized and left alone, and a
 //! repeated delete supersedes nothing that a client wrote in between.
 
-use std::{pin::pin, time::Duration};
+use std::{future::ready, pin::pin, time::Duration};
 
 use anyhow::{Context, bail};
 use futures_util::TryStreamExt;
@@ -37,7 +37,7 @@ impl Prefix {
 }
 
 /// The keys that were deleted, or would be.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Tally {
     pub keys: u64,
     /// The first of them.
@@ -75,12 +75,30 @@ pub async fn by_prefix(
     tally: &mut Tally,
 ) -> anyhow::Result<()> {
     let retry = &Retry::new(PATIENCE).reporting(observer.notice);
-    let patient = client.with_retry(retry.clone());
     let mut meter = (observer.begin)(if applies { "deleted" } else { "counted" });
+    let before_batch = |keys| {
+        meter(keys, None);
+        ready(Ok(()))
+    };
+    in_batches(client, prefix, applies, retry, tally, before_batch).await
+}
+
+/// Like [`by_prefix`]. Between the read and the delete of each batch, `before_batch` gets the number of keys so far; its
+/// error ends the work.
+pub async fn in_batches<F: Future<Output = anyhow::Result<()>>>(
+    client: &Client,
+    prefix: &Prefix,
+    applies: bool,
+    retry: &Retry,
+    tally: &mut Tally,
+    mut before_batch: impl FnMut(u64) -> F,
+) -> anyhow::Result<()> {
+    let patient = client.with_retry(retry.clone());
     // without retries, so that a wrong endpoint fails at once
     client.read(|node| node.keys(&prefix.0, 1, None)).await?;
     let mut reads = pin!(patient.read_pages(patient.pages(&prefix.0, None)));
     while let Some(answers) = reads.try_next().await? {
+        before_batch(tally.keys).await?;
         let mut unlocked = Vec::new();
         for (key, answer) in answers {
             let state = state_of(answer).with_context(|| format!("cannot read {key:?}"))?;
@@ -97,7 +115,8 @@ pub async fn by_prefix(
             delete(client, retry, unlocked, tally).await?;
         } else {
             let keys: Vec<String> = unlocked.into_iter().map(|entry| entry.key).collect();
-            let cluster = Cluster::new(client, observer.notice);
+            // its check repeats no request, so it has no wait to report
+            let cluster = Cluster::new(client, |_| {});
             if let Some(why) = cluster.denied_write(&keys).await {
                 bail!("the delete would be refused: {why}");
             }
@@ -105,7 +124,6 @@ pub async fn by_prefix(
                 tally.add_key(key);
             }
         }
-        meter(tally.keys, None);
     }
     Ok(())
 }

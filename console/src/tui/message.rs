@@ -1,5 +1,6 @@
 //! The messages that change the console's state, and the effects it requests.
 
+pub mod folder;
 pub mod top;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ use ringmaster_shared::{
         data::{ListResponse, ReadResponse, ReplicasResponse, WriteResponse},
         ring::{ApplyResponse, Change, PlanResponse},
     },
+    folder::DELIMITERS,
     id::NodeId,
 };
 use serde_json::Value;
@@ -48,6 +50,7 @@ pub enum Msg {
     Replicas(u64, Box<ReplicasResponse>),
     /// The answer to a [`KeysRequest`], with its id.
     Keys(u64, Result<ListResponse, KeysFailure>),
+    Folder(folder::FolderRequest, Box<folder::FolderAnswer>),
     /// The answer to [`Effect::Follow`].
     Followed(Box<DataAnswer>),
     /// The changes that a [`WatchRequest`] has found, with its id.
@@ -85,6 +88,9 @@ pub enum Effect {
         endpoint: String,
         request: DataRequest,
     },
+    Folder(folder::FolderRequest),
+    /// Stop the count or the delete of a folder.
+    StopFolder,
     /// Read a page of keys, in place of the one on its way.
     Keys {
         endpoint: String,
@@ -138,8 +144,6 @@ pub struct WatchRequest {
     pub scope: Scope,
 }
 
-/// Keys are grouped into folders at each of these.
-pub const DELIMITERS: [&str; 2] = [":", "/"];
 /// Rows in a page of [`Listed::Names`]. The nodes read their values, for the sizes.
 pub const NAMES_PAGE: usize = 200;
 

@@ -4,6 +4,7 @@
 //! most four times a second for what the nodes report.
 
 mod data;
+mod folder;
 
 use std::{
     io,
@@ -122,6 +123,7 @@ struct Loop {
     following: data::Latest,
     /// The reports of the top screen, one of each kind.
     reports: [data::Latest; top::Request::KINDS],
+    folders: folder::Folders,
     /// And the watches of the listed folder and the selected key.
     watches: [data::Watching; 2],
     /// The procedure that was started last.
@@ -172,6 +174,7 @@ impl Loop {
             listing: data::Latest::default(),
             following: data::Latest::default(),
             reports: Default::default(),
+            folders: folder::Folders::default(),
             watches: Default::default(),
             procedure: None,
             draw_at: Some(epoch),
@@ -312,6 +315,11 @@ impl Loop {
                 self.tasks
                     .spawn(data::run(client, endpoint, ids, request, sender));
             }
+            Effect::Folder(request) => {
+                let (tasks, ids) = (&mut self.tasks, &self.app.ctx.link.cluster_ids);
+                self.folders.start(request, tasks, &client, ids, sender);
+            }
+            Effect::StopFolder => self.folders.stop(),
             Effect::Follow { endpoint, request } => {
                 let read = data::follow(client, endpoint, request, sender);
                 self.following.spawn(&mut self.tasks, read);

@@ -35,7 +35,7 @@ pub(super) fn act(app: &mut App, on: ScreenId, action: Action) {
         Action::Open(ScreenId::Log) if on == ScreenId::Quorum => command = screen.act(ctx, action),
         Action::Open(screen) => command = Some(Command::Open(screen)),
         Action::RetryNow => command = Some(Command::RetryNow),
-        Action::Quit => quit(ctx),
+        Action::Quit => command = Some(Command::Quit),
         Action::Back => back(ctx, screen),
         Action::Palette => ctx.ask(PromptKind::Command, ""),
         Action::Freeze => ctx.toggle_freeze(),
@@ -71,6 +71,8 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
             }
         }
         Command::Act(screen, action) => act(app, screen, action),
+        // the operator must see how far the delete came
+        Command::Quit if screens.data.deletion.stop(ctx) => {}
         Command::Quit => quit(ctx),
         Command::Data(op) => operation::begin(&mut screens.data, ctx, op)?,
         Command::Edit(key) => edit::edit_key(&mut screens.data, ctx, &key)?,
@@ -112,7 +114,7 @@ pub(super) fn run(app: &mut App, command: Command) -> Result<(), String> {
         Command::Switch(name) => {
             clusters::find(&ctx.clusters, &name)?;
             ctx.check_idle()?;
-            if app.unanswered > 0 {
+            if app.unanswered > 0 || screens.data.deletion.is_running() {
                 return Err("an answer of this cluster is still on its way; try again".to_owned());
             }
             ctx.effects.push(Effect::Switch(name));
@@ -138,6 +140,7 @@ pub(super) fn confirmed(app: &mut App, action: ConfirmAction) -> Result<(), Stri
         ConfirmAction::Write(op) => guard::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Undo(op) => undo::confirmed(&mut app.screens.data, ctx, op)?,
         ConfirmAction::Release(op) => release::confirmed(&mut app.screens.top, ctx, op)?,
+        ConfirmAction::DeleteFolder(folder) => app.screens.data.deletion.confirmed(ctx, folder)?,
         ConfirmAction::Order { order, targets } => {
             ctx.may_write()?;
             let nodes: Vec<NodeId> = targets.iter().map(|t| t.id.clone()).collect();

@@ -15,7 +15,7 @@ use crate::tui::{
     message::{Effect, Msg},
     screen::{
         KEYMAP,
-        data::{edit, live, operation},
+        data::{deletion, edit, live, operation},
         procedures::ring_change,
         top::release,
     },
@@ -81,6 +81,7 @@ fn handle(app: &mut App, msg: Msg) {
         Msg::Edited(result) => edit::edited(data, ctx, result),
         Msg::Replicas(id, replicas) => operation::compared(data, id, *replicas),
         Msg::Keys(id, page) => data.browser.answered(ctx, id, page),
+        Msg::Folder(request, answer) => deletion::answered(data, ctx, request, *answer),
         Msg::Followed(answer) => operation::followed(data, ctx, *answer),
         Msg::Watched(id, batch) => live::watched(data, ctx, id, batch),
         Msg::ChangeAnswered(answer) => ring_change::answered(procedures, ctx, *answer),

@@ -82,6 +82,7 @@ pub enum ConfirmAction {
     Undo(DataOp),
     /// The delete of a lock on the top screen.
     Release(DataOp),
+    DeleteFolder(String),
     /// Applies the displayed plan.
     Change {
         change: Change,

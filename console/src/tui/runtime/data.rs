@@ -132,7 +132,7 @@ pub async fn run(
     operate(client, endpoint, request, sender, Msg::Answer).await;
 }
 
-async fn check_cluster(
+pub async fn check_cluster(
     client: &Client,
     endpoint: &str,
     ids: &ClusterIds,

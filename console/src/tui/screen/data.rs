@@ -4,6 +4,7 @@ pub mod browser;
 pub mod caret;
 mod countdown;
 mod cursor;
+pub mod deletion;
 mod draw;
 pub mod edit;
 pub mod guard;
@@ -12,6 +13,8 @@ mod listing;
 pub mod live;
 pub mod operation;
 mod search;
+mod sizes;
+mod sort;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -43,11 +46,12 @@ pub const KEYS: Keys = Keys { topic: "Data", screens: &[ScreenId::Data], binding
     on(&[Code(KeyCode::Left), Code(KeyCode::Backspace)], Action::Sideways(-1), ("←", "close the folder, or go up")),
     on(&[Code(KeyCode::Right)], Action::Sideways(1), ("→", "open the folder")),
     on(&[Code(KeyCode::Tab)], Action::NextPanel, ("Tab", "between folders and keys")),
-    on(&[Char('/')], Action::Search, ("/", "find keys that contain a text")),
+    on(&[Char('/')], Action::Search, ("/", "find keys; * stands for any text")),
+    on(&[Char('s')], Action::Sort, ("s", "sort by size, expiry or name")),
     on(&[Char('e')], Action::EditKey, ("e", "edit the value")),
     on(&[Char('E')], Action::EditFile, ("E", "edit the value in $EDITOR")),
     on(&[Char('t')], Action::EditTtl, ("t", "set or remove the time to live")),
-    on(&[Char('x')], Action::DeleteKey, ("x", "delete the key; asks first")),
+    on(&[Char('x')], Action::DeleteKey, ("x", "delete key or folder; asks first")),
     on(&[Char('u')], Action::Undo, ("u", "undo the last change; asks first")),
     on(&[Char('J')], Action::ScrollValue(1), ("J", "scroll the value down")),
     on(&[Char('K')], Action::ScrollValue(-1), ("K", "scroll the value up")),
@@ -73,6 +77,11 @@ pub struct Data {
     focus: Focus,
     /// The operator has chosen a place, so the screen does not choose one.
     has_moved: bool,
+    /// The cursor stays on the first row while a sorted list loads.
+    is_pinned: bool,
+    /// The row of the selection at the last poll. In a sorted list, a deleted key has no other place.
+    last_row: usize,
+    pub deletion: deletion::Deletion,
     pub in_flight: Option<InFlight>,
     /// The read that follows the cursor.
     following: Option<InFlight>,
@@ -125,7 +134,7 @@ impl Data {
         }
     }
 
-    /// The folder under the cursor. Keys that change data do not act on it.
+    /// The folder under the cursor.
     fn selected_folder(&self, ctx: &Context) -> Option<&str> {
         let in_tree = self.is_in_tree(ctx).then_some(self.browser.folder.as_str());
         in_tree.or(self.subfolder.as_deref())
@@ -151,6 +160,7 @@ fn quoted(key: &str) -> String {
 impl Screen for Data {
     fn act(&mut self, ctx: &mut Context, action: Action) -> Option<Command> {
         let (key, mut result) = (self.key.clone(), Ok(()));
+        self.is_pinned = false;
         match action {
             Action::Enter if self.is_in_tree(ctx) || self.subfolder.is_some() => {
                 self.navigate(ctx, action);
@@ -162,7 +172,12 @@ impl Screen for Data {
                 let search = self.browser.search.as_ref();
                 ctx.ask(PromptKind::Filter, search.map_or("", |s| &s.text));
             }
-            Action::EditKey | Action::EditFile | Action::EditTtl | Action::DeleteKey
+            Action::Sort => result = self.sort(),
+            Action::DeleteKey if self.selected_folder(ctx).is_some() => {
+                let folder = self.selected_folder(ctx).unwrap_or_default().to_owned();
+                result = self.deletion.begin(ctx, folder);
+            }
+            Action::EditKey | Action::EditFile | Action::EditTtl
                 if self.selected_folder(ctx).is_some() =>
             {
                 result = Err("a folder is selected; → leads to its keys".to_owned());
@@ -227,8 +242,8 @@ impl Screen for Data {
         draw::draw(view, self, buf, area);
     }
 
-    fn back(&mut self, _: &mut Context) -> bool {
-        std::mem::take(&mut self.shows_log) || self.end_search()
+    fn back(&mut self, ctx: &mut Context) -> bool {
+        self.deletion.back(ctx) || std::mem::take(&mut self.shows_log) || self.end_search()
     }
 
     /// The folder, or the value, or else the key.
@@ -248,6 +263,7 @@ impl Screen for Data {
     fn poll(&mut self, ctx: &mut Context, _: bool) {
         let is_open = ctx.screen == ScreenId::Data;
         if is_open {
+            self.browser.arrange();
             self.place_cursor(draw::has_tree(ctx));
         }
         live::poll(self, ctx);
@@ -257,14 +273,17 @@ impl Screen for Data {
         {
             operation::follow(self, ctx, &endpoint);
             self.browser.follow(&self.key);
-            let row = self.row().unwrap_or_else(|row| row);
+            self.last_row = self.row().unwrap_or_else(|row| row);
+            self.browser.poll_sizes(ctx, &endpoint, draw::has_tree(ctx));
             self.browser
-                .poll(ctx, endpoint, row, self.subfolder.as_deref());
+                .poll(ctx, endpoint, self.last_row, self.subfolder.as_deref());
+            self.is_pinned &= self.browser.awaits_names();
         }
     }
 
     fn reload(&mut self) {
         self.browser.reload();
+        self.browser.sizes.reload();
         self.live = Live::default();
         // the outcome of a write stays, because nothing else reports it
         self.answer

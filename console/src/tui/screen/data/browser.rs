@@ -7,23 +7,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::{
     api::data::{Folder, ListResponse},
-    folder::folder_of,
+    folder::{DELIMITERS, folder_of},
 };
 
 use super::{
     countdown::Countdown,
-    listing::{Failure, Interest, KeyRow, Listing},
+    listing::{Failure, Interest, KEYS_MAX, KeyRow, Listing},
     search::Search,
+    sizes::Sizes,
+    sort::{LOADED_TO, Sort},
 };
 use crate::tui::{
     context::Context,
-    message::{DELIMITERS, Effect, KeysFailure, KeysRequest, Listed},
+    message::{Effect, KeysFailure, KeysRequest, Listed},
 };
 
 /// Beyond so many loaded folders, those that are not on the screen are dropped.
 const LISTINGS_MAX: usize = 32;
 /// A folder that was read longer ago is read again when the operator returns to it.
 const FRESH_MS: u64 = 10_000;
+/// Folders whose subfolders have sizes at a time.
+const SIZED_MAX: usize = 16;
 
 #[derive(Debug, Clone, Default)]
 pub struct Browser {
@@ -33,6 +37,10 @@ pub struct Browser {
     pub search: Option<Search>,
     /// The folders whose subfolders the tree shows.
     pub open: BTreeSet<String>,
+    pub sizes: Sizes,
+    pub sort: Sort,
+    /// Of the listed folder; see [`Rows::order`].
+    order: Vec<usize>,
     listings: BTreeMap<String, Listing>,
     /// The listed folder at the last poll.
     visited: String,
@@ -48,6 +56,8 @@ pub struct Browser {
 pub struct Rows<'a> {
     pub folders: &'a [Folder],
     pub keys: &'a [KeyRow],
+    /// For each row, its index in the order by name. Empty in that order.
+    pub order: &'a [usize],
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -72,6 +82,7 @@ impl<'a> Rows<'a> {
     }
 
     pub fn get(self, row: usize) -> Option<Row<'a>> {
+        let row = self.order.get(row).copied().unwrap_or(row);
         match row.checked_sub(self.folders.len()) {
             None => self.folders.get(row).map(Row::Folder),
             Some(row) => self.keys.get(row).map(Row::Key),
@@ -120,17 +131,46 @@ impl Browser {
             .map_or_else(Rows::default, |listing| Rows {
                 folders: &listing.folders,
                 keys: &listing.keys,
+                order: &[],
             })
     }
 
     pub fn rows(&self) -> Rows<'_> {
         match &self.search {
             Some(search) => Rows {
-                folders: &[],
                 keys: &search.found,
+                ..Rows::default()
             },
-            None => self.rows_of(&self.folder),
+            None => Rows {
+                order: &self.order,
+                ..self.rows_of(&self.folder)
+            },
         }
+    }
+
+    /// The order in effect. Search results and the keys of an older node have no sizes or deadlines.
+    pub fn sorted_by(&self) -> Sort {
+        if self.has_sizes() {
+            self.sort
+        } else {
+            Sort::Name
+        }
+    }
+
+    /// Sorts the list again, after its rows may have changed.
+    pub fn arrange(&mut self) {
+        let mut order = std::mem::take(&mut self.order);
+        self.sorted_by()
+            .arrange(&mut order, self.rows_of(&self.folder), &self.sizes);
+        self.order = order;
+    }
+
+    /// Whether more rows of the list are on their way.
+    pub fn awaits_names(&self) -> bool {
+        let awaited = self.awaited.as_ref();
+        awaited.is_some_and(|(_, request)| {
+            request.kind == Listed::Names && request.prefix == self.folder
+        })
     }
 
     pub fn has_sizes(&self) -> bool {
@@ -227,6 +267,9 @@ impl Browser {
     /// Lists a folder, and opens the tree down to it.
     pub fn show(&mut self, folder: &str) {
         self.search = None;
+        if folder != self.folder {
+            self.order.clear();
+        }
         folder.clone_into(&mut self.folder);
         let above = path(folder).filter(|p| *p != folder && !p.is_empty());
         self.open.extend(above.map(str::to_owned));
@@ -235,6 +278,7 @@ impl Browser {
     /// Lets the loaded keys of the listed folder follow the selected one.
     pub fn follow(&mut self, key: &str) {
         if self.search.is_none()
+            && self.sorted_by() == Sort::Name
             && !key.is_empty()
             && folder_with(key) == self.folder
             && let Some(listing) = self.listings.get_mut(&self.folder)
@@ -267,6 +311,36 @@ impl Browser {
         if let Some(search) = &mut self.search {
             *search = Search::new(&search.text, &self.folder, Vec::new());
         }
+    }
+
+    /// Reads everything again after keys of this folder were deleted. If it `is_gone`, so is its row.
+    pub fn forget(&mut self, folder: &str, is_gone: bool) {
+        self.listings
+            .retain(|prefix, _| !prefix.starts_with(folder));
+        if is_gone {
+            self.close(folder);
+            if let Some(above) = parent(folder).and_then(|above| self.listings.get_mut(above)) {
+                above.folders.retain(|row| row.prefix != folder);
+            }
+        }
+        self.reload();
+        self.sizes.reload();
+    }
+
+    /// Requests the sizes of the listed folder, of its subfolders, and of the folders in the tree.
+    pub fn poll_sizes(&mut self, ctx: &mut Context, endpoint: &str, has_tree: bool) {
+        let in_tree = [""].into_iter().chain(self.open.iter().map(String::as_str));
+        let shown = parent(&self.folder)
+            .into_iter()
+            .chain([self.folder.as_str()]);
+        let shown = shown.chain(in_tree.filter(|_| has_tree));
+        let has_subfolders = |prefix: &&str| {
+            self.listings
+                .get(*prefix)
+                .is_some_and(|l| !l.folders.is_empty())
+        };
+        let shown: Vec<&str> = shown.filter(has_subfolders).take(SIZED_MAX).collect();
+        self.sizes.poll(ctx, endpoint, &shown);
     }
 
     /// Reads the listed folder again.
@@ -359,9 +433,14 @@ impl Browser {
                 listing.refresh_if_due(ctx.now_ms);
             }
         }
+        // the size or deadline of any key can bring it onto the screen of a sorted list
+        let (row, reach) = match self.sorted_by() {
+            Sort::Name => (row, ctx.size.1.into()),
+            Sort::Size | Sort::Expiry => (LOADED_TO, KEYS_MAX),
+        };
         let page = self.next_page(ctx.now_ms, row, subfolder);
-        let page = page.or_else(|| self.next_deadlines(ctx, row));
-        let Some(request) = page.or_else(|| self.next_size(row, ctx.size.1.into())) else {
+        let page = page.or_else(|| self.next_deadlines(ctx, row, reach));
+        let Some(request) = page.or_else(|| self.next_size(row, reach)) else {
             self.awaited = None;
             return;
         };
@@ -429,22 +508,22 @@ impl Browser {
         })
     }
 
-    fn next_deadlines(&self, ctx: &Context, row: usize) -> Option<KeysRequest> {
+    fn next_deadlines(&self, ctx: &Context, row: usize, reach: usize) -> Option<KeysRequest> {
         let is_running = self.has_sizes() && ctx.frozen.is_none();
         let listing = self.listing(&self.folder).filter(|_| is_running)?;
         Some(KeysRequest {
             kind: Listed::Deadlines,
             prefix: self.folder.clone(),
-            cursor: listing.outdated(row, ctx.size.1.into(), ctx.now_ms)?.cursor,
+            cursor: listing.outdated(row, reach, ctx.now_ms)?.cursor,
         })
     }
 
     /// A watch reports no sizes or deadlines, so those of the changed keys on the screen are read, one at a time.
-    fn next_size(&self, row: usize, height: usize) -> Option<KeysRequest> {
+    fn next_size(&self, row: usize, reach: usize) -> Option<KeysRequest> {
         let listing = self.listing(&self.folder).filter(|_| self.has_sizes())?;
         Some(KeysRequest {
             kind: Listed::Size,
-            prefix: listing.oldest_size(row, height)?.to_owned(),
+            prefix: listing.oldest_size(row, reach)?.to_owned(),
             cursor: None,
         })
     }

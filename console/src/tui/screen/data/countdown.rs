@@ -18,7 +18,7 @@ const SAME_MS: u64 = 1_000;
 pub struct Countdown {
     /// Both by the console clock.
     pub read_ms: u64,
-    ends_ms: u64,
+    pub ends_ms: u64,
 }
 
 impl Countdown {

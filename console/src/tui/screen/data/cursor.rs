@@ -5,6 +5,7 @@ use super::{
     Data,
     browser::{Row, folder_with, parent},
     search,
+    sort::Sort,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -17,6 +18,17 @@ pub enum Focus {
 impl Data {
     /// The row of the selection in the list, or where it would be.
     pub fn row(&self) -> Result<usize, usize> {
+        let (order, by_name) = (self.browser.rows().order, self.row_by_name());
+        if order.is_empty() || (self.key.is_empty() && self.subfolder.is_none()) {
+            return by_name;
+        }
+        let row = by_name
+            .ok()
+            .and_then(|row| order.iter().position(|other| *other == row));
+        row.ok_or(self.last_row)
+    }
+
+    fn row_by_name(&self) -> Result<usize, usize> {
         let rows = self.browser.rows();
         if self.browser.search.is_some() {
             return rows
@@ -45,6 +57,23 @@ impl Data {
             self.scroll.top = 0;
         }
         self.subfolder = None;
+        // without a selection, the cursor goes to the first row
+        self.is_pinned = key.is_empty() && self.browser.sorted_by() != Sort::Name;
+    }
+
+    /// Switches to the next order, and to the first row.
+    pub fn sort(&mut self) -> Result<(), String> {
+        if self.browser.search.is_some() {
+            return Err("search results cannot be sorted; Esc ends the search".to_owned());
+        }
+        if !self.browser.has_sizes() {
+            return Err("this node's version lists no sizes or deadlines to sort by".to_owned());
+        }
+        self.browser.sort = self.browser.sort.next();
+        self.browser.rewind();
+        self.has_moved = true;
+        self.select("");
+        Ok(())
     }
 
     /// Selects a key, and lists its folder unless the search shows it.
@@ -66,7 +95,7 @@ impl Data {
 
     fn select_subfolder(&mut self, prefix: String) {
         self.select("");
-        self.subfolder = Some(prefix);
+        (self.subfolder, self.is_pinned) = (Some(prefix), false);
     }
 
     pub fn move_in_list(&mut self, by: isize) {
@@ -161,7 +190,7 @@ impl Data {
         (self.focus, self.has_moved) = (Focus::Keys, true);
         let is_listed = match text {
             "" => folder_with(&self.key) == self.browser.folder,
-            _ => search::position(&self.key, text).is_some() && self.row().is_ok(),
+            _ => search::find(&self.key, text).is_some() && self.row().is_ok(),
         };
         if !is_listed || self.key.is_empty() {
             self.select("");
@@ -170,6 +199,11 @@ impl Data {
 
     /// Gives the cursor a row once there are some. Beside the tree, the screen opens on the first folder with keys.
     pub fn place_cursor(&mut self, has_tree: bool) {
+        if self.is_pinned {
+            self.select_row(0);
+            self.is_pinned = true;
+            return;
+        }
         if !self.key.is_empty() || self.subfolder.is_some() {
             return;
         }

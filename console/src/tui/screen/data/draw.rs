@@ -14,6 +14,7 @@ use std::{cell::Cell, ops::Range};
 
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{format, key_lines};
+use ringmaster_shared::api::contents;
 
 use super::{Answered, Data, browser::Count};
 use crate::tui::{
@@ -119,6 +120,12 @@ fn count_text((count, at_least): Count) -> String {
         format::count(count),
         if at_least { "+" } else { "" }
     )
+}
+
+/// `38 MB`, or `~38 MB` for an estimate.
+fn size_text(size: contents::Size) -> String {
+    let mark = if size.estimated { "~" } else { "" };
+    format!("{mark}{}", format::bytes(size.bytes))
 }
 
 /// A name as `ringmaster list` prints it. If its cut would look like a neighbour's, it shows where they differ.

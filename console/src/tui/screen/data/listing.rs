@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 
 use ringmaster_shared::{
     api::data::{Folder, ListResponse},
-    folder::folder_of,
+    folder::{DELIMITERS, folder_of},
 };
 
 use self::deadlines::Deadlines;
 use super::countdown::Countdown;
-use crate::tui::message::{DELIMITERS, Listed, NAMES_PAGE};
+use crate::tui::message::{Listed, NAMES_PAGE};
 
 /// Keys that are loaded at once.
 pub const KEYS_MAX: usize = 10_000;

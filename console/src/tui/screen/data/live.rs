@@ -9,14 +9,10 @@ use ringmaster_ops::{
     link::LinkState,
     watch::batches::{Batch, Liveness},
 };
-use ringmaster_shared::folder::folder_of;
+use ringmaster_shared::folder::{DELIMITERS, folder_of};
 
 use super::{Data, browser::Browser};
-use crate::tui::{
-    action::ScreenId,
-    context::Context,
-    message::{DELIMITERS, WatchRequest},
-};
+use crate::tui::{action::ScreenId, context::Context, message::WatchRequest};
 
 /// So long a row is marked after its change.
 const MARK_MS: u64 = 3_000;

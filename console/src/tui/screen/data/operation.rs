@@ -98,6 +98,13 @@ impl Data {
         self.seen = seen;
     }
 
+    pub fn add_to_log(&mut self, line: DataLine) {
+        if self.log.len() == LOG_MAX {
+            self.log.pop_front();
+        }
+        self.log.push_back(line);
+    }
+
     /// Drops what the operator wanted to write.
     pub fn forget_failed(&mut self, key: &str) {
         self.failed.retain(|failed| failed.op.key() != key);
@@ -302,10 +309,7 @@ pub fn answered(data: &mut Data, ctx: &mut Context, answer: DataAnswer) {
         ctx.notify(tone, format::printable(&format!("{verb} {key}: {summary}")));
     }
     let is_undo = then == Some(Then::FinishUndo);
-    if data.log.len() == LOG_MAX {
-        data.log.pop_front();
-    }
-    data.log.push_back(DataLine {
+    data.add_to_log(DataLine {
         at: ctx.utc,
         verb: if is_undo { "undo" } else { answer.op.verb() },
         key: answer.op.key().to_owned(),

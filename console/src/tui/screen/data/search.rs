@@ -1,8 +1,12 @@
-//! Finds the keys that contain a text. Nodes list only by prefix, so the console reads the names and filters them.
+//! Finds the keys that contain a text, in which `*` stands for any text. Nodes list only by prefix, so the console
+//! reads the names and filters them.
 //!
 //! The likely places come first: the keys that begin with the text, then the open folder, then all keys.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::Range,
+};
 
 use ringmaster_shared::api::data::ListResponse;
 
@@ -27,16 +31,22 @@ pub struct Search {
 }
 
 /// Where `key` contains `text`, whatever the case of ASCII letters.
-pub fn position(key: &str, text: &str) -> Option<usize> {
-    let mut windows = key.as_bytes().windows(text.len().max(1));
-    windows.position(|window| window.eq_ignore_ascii_case(text.as_bytes()))
+pub fn find(key: &str, text: &str) -> Option<Range<usize>> {
+    let (mut start, mut end) = (None, 0);
+    for part in text.split('*').filter(|part| !part.is_empty()) {
+        let mut windows = key.as_bytes()[end..].windows(part.len());
+        let at = end + windows.position(|window| window.eq_ignore_ascii_case(part.as_bytes()))?;
+        (start, end) = (start.or(Some(at)), at + part.len());
+    }
+    Some(start.unwrap_or(0)..end)
 }
 
 impl Search {
     /// `known` are the results of the previous text. Those that still match stay, so the list narrows without a gap.
     pub fn new(text: &str, folder: &str, known: Vec<KeyRow>) -> Self {
-        let mut scopes = VecDeque::from([text.to_owned()]);
-        if !folder.is_empty() && !folder.starts_with(text) {
+        let start = text.split('*').next().filter(|start| !start.is_empty());
+        let mut scopes: VecDeque<String> = start.map(str::to_owned).into_iter().collect();
+        if !folder.is_empty() && start.is_none_or(|start| !folder.starts_with(start)) {
             scopes.push_back(folder.to_owned());
         }
         scopes.push_back(String::new());
@@ -51,7 +61,7 @@ impl Search {
 
     fn take(&mut self, keys: impl IntoIterator<Item = String>) {
         for key in keys {
-            if position(&key, &self.text).is_some() && self.seen.insert(key.clone()) {
+            if find(&key, &self.text).is_some() && self.seen.insert(key.clone()) {
                 self.found.push(KeyRow::unread(key));
             }
         }

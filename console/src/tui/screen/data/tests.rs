@@ -2,6 +2,7 @@
 
 mod changes;
 mod expiry;
+mod folders;
 mod live;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers, MouseButton, MouseEvent, MouseEventKind};

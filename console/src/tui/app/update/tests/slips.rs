@@ -16,7 +16,10 @@ use crate::tui::{
         top::Reporter,
     },
     frame,
-    message::{ChangeRequest, DataRequest},
+    message::{
+        ChangeRequest, DataRequest,
+        folder::{FolderOp, FolderRequest},
+    },
 };
 
 const SEEDS: u64 = 2 * ScreenId::ALL.len() as u64;
@@ -25,13 +28,15 @@ const CLUSTERS: [(&str, &str); 2] = [
     (fixture::CLUSTER, "localhost:8081"),
     ("7d1f0a52-5b1e-4c0f-8a3d-91e2b6c4f222", "elsewhere:8081"),
 ];
-const KEYS: [&str; 6] = ["db", "db pool", "lease", "lock", "notes", "old/a"];
+const KEYS: [&str; 9] = [
+    "db", "db pool", "lease", "lock", "notes", "old/a", "old/b:c", "tmp:1", "tmp:2",
+];
 /// Single letters would rarely get past a prompt.
 #[rustfmt::skip]
 const PHRASES: &[&str] = &[
     "5", "5j", "5k", "e", "e\n", "e7\n", "E", "t", "t30\n", "t2h\n", "tnever\n", "x", "u", "u\n", "p", "pdb pool\n",
     "pnew", "7\n", "\t30\n", ":get lock\n", ":get db\n", ":get lease\n", ":put db 7\n", ":put lock 7\n", ":put new 7",
-    ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n\n",
+    ":del lock\n", ":del notes\n", "1D", "2R", ":standby node-2\n", ":restart rolling\n\n", "5ggx", "5\tGx", "5s",
     "9", "9\n", "9d", "9b", "9xx", "9xjx", "9\t\t\n",
 ];
 #[rustfmt::skip]
@@ -227,6 +232,7 @@ impl World {
             | Effect::Follow { endpoint, .. }
             | Effect::Keys { endpoint, .. }
             | Effect::Top { endpoint, .. }
+            | Effect::Folder(FolderRequest { endpoint, .. })
             | Effect::Change { endpoint, .. } = &effect
             {
                 let is_own = endpoint == CLUSTERS[self.cluster].1
@@ -242,6 +248,9 @@ impl World {
                     );
                     let answer = Reporter::of(&self.store).answer(request);
                     self.deliver(Msg::Top(*id, Box::new(answer)), &Consent::None);
+                }
+                Effect::Folder(request) if request.op == FolderOp::Delete => {
+                    self.delete_folder(request, consent)
                 }
                 Effect::Editor(text) => {
                     let saved = [text.as_str(), "8"]
@@ -331,6 +340,18 @@ impl World {
         self.deliver(answer, consent);
     }
 
+    fn delete_folder(&mut self, request: &FolderRequest, consent: &Consent) {
+        let began_here = self.opened_in == Some(self.cluster);
+        self.require(began_here && !self.is_gone, "a delete for another cluster");
+        self.require(!request.prefix.is_empty(), "a delete of all keys");
+        let is_typed = matches!(consent, Consent::Confirmed(c) if c.expected.contains(" key"));
+        self.require(is_typed, "a delete of a folder without a typed count");
+        let prefix = format!("prefix {:?}", request.prefix);
+        self.require_dialog("folder", consent, &[&prefix, "cannot undo"]);
+        let answer = Box::new(self.store.folder(request));
+        self.deliver(Msg::Folder(request.clone(), answer), &Consent::None);
+    }
+
     fn require_dialog(&mut self, kind: &'static str, consent: &Consent, names: &[&str]) {
         let names_all = matches!(consent, Consent::Confirmed(confirm) if {
             let text = [confirm.title.clone(), confirm.effects.join(" "), confirm.expected.clone()].join(" ");
@@ -367,6 +388,7 @@ fn random_input_changes_only_what_the_operator_saves_or_confirms() {
     }
     for kind in [
         "save", "delete", "deadline", "lock", "release", "undo", "order", "restart", "switch",
+        "folder",
     ] {
         assert!(checked.contains(kind), "no {kind} among {checked:?}");
     }

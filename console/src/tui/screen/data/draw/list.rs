@@ -1,6 +1,6 @@
 //! The subfolders and keys of one folder, or the results of the search.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use ratatui::{
     buffer::Buffer,
@@ -10,7 +10,7 @@ use ratatui::{
 };
 use ringmaster_ops::{format, key_lines, watch::batches::Liveness};
 
-use super::{count_text, distinct, short, track, window};
+use super::{count_text, distinct, short, size_text, track, window};
 use crate::tui::{
     action::Action,
     panel::{KeyHint, Panel},
@@ -21,6 +21,7 @@ use crate::tui::{
         listing::NO_QUORUM,
         live::{BUSY_POLL_MS, Mark},
         search::{self, Search},
+        sort::Sort,
     },
     target::Target,
     theme::Tone,
@@ -35,6 +36,8 @@ const EXPIRES: &str = "EXPIRES IN";
 const EXPIRES_WIDTH: u16 = EXPIRES.len() as u16 + 2;
 /// In narrower rows, the sizes give way to the countdowns.
 const BOTH_WIDTH_MIN: u16 = 30;
+/// `~120 MB`, with the gap before it.
+const SIZE_WIDTH: usize = 8;
 /// A shorter countdown stands out.
 const SOON: Duration = Duration::from_secs(60);
 
@@ -49,6 +52,7 @@ fn keys(view: &View, data: &Data, has_tree: bool) -> Vec<KeyHint<'static>> {
         (true, (Action::Search, "/", "find")),
         (writes && !is_search, (Action::PutKey, "p", "put")),
         (writes, (Action::DeleteKey, "x", "delete")),
+        (browser.has_sizes(), (Action::Sort, "s", "sort")),
         (true, (Action::RetryNow, "r", "reload")),
     ];
     all.into_iter()
@@ -56,15 +60,9 @@ fn keys(view: &View, data: &Data, has_tree: bool) -> Vec<KeyHint<'static>> {
         .collect()
 }
 
-pub fn draw(
-    view: &View,
-    data: &Data,
-    buf: &mut Buffer,
-    area: Rect,
-    is_focused: bool,
-    has_tree: bool,
-) {
-    let (theme, browser) = (&view.theme, &data.browser);
+/// The title of the panel, and the figure beside it.
+fn heading(view: &View, data: &Data, width: u16) -> (String, Line<'static>) {
+    let browser = &data.browser;
     let (title, total) = match (&browser.search, browser.folder.as_str()) {
         (Some(search), _) => {
             let found = (
@@ -76,25 +74,50 @@ pub fn draw(
         (None, "") => ("Top level".to_owned(), browser.total("")),
         (None, folder) => (folder.to_owned(), browser.total(folder)),
     };
-    let keys = keys(view, data, has_tree);
     let count = match total {
         Some((1, false)) => "1 key".to_owned(),
         Some((0, true)) | None => String::new(),
         Some(total) => format!("{} keys", count_text(total)),
     };
-    let room = usize::from(area.width).saturating_sub(6);
-    let (title, figure) = match liveness(view, data.live.liveness()) {
-        None => (short(&title, room), Line::from(count)),
+    let size = browser
+        .sizes
+        .of(&browser.folder)
+        .filter(|_| browser.search.is_none());
+    let with_size = |count: String, room: usize| {
+        let both = size.map(|size| format!("{count} · {}", size_text(size)));
+        both.filter(|both| !count.is_empty() && format::width(both) <= room)
+            .unwrap_or(count)
+    };
+    let room = usize::from(width).saturating_sub(6);
+    match liveness(view, data.live.liveness()) {
+        None => {
+            let count = with_size(count, room.saturating_sub(format::width(&title) + 3));
+            (short(&title, room), Line::from(count))
+        }
         Some(mut figure) => {
             // the count gives way first, then the title
             let room = room.saturating_sub(figure.width() + 3);
             let title = short(&title, room);
             if !count.is_empty() && format::width(&title) + count.len() + 2 <= room {
+                let count = with_size(count, room - format::width(&title) - 2);
                 figure.spans.insert(0, Span::raw(count + "  "));
             }
             (title, figure)
         }
-    };
+    }
+}
+
+pub fn draw(
+    view: &View,
+    data: &Data,
+    buf: &mut Buffer,
+    area: Rect,
+    is_focused: bool,
+    has_tree: bool,
+) {
+    let (theme, browser) = (&view.theme, &data.browser);
+    let (title, figure) = heading(view, data, area.width);
+    let keys = keys(view, data, has_tree);
     let panel = Panel::new(title).figure(figure).keys(&keys);
     let inside = panel
         .focused(is_focused)
@@ -106,7 +129,13 @@ pub fn draw(
     let [head, text] = above(text, 1);
     let [head, _] = beside(head, head.width.saturating_sub(MARK_WIDTH));
     let has_deadlines = rows.keys.iter().any(|row| row.countdown.is_some());
-    let has_sizes = browser.has_sizes() && (!has_deadlines || head.width >= BOTH_WIDTH_MIN);
+    let fits_both = head.width >= BOTH_WIDTH_MIN;
+    let has_deadlines = has_deadlines && (fits_both || browser.sorted_by() != Sort::Size);
+    let has_sizes = browser.has_sizes() && (!has_deadlines || fits_both);
+    let mut folders = rows.folders.iter();
+    // beside the countdowns, a third figure would leave no room for names
+    let has_counts =
+        has_sizes && !has_deadlines && folders.any(|f| browser.sizes.of(&f.prefix).is_some());
     let expires_width = if has_deadlines && has_sizes {
         EXPIRES_WIDTH
     } else {
@@ -114,6 +143,7 @@ pub fn draw(
     };
     let columns = |row: Rect| beside(row, row.width.saturating_sub(expires_width));
     let last = match (rows.keys, rows.folders) {
+        _ if has_counts => "KEYS    SIZE",
         ([], [_, ..]) => "KEYS",
         _ if has_sizes => "SIZE",
         _ if has_deadlines => EXPIRES,
@@ -132,10 +162,7 @@ pub fn draw(
 
     let cursor = data.row();
     let is_near_end = cursor.unwrap_or_else(|row| row) + usize::from(text.height) >= rows.len();
-    let note = note(browser, is_near_end).or_else(|| liveness_note(data.live.liveness()?));
-    let (tone, note) = note.unwrap_or((Tone::Quiet, String::new()));
-    let mut note = format::wrap(&format::printable(&note), text.width.into(), 0, 5);
-    note.retain(|line| !line.is_empty());
+    let note = notes(view, data, is_near_end, text.width.into());
     let [text, _] = above(text, text.height.saturating_sub(cells(note.len())));
     let shown = window(
         &data.tops[1],
@@ -164,8 +191,13 @@ pub fn draw(
             theme.quiet()
         };
         let [place, for_expires] = columns(place);
-        let amount = Line::styled(amount(row, has_sizes), amount_style);
-        let amount = match time_left(view, row, amount_style) {
+        let mut amount = amount(row, has_sizes);
+        if has_counts && let Row::Folder(folder) = row {
+            let size = browser.sizes.of(&folder.prefix).map(size_text);
+            amount += &format::right(&size.unwrap_or_default(), SIZE_WIDTH);
+        }
+        let amount = Line::styled(amount, amount_style);
+        let amount = match time_left(view, row, amount_style).filter(|_| has_deadlines) {
             Some(left) if has_sizes => {
                 widget::draw_right(buf, for_expires, &left, 0);
                 amount
@@ -203,9 +235,6 @@ pub fn draw(
         height: cells(note.len()),
         ..text
     };
-    let note = note
-        .into_iter()
-        .map(|line| Line::styled(line, theme.style(tone)));
     Rows::new(below.intersection(inside.text)).lines(buf, note);
     if rows.len() > shown.len() {
         // the head and the note lie beside the track too
@@ -292,8 +321,10 @@ pub fn amount(row: Row, has_sizes: bool) -> String {
 
 /// The whole key, cut so that the match stays visible.
 fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) -> Line<'static> {
-    let from = search::position(key, &search.text).unwrap_or(0);
-    let to = from + search.text.len();
+    let Range {
+        start: from,
+        end: to,
+    } = search::find(key, &search.text).unwrap_or_default();
     let parts = [key.get(..from), key.get(from..to), key.get(to..)];
     let [before, found, after] = parts.map(|part| format::printable(part.unwrap_or_default()));
     let for_before = room.saturating_sub(format::width(&found) + format::width(&after));
@@ -304,6 +335,38 @@ fn result(view: &View, key: &str, search: &Search, room: usize, style: Style) ->
         Span::styled(found, view.theme.key()),
         Span::styled(widget::name_end(&after, rest), style),
     ])
+}
+
+/// The lines below the rows.
+fn notes(view: &View, data: &Data, is_near_end: bool, width: usize) -> Vec<Line<'static>> {
+    let rows = note(&data.browser, is_near_end).or_else(|| liveness_note(data.live.liveness()?));
+    let deletion = data
+        .deletion
+        .note()
+        .map(|(is_warning, text)| (if is_warning { Tone::Warn } else { Tone::Busy }, text));
+    let mut lines = Vec::new();
+    for (tone, note) in [sort_note(&data.browser), rows, deletion]
+        .into_iter()
+        .flatten()
+    {
+        let wrapped = format::wrap(&format::printable(&note), width, 0, 5).into_iter();
+        lines.extend(wrapped.map(|line| Line::styled(line, view.theme.style(tone))));
+    }
+    lines
+}
+
+fn sort_note(browser: &Browser) -> Option<(Tone, String)> {
+    let by = match browser.sorted_by() {
+        Sort::Name => return None,
+        Sort::Size => "size",
+        Sort::Expiry => "expiry",
+    };
+    let listing = browser.listing(&browser.folder)?;
+    if listing.is_complete() {
+        return Some((Tone::Quiet, format!("Sorted by {by}.")));
+    }
+    let keys = format::plural_of(listing.keys.len(), "loaded key is", "loaded keys are");
+    Some((Tone::Warn, format!("▲ Only the {keys} sorted by {by}.")))
 }
 
 /// What the operator must know about the rows: that some are missing, and why.

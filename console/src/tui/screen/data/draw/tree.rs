@@ -1,12 +1,14 @@
-//! The tree of folders, with the number of keys in each.
+//! The tree of folders, with the number of keys and the size of each.
 
 use ratatui::{
     buffer::Buffer,
     layout::Rect,
     text::{Line, Span},
 };
+use ringmaster_ops::format;
+use ringmaster_shared::api::contents::Size;
 
-use super::{count_text, distinct, track, window};
+use super::{count_text, distinct, size_text, track, window};
 use crate::tui::{
     action::Action,
     panel::Panel,
@@ -16,18 +18,40 @@ use crate::tui::{
     widget,
 };
 
+/// A narrower tree has short figures beside its names.
+const WIDE: u16 = 32;
+/// A name keeps so many cells; the size gives way.
+const NAME_MIN: usize = 6;
+
+/// `~38M` and `145B` where there is no room for `~38 MB` and `145 B`.
+fn size_column(size: Size, is_narrow: bool) -> String {
+    let text = size_text(size);
+    match text.split_once(' ') {
+        Some((number, unit)) if is_narrow => format!("{number}{}", &unit[..1]),
+        _ => text,
+    }
+}
+
 pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: bool) {
     let theme = &view.theme;
-    let keys = [(Action::Sideways(1), "←→", "close, open")];
+    let keys = [
+        (Action::Sideways(1), "←→", "close, open"),
+        (Action::DeleteKey, "x", "delete"),
+    ];
+    let keys = &keys[..=usize::from(!view.ctx.read_only)];
+    let (tree, is_narrow) = (data.browser.tree(), area.width < WIDE);
+    let size_of = |prefix| Some(size_column(data.browser.sizes.of(prefix)?, is_narrow));
+    let widths = tree.iter().filter_map(|branch| size_of(branch.prefix));
+    let size_width = widths.map(|size| size.len().max("size".len()) + 1).max();
+    let heading = size_width.map(|width| format::right("size", width));
     let to_tree = [(Action::NextPanel, "Tab", "folders")];
     let panel = Panel::new("Folders")
-        .figure("keys")
+        .figure(format!("keys{}", heading.unwrap_or_default()))
         .focused(is_focused)
         .scrolls(TREE);
     let inside = panel
-        .keys(if is_focused { &keys } else { &to_tree })
+        .keys(if is_focused { keys } else { &to_tree })
         .draw(view, buf, area);
-    let tree = data.browser.tree();
     let cursor = tree
         .iter()
         .position(|branch| branch.prefix == data.browser.folder);
@@ -50,8 +74,20 @@ pub fn draw(view: &View, data: &Data, buf: &mut Buffer, area: Rect, is_focused: 
             prefix if data.is_unfolded(prefix) => ("▾", branch.name),
             _ => ("▸", branch.name),
         };
-        let count = branch.count.map(count_text).unwrap_or_default();
+        let mut count = branch.count.map(count_text).unwrap_or_default();
         let lead = format!("{}{mark} ", " ".repeat((2 * branch.depth).min(width / 3)));
+        if let Some(size_width) = size_width {
+            let short = if is_narrow {
+                count.replace(",000+", "k+")
+            } else {
+                count.clone()
+            };
+            let both =
+                short + &format::right(&size_of(branch.prefix).unwrap_or_default(), size_width);
+            if lead.chars().count() + format::width(name).min(NAME_MIN) + both.len() < width {
+                count = both;
+            }
+        }
         let room = width.saturating_sub(lead.chars().count() + count.len() + 1);
         let both = index.checked_sub(1).into_iter().chain([index + 1]);
         let neighbours: Vec<&str> = both.filter_map(|at| Some(tree.get(at)?.name)).collect();

@@ -10,7 +10,7 @@ use ratatui::{
 use ringmaster_ops::{format, key_lines, lifetime::Lifetime};
 use ringmaster_shared::json_text::JsonText;
 
-use super::{answer, code, count_text, list, replicas, short, track, window};
+use super::{answer, code, count_text, list, replicas, short, size_text, track, window};
 use crate::tui::{
     action::Action,
     context::Prompt,
@@ -245,14 +245,24 @@ fn ago(age: Duration) -> String {
 /// The first rows of the subfolder under the cursor.
 fn draw_folder(view: &View, data: &Data, folder: &str, buf: &mut Buffer, area: Rect) {
     let (theme, browser) = (&view.theme, &data.browser);
-    let figure = Line::raw(match browser.total(folder) {
+    let mut figure = Line::raw(match browser.total(folder) {
         Some((1, false)) => "folder · 1 key".to_owned(),
         Some(total) => format!("folder · {} keys", count_text(total)),
         None => "folder".to_owned(),
     });
+    figure.extend(
+        browser
+            .sizes
+            .of(folder)
+            .map(|size| Span::raw(format!(" · {}", size_text(size)))),
+    );
+    let keys = [
+        (Action::Enter, "Enter", "open"),
+        (Action::DeleteKey, "x", "delete"),
+    ];
     let panel = Panel::new(title(folder, &figure, area)).figure(figure);
     let inside = panel
-        .keys(&[(Action::Enter, "Enter", "open")])
+        .keys(&keys[..=usize::from(!view.ctx.read_only)])
         .draw(view, buf, area);
     let [text, _] = beside(inside.text, 52);
     let rows = browser.rows_of(folder);

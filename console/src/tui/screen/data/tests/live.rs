@@ -87,9 +87,16 @@ fn rows_sizes_and_counts_follow_and_are_marked_for_a_moment() {
         console.write("d:2", "1");
         console.write("e:1", "1");
         assert_eq!(console.rows(), ["d:", "e:", "a", "b", "bb"]);
-        console.sees(&["● live", "a 1 B │", "b 4 B ~", "bb 3 B +", "d: 1 ~", "e: +"]);
+        console.sees(&[
+            "● live",
+            "a 1 B │",
+            "b 4 B ~",
+            "bb 3 B +",
+            "d: 1 4 B ~",
+            "e: +",
+        ]);
         console.wait(3_000);
-        console.sees(&["b 4 B │", "bb 3 B │", "d: 2 │", "e: 1 │"]);
+        console.sees(&["b 4 B │", "bb 3 B │", "d: 2 4 B │", "e: 1 │"]);
     }
 }
 

@@ -1,0 +1,251 @@
+//! Deletes a folder as `ringmaster del --prefix` does: counts its keys, asks, and then deletes all but held locks.
+//!
+//! The delete is no transaction. If it ends early, the report stays on the screen until the operator closes it.
+
+use ringmaster_ops::{delete::Tally, format};
+
+use super::{Data, DataLine, browser::parent, quoted};
+use crate::tui::{
+    action::ScreenId,
+    context::{Confirm, ConfirmAction, Context, Tone},
+    message::{
+        Effect,
+        folder::{FolderAnswer, FolderOp, FolderRequest},
+    },
+};
+
+/// Keys that the dialog names, and the cells of each.
+const EXAMPLES: usize = 3;
+const EXAMPLE_WIDTH: usize = 40;
+
+#[derive(Debug, Clone, Default)]
+pub enum Deletion {
+    #[default]
+    Idle,
+    /// A count or a delete.
+    Running {
+        request: FolderRequest,
+        keys: u64,
+        /// Console clock.
+        since_ms: u64,
+        is_stopping: bool,
+    },
+    /// With its report.
+    Incomplete(String),
+}
+
+fn keys_text(keys: u64) -> String {
+    format::plural(keys as usize, "key")
+}
+
+impl Deletion {
+    fn start(&mut self, ctx: &mut Context, prefix: String, op: FolderOp) -> Result<(), String> {
+        ctx.may_write()?;
+        if let Self::Running { request, .. } = self {
+            let other = quoted(&request.prefix);
+            return Err(format!("still working on {other}; Esc stops that"));
+        }
+        let request = FolderRequest {
+            endpoint: ctx.link.target()?,
+            id: ctx.next_request(),
+            prefix,
+            op,
+        };
+        ctx.effects.push(Effect::Folder(request.clone()));
+        *self = Self::Running {
+            request,
+            keys: 0,
+            since_ms: ctx.now_ms,
+            is_stopping: false,
+        };
+        Ok(())
+    }
+
+    pub fn is_running(&self) -> bool {
+        matches!(self, Self::Running { .. })
+    }
+
+    pub fn begin(&mut self, ctx: &mut Context, folder: String) -> Result<(), String> {
+        if folder.is_empty() {
+            return Err("the top level cannot be deleted; select a folder or a key".to_owned());
+        }
+        self.start(ctx, folder, FolderOp::Count)
+    }
+
+    pub fn confirmed(&mut self, ctx: &mut Context, folder: String) -> Result<(), String> {
+        self.start(ctx, folder, FolderOp::Delete)
+    }
+
+    /// False if no delete was running. The report follows.
+    pub fn stop(&mut self, ctx: &mut Context) -> bool {
+        let Self::Running {
+            request,
+            is_stopping,
+            ..
+        } = self
+        else {
+            return false;
+        };
+        let stops = request.op == FolderOp::Delete && !std::mem::replace(is_stopping, true);
+        if stops {
+            ctx.effects.push(Effect::StopFolder);
+        }
+        stops
+    }
+
+    /// Stops the work, or closes the report. False if there is neither.
+    pub fn back(&mut self, ctx: &mut Context) -> bool {
+        match self {
+            Self::Idle => return false,
+            Self::Running { request, .. } if request.op == FolderOp::Delete => {
+                return self.stop(ctx);
+            }
+            Self::Running { .. } => ctx.effects.push(Effect::StopFolder),
+            Self::Incomplete(_) => {}
+        }
+        *self = Self::Idle;
+        true
+    }
+
+    /// What the list shows below its rows, and whether it is a warning.
+    pub fn note(&self) -> Option<(bool, String)> {
+        match self {
+            Self::Idle => None,
+            Self::Running { request, keys, .. } => {
+                let verb = if request.op == FolderOp::Delete {
+                    "Deleting"
+                } else {
+                    "Counting"
+                };
+                let (folder, keys) = (quoted(&request.prefix), keys_text(*keys));
+                Some((
+                    false,
+                    format!("◐ {verb} {folder}: {keys} so far. Esc stops."),
+                ))
+            }
+            Self::Incomplete(report) => Some((true, format!("▲ {}", format::capitalised(report)))),
+        }
+    }
+}
+
+pub fn answered(data: &mut Data, ctx: &mut Context, request: FolderRequest, answer: FolderAnswer) {
+    let running = match &mut data.deletion {
+        Deletion::Running {
+            request: own,
+            keys,
+            since_ms,
+            ..
+        } if own.id == request.id => Some((keys, *since_ms)),
+        _ => None,
+    };
+    let sizes = &mut data.browser.sizes;
+    match (answer, running) {
+        (FolderAnswer::Sizes(found), _) => sizes.answered(ctx.now_ms, request, Some(found)),
+        (FolderAnswer::NoSizes, _) => sizes.answered(ctx.now_ms, request, None),
+        (FolderAnswer::Progress(so_far), Some((keys, _))) => *keys = so_far,
+        (FolderAnswer::Ended(tally, why), Some(_)) if request.op == FolderOp::Count => {
+            data.deletion = Deletion::Idle;
+            let asked = why.map_or_else(|| ask(ctx, &request.prefix, &tally), Err);
+            let folder = quoted(&request.prefix);
+            ctx.warn_on(asked.map_err(|why| format!("nothing deleted in {folder}: {why}")));
+        }
+        (FolderAnswer::Ended(tally, why), Some((_, since_ms))) => {
+            finish(data, ctx, request.prefix, &tally, why.as_deref(), since_ms);
+        }
+        // the console has switched to another cluster since
+        (FolderAnswer::Ended(tally, why), None) if request.op == FolderOp::Delete => {
+            let (_, text) = report(
+                &format!(" in {}", quoted(&request.prefix)),
+                &tally,
+                why.as_deref(),
+            );
+            ctx.notify(Tone::Warning, format!("previous cluster: {text}"));
+        }
+        _ => {}
+    }
+}
+
+fn ask(ctx: &mut Context, prefix: &str, tally: &Tally) -> Result<(), String> {
+    let locks = format::plural(tally.locked as usize, "held lock");
+    match (tally.keys, tally.locked) {
+        (0, 0) => return Err("it has no keys".to_owned()),
+        (0, _) => return Err(format!("it has only {locks}")),
+        _ => {}
+    }
+    if ctx.screen != ScreenId::Data || ctx.prompt.is_some() || ctx.confirm.is_some() {
+        return Err("the count ended during other input; x counts again".to_owned());
+    }
+    let short = |key: &String| format::truncate(&quoted(key), EXAMPLE_WIDTH, "…");
+    let examples: Vec<String> = tally.examples.iter().take(EXAMPLES).map(short).collect();
+    let more = if tally.keys > EXAMPLES as u64 {
+        ", …"
+    } else {
+        ""
+    };
+    // in full, because a title may be cut
+    let (keys, folder) = (keys_text(tally.keys), quoted(prefix));
+    let mut effects = vec![
+        format!("deletes {keys} with the prefix {folder}, including subfolders"),
+        format!("{}{more}", examples.join(", ")),
+        "keys that clients have added since this count may be deleted too".to_owned(),
+    ];
+    let first_lock = tally.locks.first();
+    effects.extend(first_lock.map(|(key, lock)| {
+        let which = if tally.locked > 1 { ", such as" } else { ":" };
+        format!("keeps {locks}{which} {} of {}", short(key), lock.holder)
+    }));
+    effects.push("u cannot undo it".to_owned());
+    let title = format!("Delete the folder {}", format::printable(prefix));
+    let word = format!("delete {}", keys.replace(',', ""));
+    let action = ConfirmAction::DeleteFolder(prefix.to_owned());
+    ctx.confirm = Some(Confirm::new(action, title, effects, word));
+    Ok(())
+}
+
+/// `place` follows the number of keys.
+fn report(place: &str, tally: &Tally, why: Option<&str>) -> (Tone, String) {
+    let keys = keys_text(tally.keys);
+    match why {
+        Some(why) if !tally.has_begun => (Tone::Error, format!("nothing deleted{place}: {why}")),
+        // the deletes that were on their way may take effect
+        Some(why) => (
+            Tone::Warning,
+            format!("incomplete: deleted at least {keys}{place}; {why}"),
+        ),
+        None if tally.locked > 0 => {
+            let locks = format::plural(tally.locked as usize, "held lock");
+            (Tone::Info, format!("deleted {keys}{place}; kept {locks}"))
+        }
+        None => (Tone::Info, format!("deleted {keys}{place}")),
+    }
+}
+
+fn finish(
+    data: &mut Data,
+    ctx: &mut Context,
+    prefix: String,
+    tally: &Tally,
+    why: Option<&str>,
+    since_ms: u64,
+) {
+    let (tone, text) = report(&format!(" in {}", quoted(&prefix)), tally, why);
+    ctx.notify(tone, &text);
+    data.deletion = why.map_or(Deletion::Idle, |_| Deletion::Incomplete(text));
+    let is_gone = why.is_none() && tally.locked == 0;
+    if is_gone && data.browser.folder.starts_with(&prefix) && ctx.prompt.is_none() {
+        data.enter(parent(&prefix).unwrap_or_default());
+    }
+    data.subfolder
+        .take_if(|folder| is_gone && *folder == prefix);
+    data.answer
+        .take_if(|shown| shown.answer.op.key().starts_with(&prefix));
+    data.browser.forget(&prefix, is_gone);
+    data.add_to_log(DataLine {
+        at: ctx.utc,
+        verb: "del",
+        key: format!("{prefix}*"),
+        tone,
+        summary: report("", tally, why).1,
+        took_ms: ctx.now_ms.saturating_sub(since_ms),
+    });
+}

@@ -1,0 +1,91 @@
+//! The sizes of the folders on the screen. The nodes read a sample of their data for each request, so one is on its way
+//! at a time, and each folder is asked for rarely.
+
+use std::collections::BTreeMap;
+
+use ringmaster_shared::api::contents::{PrefixSize, Size};
+
+use super::browser::parent;
+use crate::tui::{
+    context::Context,
+    message::{
+        Effect,
+        folder::{FolderOp, FolderRequest},
+    },
+};
+
+/// From an answer to the next request for the same folder.
+const EVERY_MS: u64 = 30_000;
+
+#[derive(Debug, Clone, Default)]
+pub struct Sizes {
+    /// By the parent of the folders.
+    below: BTreeMap<String, Subfolders>,
+    awaited: Option<u64>,
+    /// The endpoint, if its version reports no sizes.
+    older_node: Option<String>,
+}
+
+#[derive(Debug, Clone)]
+struct Subfolders {
+    sizes: BTreeMap<String, Size>,
+    /// Console clock.
+    due_ms: u64,
+}
+
+impl Sizes {
+    pub fn of(&self, folder: &str) -> Option<Size> {
+        self.below.get(parent(folder)?)?.sizes.get(folder).copied()
+    }
+
+    /// The sizes stay until the new ones arrive.
+    pub fn reload(&mut self) {
+        (self.awaited, self.older_node) = (None, None);
+        for subfolders in self.below.values_mut() {
+            subfolders.due_ms = 0;
+        }
+    }
+
+    /// `shown` are the folders whose subfolders are on the screen, the most urgent first.
+    pub fn poll(&mut self, ctx: &mut Context, endpoint: &str, shown: &[&str]) {
+        let now_ms = ctx.now_ms;
+        if ctx.frozen.is_some() || self.older_node.as_deref() == Some(endpoint) {
+            return;
+        }
+        self.below
+            .retain(|prefix, known| now_ms < known.due_ms || shown.contains(&prefix.as_str()));
+        let is_due = |prefix: &&&str| self.below.get(**prefix).is_none_or(|k| now_ms >= k.due_ms);
+        if let (None, Some(prefix)) = (self.awaited, shown.iter().find(is_due)) {
+            let id = ctx.next_request();
+            self.awaited = Some(id);
+            ctx.effects.push(Effect::Folder(FolderRequest {
+                id,
+                endpoint: endpoint.to_owned(),
+                prefix: (*prefix).to_owned(),
+                op: FolderOp::Sizes,
+            }));
+        }
+    }
+
+    /// `None` from a node that reports no sizes.
+    pub fn answered(
+        &mut self,
+        now_ms: u64,
+        request: FolderRequest,
+        sizes: Option<Vec<PrefixSize>>,
+    ) {
+        if self.awaited.take_if(|id| *id == request.id).is_none() {
+            return;
+        }
+        let Some(sizes) = sizes else {
+            self.below.clear();
+            self.older_node = Some(request.endpoint);
+            return;
+        };
+        let subfolders = Subfolders {
+            sizes: sizes.into_iter().map(|p| (p.prefix, p.size)).collect(),
+            due_ms: now_ms + EVERY_MS,
+        };
+        self.below.insert(request.prefix, subfolders);
+    }
+}
