@@ -264,7 +264,7 @@ mod tests {
             *counts.entry(key).or_insert(0) += 1;
         }
         counts.retain(|_, count| *count > 120);
-        let hot = Vec::from_iter(counts.into_keys());
+        let hot: Vec<_> = counts.into_keys().collect();
         assert_eq!(hot, ["flag:dark-mode", "limit:api:acme"]);
         assert_eq!(
             Vec::from_iter(changed),

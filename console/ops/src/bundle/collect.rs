@@ -156,13 +156,13 @@ async fn add_key_names(client: &Client, answers: &mut NodeAnswers) {
     let (node, all) = (client.node(&answers.address), TopQuery::default());
     let (top, sizes) = join(node.top(&all), node.sizes("", ROWS_DEFAULT)).await;
     // the operator has asked for them, so a node that is too old counts as missing, too
-    let mut note = |route: &str, error: ClientError| {
+    let mut note_failure = |route: &str, error: ClientError| {
         answers
             .missing
             .insert(route.to_owned(), error.why().to_owned());
     };
-    answers.top = top.map_err(|error| note("top", error)).ok();
-    answers.sizes = sizes.map_err(|error| note("sizes", error)).ok();
+    answers.top = top.map_err(|error| note_failure("top", error)).ok();
+    answers.sizes = sizes.map_err(|error| note_failure("sizes", error)).ok();
 }
 
 fn given<T>(

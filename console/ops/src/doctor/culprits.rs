@@ -67,7 +67,7 @@ impl Inquiry {
         let (node, all) = (client.node(endpoint), TopQuery::default());
         let top = optional(self.top, node.top(&all));
         let sizes = optional(self.sizes, node.sizes("", ROWS_DEFAULT));
-        let (top, sizes) = join(top, sizes).await;
+        let (top, sizes) = Box::pin(join(top, sizes)).await;
         let reports = [top.map(Report::Top), sizes.map(Report::Sizes)];
         reports.into_iter().flatten().collect()
     }

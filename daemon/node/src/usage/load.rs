@@ -126,8 +126,8 @@ impl<'a> Matching<'a> {
         rows: usize,
         group_of: impl Fn(Sampled<'a>) -> Option<G>,
     ) -> Vec<(G, Load, Vec<Place>)> {
-        let hasher = RandomState::new();
-        let hashed = |&place: &Place| Some((hasher.hash_one(group_of(self.get(place))?), place));
+        let state = RandomState::new();
+        let hashed = |&place: &Place| Some((state.hash_one(group_of(self.get(place))?), place));
         let mut all = Vec::with_capacity(self.places.len());
         all.extend(self.places.iter().filter_map(hashed));
         all.sort_unstable();

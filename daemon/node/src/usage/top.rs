@@ -128,13 +128,13 @@ fn merged(reports: impl IntoIterator<Item = TopResponse>, rows: usize) -> TopRes
     for requests in sum.clients.iter_mut().flat_map(|row| &mut row.history) {
         *requests = requests.round();
     }
-    let watchers = |((key, kind, client), count)| Watchers {
+    let watch_row = |((key, kind, client), count)| Watchers {
         key,
         kind,
         client,
         count,
     };
-    sum.watches = watches.into_iter().map(watchers).collect();
+    sum.watches = watches.into_iter().map(watch_row).collect();
     sum.watches.sort_by_key(|row| Reverse(row.count));
     sum.watches.truncate(rows);
     sum.requests.sort_by_key(|request| Reverse(request.at));

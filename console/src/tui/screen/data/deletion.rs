@@ -150,7 +150,7 @@ pub fn answered(data: &mut Data, ctx: &mut Context, request: FolderRequest, answ
             ctx.warn_on(asked.map_err(|why| format!("nothing deleted in {folder}: {why}")));
         }
         (FolderAnswer::Ended(tally, why), Some((_, since_ms))) => {
-            finish(data, ctx, request.prefix, &tally, why.as_deref(), since_ms);
+            finish(data, ctx, &request.prefix, &tally, why.as_deref(), since_ms);
         }
         // the console has switched to another cluster since
         (FolderAnswer::Ended(tally, why), None) if request.op == FolderOp::Delete => {
@@ -223,23 +223,23 @@ fn report(place: &str, tally: &Tally, why: Option<&str>) -> (Tone, String) {
 fn finish(
     data: &mut Data,
     ctx: &mut Context,
-    prefix: String,
+    prefix: &str,
     tally: &Tally,
     why: Option<&str>,
     since_ms: u64,
 ) {
-    let (tone, text) = report(&format!(" in {}", quoted(&prefix)), tally, why);
+    let (tone, text) = report(&format!(" in {}", quoted(prefix)), tally, why);
     ctx.notify(tone, &text);
     data.deletion = why.map_or(Deletion::Idle, |_| Deletion::Incomplete(text));
     let is_gone = why.is_none() && tally.locked == 0;
-    if is_gone && data.browser.folder.starts_with(&prefix) && ctx.prompt.is_none() {
-        data.enter(parent(&prefix).unwrap_or_default());
+    if is_gone && data.browser.folder.starts_with(prefix) && ctx.prompt.is_none() {
+        data.enter(parent(prefix).unwrap_or_default());
     }
     data.subfolder
         .take_if(|folder| is_gone && *folder == prefix);
     data.answer
-        .take_if(|shown| shown.answer.op.key().starts_with(&prefix));
-    data.browser.forget(&prefix, is_gone);
+        .take_if(|shown| shown.answer.op.key().starts_with(prefix));
+    data.browser.forget(prefix, is_gone);
     data.add_to_log(DataLine {
         at: ctx.utc,
         verb: "del",

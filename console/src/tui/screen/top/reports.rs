@@ -19,7 +19,7 @@ const LOAD_EVERY_MS: u64 = 900;
 const LOCKS_EVERY_MS: u64 = 1_900;
 /// The nodes read a sample of their data for it.
 const SIZES_EVERY_MS: u64 = 30_000;
-/// Each refusal of an older node makes the client read its OpenAPI document.
+/// Each refusal of an older node makes the client read its `OpenAPI` document.
 const UNSUPPORTED_EVERY_MS: u64 = 30_000;
 /// A report is outdated if the next one is so late.
 const LATE_MS: u64 = 4_000;
@@ -105,10 +105,10 @@ impl<T, const EVERY_MS: u64> Polled<T, EVERY_MS> {
         }
         match result {
             Ok(value) => {
-                (self.value, self.failure, self.received_ms) = (Some(value), None, ctx.now_ms)
+                (self.value, self.failure, self.received_ms) = (Some(value), None, ctx.now_ms);
             }
             Err(Failure::Unsupported) => {
-                (self.value, self.failure) = (None, Some(Failure::Unsupported))
+                (self.value, self.failure) = (None, Some(Failure::Unsupported));
             }
             Err(failure) => self.failure = Some(failure),
         }

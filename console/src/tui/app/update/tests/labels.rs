@@ -91,7 +91,7 @@ fn one_of_a_kind_is_singular_on_every_screen() {
         "partitions",
         "replicas",
     ];
-    for app in [alone, hinted] {
+    for app in [&alone, &hinted] {
         for keys in ["1", "2", "2w", "3", "4", "5", "7", "7j\n\n", "8"] {
             let mut app = app.clone();
             typed(&mut app, keys);

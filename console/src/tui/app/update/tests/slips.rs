@@ -250,7 +250,7 @@ impl World {
                     self.deliver(Msg::Top(*id, Box::new(answer)), &Consent::None);
                 }
                 Effect::Folder(request) if request.op == FolderOp::Delete => {
-                    self.delete_folder(request, consent)
+                    self.delete_folder(request, consent);
                 }
                 Effect::Editor(text) => {
                     let saved = [text.as_str(), "8"]

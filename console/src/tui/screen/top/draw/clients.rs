@@ -73,7 +73,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         );
         return;
     }
-    let watched = List {
+    let watch_list = List {
         columns: vec![
             Column::left("WATCHED", 12, 0),
             Column::left("KIND", 6, 0),
@@ -83,10 +83,10 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         ..List::default()
     };
     section.draw(buf, area, |buf, inside| {
-        let gap = usize::from(list.height() + watched.height() < usize::from(inside.height));
+        let gap = usize::from(list.height() + watch_list.height() < usize::from(inside.height));
         let [upper, lower] = above(inside, cells(list.height() + gap));
         list.draw(view, buf, upper, (Pane::Clients, 0), section.selected());
-        watched.draw(
+        watch_list.draw(
             view,
             buf,
             lower,
