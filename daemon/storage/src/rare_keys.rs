@@ -2,7 +2,11 @@
 //!
 //! **Invariant.** A complete index has every such key of its partition. It may have others, so readers check the record.
 
-use std::{collections::BTreeSet, ops::Bound, sync::LazyLock};
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::Bound,
+    sync::LazyLock,
+};
 
 use memchr::memmem::Finder;
 use parking_lot::Mutex;
@@ -69,11 +73,17 @@ impl Index {
         };
     }
 
-    fn add_all(&mut self, other: &Self) {
+    fn add_all(&mut self, other: &Self, except: &HashSet<u64>) {
         if other.state != State::Complete {
             self.reset(State::Overflowed);
         }
-        other.keys.iter().for_each(|key| self.set(key, true));
+        for key in other
+            .keys
+            .iter()
+            .filter(|key| !except.contains(&key.hash()))
+        {
+            self.set(key, true);
+        }
     }
 
     fn complete_keys(&self) -> Option<Vec<Key>> {
@@ -125,12 +135,12 @@ impl RareKeys {
         self.partitions.iter().map(|p| p.lock().clone()).collect()
     }
 
-    /// Adds the keys of a summary to those that the replay of the log has noted.
-    pub fn restore(&self, stored: &[Indexes]) {
+    /// Adds the keys of a summary, except those with the hashes that the replay of the log has noted.
+    pub fn restore(&self, stored: &[Indexes], replayed: &HashSet<u64>) {
         for (indexes, stored) in self.partitions.iter().zip(stored) {
             let mut indexes = indexes.lock();
-            indexes.locks.add_all(&stored.locks);
-            indexes.large.add_all(&stored.large);
+            indexes.locks.add_all(&stored.locks, replayed);
+            indexes.large.add_all(&stored.large, replayed);
         }
     }
 

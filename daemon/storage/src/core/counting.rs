@@ -66,7 +66,8 @@ impl Core {
             count.store(*value, Ordering::Relaxed);
         }
         self.tombstones.store(summary.tombstones, Ordering::Relaxed);
-        self.rare_keys.restore(&summary.rare_keys);
+        let replayed = changes.records.iter().map(|(hash, ..)| *hash).collect();
+        self.rare_keys.restore(&summary.rare_keys, &replayed);
         for (key_hash, old, new) in changes.records {
             self.tally(key_hash, old, Some(new));
         }

@@ -114,7 +114,7 @@ fn there_is_no_alarm_until_every_endpoint_has_failed() {
     assert_eq!(View::new(&app).standing.level, Level::Disconnected);
     app.link.endpoints[0].last_error = None;
     for app in [&app, &App::new(Context::default())] {
-        let view = View::new(&app);
+        let view = View::new(app);
         assert_eq!(view.standing.level, Level::Connecting);
         assert_eq!(view.findings, []);
     }
