@@ -16,7 +16,7 @@ async fn reports_name_only_the_keys_that_the_token_may_read() {
     let cluster = Cluster::start_secure(3, &files).await;
     let admin = cluster.api(0);
     let reader = Api::secure(files.client(Some("reader")), cluster.nodes[1].port);
-    let lock = json!({"holder": "h", "pid": 1});
+    let lock = json!({"holder": "h", "pid": 1, "command": "c", "since": "2026-01-01T00:00:00Z", "id": "1"});
     let mut watches = Vec::new();
     for key in ["ours:1", "secret:1"] {
         admin.put(key, &lock).await.expect("a response");
@@ -44,22 +44,9 @@ async fn reports_name_only_the_keys_that_the_token_may_read() {
             holds(all.to_string().contains("secret:1"), &all)
         })
         .await;
-        let guess = async |prefix: &str| {
-            let report = reader
-                .get::<Value>(&format!("{path}?prefix={prefix}"))
-                .await;
-            let mut report = report.expect("a report");
-            // a member may be late for one of them
-            report
-                .as_object_mut()
-                .expect("an object")
-                .retain(|name, _| name != "missing" && name != "partial");
-            report["total"]["estimated"] = Value::Null;
-            report["other"]["estimated"] = Value::Null;
-            report["estimated"] = Value::Null;
-            report
-        };
-        assert_eq!(guess("secret:").await, guess("absent:").await, "{route}");
+        let guess = format!("{path}?prefix=secret:");
+        let guess = reader.send(Method::GET, &guess, None).await;
+        assert_eq!(guess.expect("a response").status, 403, "{route}");
     }
     eventually("the refusal has its token", GENEROUS, async || {
         let report: Value = admin.get("/api/v1/top?token=reader").await?;

@@ -17,6 +17,10 @@ use test_support::{
     cluster::{Cluster, id},
     wait::{GENEROUS, eventually, holds, same},
 };
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 async fn send(api: &Api, agent: &str, method: Method, path: &str, body: Option<Value>) -> u16 {
     let (path, headers) = (format!("/api/v1/{path}"), [("user-agent", agent)]);
@@ -30,7 +34,7 @@ async fn top(api: &Api, query: &str) -> TopResponse {
 }
 
 fn lock(holder: &str) -> Value {
-    json!({"holder": holder, "pid": 1, "command": "job", "since": "2026-01-01T00:00:00Z", "id": "0123456789abcdef"})
+    json!({"holder": holder, "pid": 1, "command": "x".repeat(if holder == "lock:c" { 5000 } else { 1 }), "since": "2026-01-01T00:00:00Z", "id": "0123456789abcdef"})
 }
 
 #[tokio::test]
@@ -200,6 +204,7 @@ async fn sizes_and_locks_are_complete_without_one_node_and_after_a_restart() {
         .collect();
     entries
         .extend(["lock:a", "lock:b", "lock:c"].map(|key| json!({"key": key, "value": lock(key)})));
+    entries.push(json!({"key": "lock:columns", "value": {"names": ["holder", "pid"]}}));
     let path = "batch/put?consistency=all";
     assert_eq!(
         send(
@@ -238,9 +243,9 @@ async fn sizes_and_locks_are_complete_without_one_node_and_after_a_restart() {
         same(
             "folders",
             &rows.collect(),
-            &vec![("user:", 50), ("lock:", 2)],
+            &vec![("lock:", 3), ("user:", 50)],
         )?;
-        same("bytes", &sizes.prefixes[0].size.bytes, &500)?;
+        same("bytes", &sizes.prefixes[1].size.bytes, &500)?;
         same(
             "missing",
             &(&sizes.missing, sizes.total.estimated),
@@ -268,6 +273,22 @@ async fn sizes_and_locks_are_complete_without_one_node_and_after_a_restart() {
     cluster.nodes[1].kill9();
     let page: LocksResponse = api.get("/api/v1/locks").await.expect("a page");
     assert!(page.partial && page.locks.is_empty(), "{page:?}");
+}
+
+#[tokio::test]
+async fn a_body_that_was_only_announced_is_no_traffic() {
+    let cluster = Cluster::start(1).await;
+    let request =
+        b"GET /api/v1/data/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000000000\r\n\r\n";
+    let total = eventually("the request is counted", GENEROUS, async || {
+        let mut stream = TcpStream::connect(("127.0.0.1", cluster.nodes[0].port)).await?;
+        stream.write_all(request).await?;
+        stream.read_u8().await?;
+        let total = top(&cluster.api(0), "").await.total;
+        holds(total.requests > 0.0, "not yet").map(|()| total)
+    })
+    .await;
+    assert!(total.bytes / total.requests < 10_000.0, "{total:?}");
 }
 
 #[tokio::test]

@@ -19,7 +19,10 @@ async fn older_members_are_named_and_old_locks_are_found(_: Release, programs: &
     let mut cluster = Cluster::empty();
     cluster.set_program(&programs.ringd);
     cluster.form(3).await;
-    let (api, lock) = (cluster.api(0), json!({"holder": "deploy", "pid": 1}));
+    let (api, lock) = (
+        cluster.api(0),
+        json!({"holder": "h", "pid": 1, "command": "c", "since": "2026-01-01T00:00:00Z", "id": "1"}),
+    );
     assert_eq!(
         api.put("lock", &lock).await.expect("a response").status,
         200

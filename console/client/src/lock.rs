@@ -32,6 +32,9 @@ pub fn lock_backoff(patience: Duration) -> Backoff {
     Retry::new(patience).pausing(PAUSE, PAUSE_MAX).begin()
 }
 
+/// A claim has only the start of a longer command.
+const COMMAND_CHARS_MAX: usize = 500;
+
 /// The value of a lock's key. [`Client::get`] reads it, and so does `ringmaster list --locks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -52,7 +55,11 @@ pub struct Claim {
 /// See [`crate::admin`].
 #[doc(hidden)]
 impl Claim {
-    pub fn new(holder: String, command: String) -> Self {
+    pub fn new(holder: String, mut command: String) -> Self {
+        // a node that scans its table finds only small locks
+        if let Some((end, _)) = command.char_indices().nth(COMMAND_CHARS_MAX) {
+            command.replace_range(end.., "…");
+        }
         Self {
             holder,
             pid: std::process::id(),

@@ -163,9 +163,12 @@ pub(super) fn is_large(meta: &Meta) -> bool {
 
 fn is_lock(record: &Record) -> bool {
     let is_claim = |value: &Value| {
-        let text = value.bytes();
-        let may_be = !value.is_raw() && text.len() <= INLINE_MAX && text.starts_with(b"{");
-        may_be && HOLDER.find(text).is_some() && memchr::memmem::find(text, br#""pid""#).is_some()
+        // both fields come before the command, which may be long
+        let start = &value.bytes()[..value.len().min(INLINE_MAX)];
+        let is_object = !value.is_raw() && start.starts_with(b"{");
+        is_object
+            && HOLDER.find(start).is_some()
+            && memchr::memmem::find(start, br#""pid""#).is_some()
     };
     let mut values = record.siblings.iter().filter_map(|s| s.value.as_ref());
     values.any(is_claim)
@@ -183,7 +186,7 @@ impl Core {
     }
 
     fn is_lock_row(&self, row: Row) -> Result<bool, TableError> {
-        // a lock is small, so its text is in the head
+        // reading all bodies would take too long, and a lock is small
         if row.meta.body.is_some() || HOLDER.find(row.head()).is_none() {
             return Ok(false);
         }

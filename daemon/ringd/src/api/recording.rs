@@ -199,12 +199,10 @@ impl Recording {
             agent: agent(request.agent.as_ref()),
         };
         let mut refusal = error.map(ApiError::code).filter(|code| is_refusal(*code));
-        // a refused body may have been announced, and never sent
-        let received = if refusal.is_some() {
-            0
-        } else {
-            request.body_bytes
-        };
+        // a body that no handler has read may have been announced, and never sent
+        let has_read_body =
+            refusal.is_none() && (operation.is_write() || operation == Operation::BatchGet);
+        let received = if has_read_body { request.body_bytes } else { 0 };
         let sent = response.body().size_hint().lower();
         let mut key = request.key();
         let mut keys = extensions.get().map_or(1, |Listed(keys)| *keys);

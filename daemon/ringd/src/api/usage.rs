@@ -2,12 +2,16 @@
 //!
 //! They take no admission slot, because an operator needs them most during an overload.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use axum::{Extension, Json, extract::State};
 use futures_util::{StreamExt, stream};
 use ringd_node::{
     Node, SharedNode,
+    access::tokens::Need,
     usage::{self, Scope, top::ClientFilter},
 };
 use ringd_replication::coordinator::SINGLES_AT_ONCE;
@@ -20,16 +24,18 @@ use ringmaster_shared::{
     error::ErrorCode,
     key::{KEY_MAX_BYTES, Key},
 };
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::json;
 
 use super::{
     data::{self, service::DataService},
     error::{ApiError, ApiResult, not_serving, running},
-    login::Permit,
+    login::{self, Permit},
     query::{Query, page_size},
 };
 
+/// Of the value of a lock.
+const CLAIM_FIELDS: [&str; 5] = ["holder", "pid", "command", "since", "id"];
 /// For the reads of a page of locks. A screen waits for it, so a lock without a quorum is soon left out.
 const READ_TIME: Duration = Duration::from_secs(2);
 
@@ -57,6 +63,14 @@ fn scope(prefix: String, permit: Option<&Permit>) -> ApiResult<Scope> {
         )));
     }
     let readable = permit.and_then(Permit::readable_prefixes);
+    let overlaps = |other: &String| other.starts_with(&prefix) || prefix.starts_with(other);
+    if !prefix.is_empty()
+        && readable
+            .as_ref()
+            .is_some_and(|all| !all.iter().any(overlaps))
+    {
+        login::check(permit, Need::List(&prefix))?;
+    }
     Ok(Scope { prefix, readable })
 }
 
@@ -144,11 +158,25 @@ pub async fn locks(
     Ok(Json(page))
 }
 
-/// A quorum read that counts as no client's load.
+/// A quorum read that counts as no client's load; `None` if the key is no lock.
 async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadResponse>> {
     let service = DataService::open(node)?;
     let reading = service
         .coordinator()
         .read(key.clone(), Consistency::Quorum, time);
-    data::read_response(&service, &key, &reading.await?)
+    let outcome = reading.await?;
+    let mut values = outcome
+        .record
+        .siblings
+        .iter()
+        .filter_map(|s| s.value.as_ref());
+    if !values.any(|value| is_claim(value.bytes())) {
+        return Ok(None);
+    }
+    data::read_response(&service, &key, &outcome)
+}
+
+fn is_claim(json: &[u8]) -> bool {
+    let object = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json);
+    object.is_ok_and(|object| CLAIM_FIELDS.iter().all(|field| object.contains_key(*field)))
 }

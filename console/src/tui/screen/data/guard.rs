@@ -143,7 +143,7 @@ fn question(data: &Data, ctx: &Context, op: &DataOp) -> Option<Confirm> {
         let Claim { holder, pid, .. } = lock;
         let text = format!(
             "{key} is a lock held by {holder} (pid {pid}, {}); \
-             that process may be stopped, or a second one may run beside it",
+             this can stop that process, or let a second one run beside it",
             lock.command
         );
         harms.push(("Change the lock", "break lock", text));

@@ -26,7 +26,7 @@ pub(super) fn ask(top: &Top, ctx: &mut Context) -> Result<(), String> {
     let age = format::age(format::between(*since, ctx.utc));
     let mut effects = vec![
         format!("{key} is a lock held by {holder} for {age} (pid {pid}, {command})"),
-        "that process may be stopped, or a second one may run beside it".to_owned(),
+        "this can stop that process, or let a second one run beside it".to_owned(),
     ];
     if lock.ttl.is_some() {
         effects

@@ -45,6 +45,11 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let has_bulk = keys.iter().any(|row| row.listing && is_bulk(&row.load));
     let mut columns = vec![KEY, BAR, Column::right("REQ/s", 5, 1)];
     columns.extend(has_bulk.then_some(Column::right("KEYS/s", 6, 0)));
+    // otherwise few large requests would lead the list for no visible reason
+    let has_large = keys
+        .iter()
+        .any(|row| row.load.weight() > 2.0 * row.load.keys());
+    columns.extend(has_large.then_some(Column::right("TRAFFIC", 7, 0)));
     columns.push(Column::right("SHARE", 5, 0));
     let cells = |row: &KeyLoad| {
         let figure = |per_second| marked(&rate(per_second), is_sampled);
@@ -63,6 +68,8 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         };
         let mut cells = vec![Cell(name), figure(requests).into()];
         cells.extend(has_bulk.then(|| Cell::new(figure(row.load.keys()), style)));
+        let traffic = format!("{}/s", format::bytes(format::whole(row.load.bytes)));
+        cells.extend(has_large.then(|| marked(&traffic, is_sampled).into()));
         cells.push(Cell::new(share(row.load.weight(), total), theme.quiet()));
         cells
     };

@@ -30,10 +30,13 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     let mut section = Section::new(view, top, Pane::Locks, "Locks");
     section.name_prefix();
     section.shows(report, "locks");
+    let mut empty = "No lock is held.";
     if let Some(report) = &report.value {
-        let more = if locks.len() >= LOCKS_MAX { "+" } else { "" };
+        let is_cut = locks.len() >= LOCKS_MAX || report.is_partial;
+        let more = if is_cut { "+" } else { "" };
         section.figure = format!("{}{more} held", locks.len()).into();
         if report.is_partial {
+            empty = "The locks are unknown.";
             section.warn("locks may be missing: too few replicas report".to_owned());
         }
     }
@@ -62,7 +65,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
         yields: Some(1),
         ..List::default()
     };
-    section.list(buf, area, list, ["No lock is held.", ""]);
+    section.list(buf, area, list, [empty, ""]);
 }
 
 fn cells(view: &View, top: &Top, lock: &Held) -> Vec<Cell> {

@@ -31,7 +31,7 @@ pub fn draw(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     section.keys = vec![(Action::Enter, "Enter", "details"), COPY_ID];
     let list = List {
         columns: vec![
-            Column::left("", 8, 1),
+            Column::left("", 8, 0),
             Column::left("", 4, 0).at_most("BATCH GET".len()),
             Column::left("", 8, 0),
             Column::left("", 4, 0).at_most(usize::from(area.width / 7)),
@@ -132,7 +132,7 @@ pub fn describe(view: &View, request: &LoggedRequest, sheet: &mut Sheet) {
                 request.repeats > 0,
                 format!(
                     "{} with the same outcome",
-                    format::plural(request.repeats as usize, "earlier request")
+                    format::plural(request.repeats as usize, "further request")
                 ),
             ),
         ),
