@@ -24,8 +24,8 @@ use ringmaster_shared::{
     error::ErrorCode,
     key::{KEY_MAX_BYTES, Key},
 };
-use serde::{Deserialize, de::IgnoredAny};
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{json, value::RawValue};
 
 use super::{
     data::{self, service::DataService},
@@ -177,6 +177,6 @@ async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadRes
 }
 
 fn is_claim(json: &[u8]) -> bool {
-    let object = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(json);
+    let object = serde_json::from_slice::<BTreeMap<String, &RawValue>>(json);
     object.is_ok_and(|object| CLAIM_FIELDS.iter().all(|field| object.contains_key(*field)))
 }
