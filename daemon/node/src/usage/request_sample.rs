@@ -16,7 +16,7 @@ use super::Client;
 /// Of one second.
 const ENTRIES_MAX: usize = 8192;
 /// The keys and client names of one second.
-const TEXT_BYTES_MAX: usize = 512 * 1024;
+const TEXT_BYTES_MAX: usize = 320 * 1024;
 /// A second begins with the threshold that would have filled this share of the last one.
 const FILL_GOAL: f32 = 0.85;
 /// A full second raises its threshold by this factor.
@@ -158,7 +158,9 @@ impl Second {
         if entry.priority < self.threshold {
             return;
         }
-        let capacity = (self.text.len() + needed).next_power_of_two();
+        let capacity = (self.text.len() + needed)
+            .next_power_of_two()
+            .min(TEXT_BYTES_MAX);
         self.text.reserve_exact(capacity - self.text.len());
         entry.start = self.text.len() as u32;
         self.text.extend(texts);

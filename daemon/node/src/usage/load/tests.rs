@@ -178,7 +178,7 @@ fn different_keys_and_addresses_take_bounded_memory() {
             }
         }
         assert!(
-            sample.memory_bytes() < 10_500_000,
+            sample.memory_bytes() < 8_000_000,
             "{}",
             sample.memory_bytes()
         );
