@@ -119,9 +119,12 @@ async fn a_key_that_has_expired_since_the_backup_is_neither_restored_nor_deleted
     let client = Client::new(&all).expect("a client");
     let dir = tempfile::tempdir().expect("temp dir");
     let path = text(dir.path());
+    let mut ttl = Duration::from_secs(1);
     eventually("a backup has both keys", GENEROUS, async || {
+        // until the keys outlast a backup, however slow the machine is
+        ttl *= 2;
         for key in ["gone", "written again"] {
-            client.put(key, &1).ttl(Duration::from_secs(2)).await?;
+            client.put(key, &1).ttl(ttl).await?;
         }
         let saved = report(&all, &["backup", path]).await;
         holds(saved["manifest"]["keys"] == 2, saved.to_string())
