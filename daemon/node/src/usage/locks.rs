@@ -11,7 +11,9 @@ use ringmaster_shared::{
     id::{NodeId, PartitionId},
     key::Key,
     topology::{Access, Topology},
+    version::{Record, Value},
 };
+use serde_json::value::RawValue;
 
 use super::{
     Disclosure, Scope,
@@ -20,6 +22,8 @@ use super::{
 use crate::{SharedNode, stage::Running};
 
 const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// Of the value of a lock.
+const CLAIM_FIELDS: [&str; 5] = ["holder", "pid", "command", "since", "id"];
 
 pub struct Candidates {
     /// The first ones in byte order. Only a read tells whether a key is a lock.
@@ -28,6 +32,16 @@ pub struct Candidates {
     /// Some partition has no read quorum among the members that reported.
     pub is_partial: bool,
     pub missing: BTreeMap<NodeId, Absence>,
+}
+
+/// Whether the record of a candidate has a claim. The store's index only searches the text.
+pub fn is_lock(record: &Record) -> bool {
+    let is_claim = |value: &Value| {
+        let object = serde_json::from_slice::<BTreeMap<String, &RawValue>>(value.bytes());
+        object.is_ok_and(|object| CLAIM_FIELDS.iter().all(|field| object.contains_key(*field)))
+    };
+    let mut values = record.siblings.iter().filter_map(|s| s.value.as_ref());
+    values.any(is_claim)
 }
 
 pub async fn of_cluster(

@@ -2,10 +2,7 @@
 //!
 //! They take no admission slot, because an operator needs them most during an overload.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use axum::{Extension, Json, extract::State};
 use futures_util::{StreamExt, stream};
@@ -25,7 +22,7 @@ use ringmaster_shared::{
     key::{KEY_MAX_BYTES, Key},
 };
 use serde::Deserialize;
-use serde_json::{json, value::RawValue};
+use serde_json::json;
 
 use super::{
     data::{self, service::DataService},
@@ -34,8 +31,6 @@ use super::{
     query::{Query, page_size},
 };
 
-/// Of the value of a lock.
-const CLAIM_FIELDS: [&str; 5] = ["holder", "pid", "command", "since", "id"];
 /// For the reads of a page of locks. A screen waits for it, so a lock without a quorum is soon left out.
 const READ_TIME: Duration = Duration::from_secs(2);
 
@@ -165,18 +160,8 @@ async fn read(node: &Node, key: Key, time: Duration) -> ApiResult<Option<ReadRes
         .coordinator()
         .read(key.clone(), Consistency::Quorum, time);
     let outcome = reading.await?;
-    let mut values = outcome
-        .record
-        .siblings
-        .iter()
-        .filter_map(|s| s.value.as_ref());
-    if !values.any(|value| is_claim(value.bytes())) {
+    if !usage::locks::is_lock(&outcome.record) {
         return Ok(None);
     }
     data::read_response(&service, &key, &outcome)
-}
-
-fn is_claim(json: &[u8]) -> bool {
-    let object = serde_json::from_slice::<BTreeMap<String, &RawValue>>(json);
-    object.is_ok_and(|object| CLAIM_FIELDS.iter().all(|field| object.contains_key(*field)))
 }

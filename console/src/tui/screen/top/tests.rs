@@ -222,8 +222,8 @@ fn no_name_controls_the_terminal() {
     }
 }
 
-/// Confirms the release of `lock`, after `meanwhile` has changed the store.
-fn release(meanwhile: impl FnOnce(&mut Store)) -> (Operator, Store) {
+/// Confirms the release of `lock`, after `other_client` has changed the store.
+fn release(other_client: impl FnOnce(&mut Store)) -> (Operator, Store) {
     let mut store = Store::default();
     store.values.insert("lock".into(), LOCK.into());
     let shown = store.context("lock").map(Condition::Match);
@@ -232,7 +232,7 @@ fn release(meanwhile: impl FnOnce(&mut Store)) -> (Operator, Store) {
     session
         .operator
         .sees(&[r#""lock" is a lock held by backup@db-1"#]);
-    meanwhile(&mut store);
+    other_client(&mut store);
     session.node = Reporter::of(&store);
     session.waits(2);
     let effects = session.types("break lock\n");

@@ -41,7 +41,7 @@ pub fn draw_hot(view: &View, top: &Top, buf: &mut Buffer, area: Rect) {
     section.figure = "share of the load".into();
     let report = top.reports.load.value.as_ref();
     let (total, is_sampled) = report.map_or((0.0, false), |r| (r.total.weight(), r.estimated));
-    // a batch gives each of its keys a part of one request, so only listings are told apart by their keys
+    // a batch gives each of its keys a part of one request, so only a listing has more keys than requests
     let has_bulk = keys.iter().any(|row| row.listing && is_bulk(&row.load));
     let mut columns = vec![KEY, BAR, Column::right("REQ/s", 5, 1)];
     columns.extend(has_bulk.then_some(Column::right("KEYS/s", 6, 0)));

@@ -1,0 +1,201 @@
+use clap::CommandFactory;
+
+use super::*;
+
+fn parse(line: &str) -> Result<Cli, clap::Error> {
+    Cli::try_parse_from(line.split_whitespace()).and_then(Cli::checked)
+}
+
+#[test]
+fn the_format_may_stand_before_the_verb() {
+    let moved = |line: &str| {
+        let words = line.split(' ').map(OsString::from).collect();
+        let words = with_format_after_verb(words);
+        let words: Vec<String> = words.iter().map(|w| w.to_string_lossy().into()).collect();
+        words.join(" ")
+    };
+    let cases = [
+        ("r -o json status", "r status -o json"),
+        (
+            "r -e a:1 --output=json get k",
+            "r -e a:1 get --output=json k",
+        ),
+        ("r --ascii -ojson get -- -o", "r --ascii get -ojson -- -o"),
+        ("r --theme dark -ojson ring", "r --theme dark ring -ojson"),
+        ("r status -o json", "r status -o json"),
+        ("r -o json", "r -o json"),
+        ("r -e status", "r -e status"),
+        ("r", "r"),
+    ];
+    for (line, want) in cases {
+        assert_eq!(moved(line), want);
+    }
+}
+
+#[test]
+fn keys_leads_to_both_of_its_meanings() {
+    let parse = |line: &str| matches_of(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+    for line in ["r keys", "r keys user:", "r keys -e a:1"] {
+        let error = parse(line).expect_err(line);
+        assert!(error.to_string().contains(WHICH_KEYS), "{error}");
+        assert_eq!(error.exit_code(), 2);
+    }
+    assert!(parse("r keys list").is_ok());
+}
+
+#[test]
+fn the_definition_is_valid() {
+    Cli::command().debug_assert();
+}
+
+#[test]
+fn a_typo_is_never_led_to_a_verb_that_changes_something() {
+    let told = |line: &str| with_harmless_tips(parse(line).expect_err(line)).to_string();
+    for line in [
+        "rmove node-1",
+        "leav node-1",
+        "adpt",
+        "dell k",
+        "putt k v",
+        "drian n",
+    ] {
+        let told = told(&format!("ringmaster {line}"));
+        assert!(!told.contains("similar"), "{told}");
+    }
+    assert!(told("ringmaster stats").contains("status"));
+    for verb in Cli::command().get_subcommands() {
+        let name = verb.get_name();
+        let changes = ["put", "del", "repair", "refill", "adopt", "keyring"];
+        assert!(!(changes.contains(&name) && HARMLESS.contains(&name)));
+    }
+    let restart = told("ringmaster restart");
+    assert!(
+        restart.contains("--rolling") && restart.contains("--clean"),
+        "{restart}"
+    );
+}
+
+#[test]
+fn lines_are_parsed_or_refused() {
+    let cli = parse("ringmaster --endpoint a:1 --endpoint=b:2,c:3").expect("valid");
+    assert_eq!(cli.common.endpoints, ["a:1", "b:2", "c:3"]);
+    assert!(cli.verb.is_none() && !cli.common.read_only);
+    let cli = parse("ringmaster --endpoint a:1,b:2, --color NEVER").expect("valid");
+    assert_eq!(cli.common.endpoints, ["a:1", "b:2"]);
+    let cli = parse("ringmaster status --endpoint a:1 --output json").expect("valid");
+    assert_eq!(cli.common.endpoints, ["a:1"]);
+    assert_eq!(
+        parse("ringmaster").expect("valid").common.endpoints.len(),
+        3
+    );
+    for good in [
+        "ringmaster get k",
+        "ringmaster put k -5",
+        "ringmaster restart --clean --yes",
+        "ringmaster restart --rolling",
+        "ringmaster restart --finish --pause 10s",
+        "ringmaster restart node-1 --yes",
+        "ringmaster logs node-1 node-2 -f",
+        "ringmaster nodes",
+        "ringmaster demo --no-console",
+        "ringmaster wait",
+        "ringmaster status -o JSON",
+        "ringmaster wait --members 3 --quorum --timeout 5 -o json",
+        "ringmaster get k l m",
+        "ringmaster get --batch keys.txt",
+        "ringmaster put --batch -",
+        "ringmaster put k v --if-absent",
+        "ringmaster put k - --raw",
+        "ringmaster get k --raw",
+        "ringmaster put k v --if-match AVq0w2kA",
+        "ringmaster ring user:42",
+        "ringmaster ring -- plan",
+        "ringmaster ring plan leave node-3 --output json",
+        "ringmaster ring plan join a b c",
+        "ringmaster ring plan cancel",
+        "ringmaster ring apply p1 --wait",
+        "ringmaster leave node-3",
+        "ringmaster replace node-3 node-4 --yes -e a:1",
+        "ringmaster rebalance --yes --timeout 5",
+        "ringmaster adopt --endpoints a:1,b:2 --into c:3 --yes",
+        "ringmaster repair",
+        "ringmaster refill node-1 --accept-loss --yes",
+        "ringmaster ls user: --limit 10",
+        "ringmaster list user: --siblings --limit 10",
+        "ringmaster top",
+        "ringmaster top user: --token-name web --address 10.0.0.7 --limit 5 --once",
+        "ringmaster du user: --keys",
+        "ringmaster get top du",
+        "ringmaster rm k",
+        "ringmaster watch k -o json",
+        "ringmaster watch --prefix config/ -- nginx -s reload",
+        "ringmaster set k v",
+        "ringmaster keys list",
+        "ringmaster events -f",
+        "ringmaster bundle -o json",
+        "ringmaster open incident.json.gz",
+        "ringmaster start",
+        "ringmaster standby node-1 node-2 --yes",
+        "ringmaster cert create --dir certs node-1=10.0.0.1,db1 node-2",
+        "ringmaster completions bash",
+        "ringmaster backup /backup/ring --keep 14 --rate 20MiB",
+        "ringmaster verify /backup/ring --max-age 26h",
+        "ringmaster restore /backup/ring --prefix user: --overwrite --yes",
+        "ringmaster export user:",
+        "ringmaster import - --yes",
+    ] {
+        assert!(parse(good).is_ok(), "{good}");
+    }
+    for bad in [
+        "ringmaster restart",
+        "ringmaster refill node-1 --yes",
+        "ringmaster restart --clean --rolling",
+        "ringmaster restart --clean --pause 1s",
+        "ringmaster restart node-1 --rolling",
+        "ringmaster restart node-1 node-2",
+        "ringmaster --color=pink",
+        "ringmaster frobnicate",
+        "ringmaster get",
+        "ringmaster demo --nodes 0",
+        "ringmaster demo --busy --from backup",
+        "ringmaster wait --members 0",
+        "ringmaster put k",
+        "ringmaster watch -- true",
+        "ringmaster watch k --prefix p",
+        "ringmaster watch k true",
+        "ringmaster put k v --batch f",
+        "ringmaster put --raw --batch f",
+        "ringmaster get k --raw -o json",
+        "ringmaster put k v --if-match a --if-absent",
+        "ringmaster put k v --if-match a,b",
+        "ringmaster get",
+        "ringmaster get k --batch f",
+        "ringmaster ring plan",
+        "ringmaster ring plan replace a",
+        "ringmaster ring plan join",
+        "ringmaster leave",
+        "ringmaster leave a/b",
+        "ringmaster ring apply",
+        "ringmaster adopt --into c:3",
+        "ringmaster adopt --endpoints a:1",
+        "ringmaster cert create node-1",
+        "ringmaster cert create --dir certs",
+        "ringmaster cert create --dir certs --days 0 node-1",
+        "ringmaster cert create --dir certs node-1=db:8081",
+        "ringmaster --endpoint nowhere",
+        "ringmaster list --siblings --locks",
+        "ringmaster top --limit 0",
+        "ringmaster du --limit 1001",
+        "ringmaster open",
+        "ringmaster backup",
+        "ringmaster backup d --keep 0",
+        "ringmaster backup d --rate fast",
+        "ringmaster verify d --max-age 26",
+        "ringmaster --endpoint=",
+        "ringmaster --endpoint ,",
+        "ringmaster --endpoint a:1;b:2",
+    ] {
+        let error = parse(bad).expect_err(bad);
+        assert_eq!(error.exit_code(), 2, "{bad}");
+    }
+}
