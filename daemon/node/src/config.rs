@@ -37,6 +37,7 @@ pub use layers::Layers;
 pub struct Config {
     pub node_id: NodeId,
     pub port: u16,
+    pub redis_port: Option<u16>,
     pub data_dir: PathBuf,
     pub bind: IpAddr,
     /// `host:port` at which others reach this node.
@@ -155,6 +156,10 @@ impl Config {
                 Failure::Usage("--node-id is missing: name this node, e.g. --node-id=node-1".into())
             })?;
         let port = layers.required("port", port)?;
+        let redis_port = layers.optional("redis_port", |text| match self::port(text)? {
+            same if same == port => Err("it must differ from --port".to_owned()),
+            other => Ok(other),
+        })?;
         let bind = layers.required("bind", bind)?;
         let data_dir = layers
             .optional("data_dir", |t| layers.path(t))?
@@ -183,6 +188,7 @@ impl Config {
             ),
             node_id,
             port,
+            redis_port,
             data_dir,
             bind,
             advertise,
@@ -417,10 +423,11 @@ pub(crate) mod tests {
 
     #[test]
     fn misuse_is_one_sentence_that_names_the_flag() {
-        let cases: [(&[(&str, &str)], &str); 13] = [
+        let cases: [(&[(&str, &str)], &str); 14] = [
             (&[], "--node-id is missing"),
             (&[("node_id", "a b")], "--node-id"),
             (&[("node_id", "a"), ("port", "0")], "--port"),
+            (&[("node_id", "a"), ("redis_port", "8081")], "--redis-port"),
             (&[("node_id", "a"), ("join", "later")], "--join"),
             (&[("node_id", "a"), ("port", "70000")], "--port"),
             (&[("node_id", "a"), ("bind", "0.0.0.0")], "--advertise"),

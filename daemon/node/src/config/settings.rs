@@ -98,6 +98,13 @@ pub static SETTINGS: &[Setting] = &[
     ),
     setting(
         NODE,
+        "redis_port",
+        "PORT",
+        None,
+        "Port for clients of the Redis protocol: sessions, locks and rate limits [default: none]",
+    ),
+    setting(
+        NODE,
         "data_dir",
         "DIR",
         None,
