@@ -315,6 +315,11 @@ impl Node {
         self.reached.lock().is_awaited()
     }
 
+    /// Whether this process was paused a moment ago.
+    pub fn was_paused(&self) -> bool {
+        self.pauses.lock().has_just_resumed(Instant::now())
+    }
+
     /// 0 before any topology is known.
     pub fn epoch(&self) -> Epoch {
         self.topology.current().map_or(0, |t| t.epoch)

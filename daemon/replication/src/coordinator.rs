@@ -4,7 +4,7 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `operation`, `election`, `write`, `read`, `round`, `batch`, `groups` and `shared_round` decide without I/O;
+//! `operation`, `election`, `write`, `update`, `read`, `round`, `batch`, `groups` and `shared_round` decide without I/O;
 //! `drive` runs them; `listing` lists keys and `records` reads whole partitions, both through `gather`.
 //! `expiry` and `sweep` remove values that are due, by the time of `cluster_time`.
 
@@ -36,6 +36,7 @@ mod simulation;
 mod steps;
 mod sweep;
 mod unresolved;
+mod update;
 mod wire;
 mod write;
 
@@ -90,11 +91,13 @@ use super::{
 };
 
 pub use self::batch_parts::batch_parts;
+pub use self::drive::Updated;
 pub use self::error::ReplicationError;
 pub(crate) use self::error::{interrupted, names_with_reasons};
 pub use self::expiry::ExpiryStats;
 pub use self::listing::{ListRequest, Listing, end_of_folder};
 pub use self::records::RecordPage;
+pub use self::update::{Update, value_of};
 pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
 #[cfg(test)]
 pub(crate) use self::{
@@ -143,6 +146,8 @@ pub struct WriteOutcome {
     pub waited: Duration,
     /// After an election: the round in which the record was first proposed.
     pub fence: Option<u64>,
+    /// The value to which an update was applied.
+    pub found: Option<Value>,
 }
 
 pub type WriteResult = Result<WriteOutcome, ReplicationError>;

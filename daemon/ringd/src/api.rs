@@ -28,6 +28,7 @@ mod paths;
 mod procedure;
 mod query;
 mod recording;
+pub mod redis;
 mod ring;
 mod rounds;
 pub mod server;
@@ -50,20 +51,19 @@ use ringd_rpc::{accept::PEER_PATH, peers::handshake::add_identity_headers};
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-use crate::exec::Program;
 use error::not_serving;
 use forwarding::Forwarder;
 use query::{NoParameters, Query};
 use server::Routes;
-use state::ApiState;
+pub use state::ApiState;
 
 /// All paths of one node.
 #[expect(
     clippy::disallowed_methods,
     reason = "these two are not for clients, so the OpenAPI document leaves them out"
 )]
-pub fn router(node: &SharedNode, program: &Program) -> Routes {
-    let state = ApiState::new(node.clone(), program.clone());
+pub fn router(state: ApiState) -> Routes {
+    let node = &state.node;
     let (public, document) = public().split_for_parts();
     let routes = public
         // for a clearer error than that of an unknown path

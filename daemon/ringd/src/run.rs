@@ -33,7 +33,8 @@ use tokio::runtime::Handle;
 use self::runtimes::Runtimes;
 use crate::{
     api::{
-        self,
+        self, ApiState,
+        redis::RedisApi,
         server::{Server, ServerLimits, ServerParts},
     },
     exec::Program,
@@ -75,6 +76,10 @@ async fn run_node(
     // before the files are read, so that no reload falls in between
     let reloads = signals.reloads();
     let sockets = bind::bind(config.bind, config.port).await?;
+    let redis = match config.redis_port {
+        Some(port) => Some(bind::bind_redis(config.bind, port).await?),
+        None => None,
+    };
     // first, because opening the identity writes to disk
     Store::make_room(
         &config.data_dir.join(STORE_DIR),
@@ -123,9 +128,10 @@ async fn run_node(
         newcomers: connections.newcomers,
         header_timeout: config.limits.header_timeout,
     };
+    let state = ApiState::new(node.clone(), program.clone());
     let server = Server::start(
         sockets.tcp,
-        api::router(&node, program),
+        api::router(state.clone()),
         &limits,
         ServerParts {
             metrics: &node.metrics,
@@ -133,6 +139,9 @@ async fn run_node(
         },
         node.stop_serving.clone(),
     );
+    if let Some(listeners) = redis {
+        server.serve_redis(listeners, RedisApi::new(state));
+    }
     tell_supervisor(NotifyState::Ready);
     start::spawn_watchers(&node, reloads);
     let cause = start_and_wait(&node, sockets.udp, gossip_runtime, ticket, &mut received).await;
@@ -193,6 +202,9 @@ async fn log_next_step(node: &SharedNode) {
         let address = &node.facts.address;
         tracing::info!("to open the console: ringmaster -e {address}");
         tracing::info!("to add a node, start it with --seed-node={address}");
+        if let Some(port) = node.config.redis_port {
+            tracing::info!("Redis clients connect to port {port}");
+        }
     }
 }
 

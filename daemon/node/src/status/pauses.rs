@@ -12,24 +12,42 @@ use ringmaster_shared::api::health::Pauses;
 /// A busy machine delays a timer by less.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 const WINDOW: Duration = Duration::from_secs(10);
+/// For so long after a pause, a request may be one that arrived during it.
+const CATCHING_UP: Duration = Duration::from_secs(2);
 
-/// The recent pauses: their ends and lengths.
 #[derive(Default)]
-pub struct PauseLog(VecDeque<(Instant, Duration)>);
+pub struct PauseLog {
+    /// The recent ones: their ends and lengths.
+    pauses: VecDeque<(Instant, Duration)>,
+    next_timer: Option<Instant>,
+}
 
 impl PauseLog {
+    pub fn set_timer(&mut self, due: Instant) {
+        self.next_timer = Some(due);
+    }
+
+    /// Whether a pause has just ended. Requests may run before the late timer does.
+    pub fn has_just_resumed(&self, now: Instant) -> bool {
+        self.next_timer.is_some_and(|due| now - due >= PAUSE_MIN)
+            || self
+                .pauses
+                .back()
+                .is_some_and(|(end, _)| now - *end < CATCHING_UP)
+    }
+
     /// A timer that was `due` has fired.
     pub fn woke(&mut self, due: Instant, now: Instant) {
-        self.0.retain(|(end, _)| now - *end < WINDOW);
+        self.pauses.retain(|(end, _)| now - *end < WINDOW);
         if now - due >= PAUSE_MIN {
-            self.0.push_back((now, (now - due).min(WINDOW)));
+            self.pauses.push_back((now, (now - due).min(WINDOW)));
         }
     }
 
     pub fn recent(&self) -> Option<Pauses> {
-        let sum: Duration = self.0.iter().map(|(_, length)| *length).sum();
-        (!self.0.is_empty()).then(|| Pauses {
-            count: self.0.len() as u32,
+        let sum: Duration = self.pauses.iter().map(|(_, length)| *length).sum();
+        (!self.pauses.is_empty()).then(|| Pauses {
+            count: self.pauses.len() as u32,
             ms: sum.min(WINDOW).as_millis() as u32,
         })
     }

@@ -66,6 +66,7 @@ pub async fn run(node: SharedNode) {
     loop {
         let pause = poller.poll();
         let due = Instant::now() + pause;
+        poller.node.pauses.lock().set_timer(due);
         sleep(pause).await;
         poller.node.pauses.lock().woke(due, Instant::now());
     }

@@ -10,6 +10,7 @@ mod locking;
 mod reading;
 mod sending;
 mod turns;
+mod updating;
 mod writing;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -41,6 +42,7 @@ use crate::{replica::weight, replica_client::AskError};
 pub use self::{
     locking::{WaitingWrites, change_in_place, finish_proposal, write, write_batch},
     reading::{read, read_batch, read_without_expiry},
+    updating::Updated,
 };
 
 /// How long an operation still serves late replicas after the client has its answer.

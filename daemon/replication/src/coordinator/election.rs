@@ -28,7 +28,7 @@ use std::sync::Arc;
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     proposal::WriteBallot,
-    version::{Dot, Record, VersionVector},
+    version::{Dot, Record, Value, VersionVector},
 };
 
 pub use self::ballot::Ballot;
@@ -77,6 +77,8 @@ struct Own {
     dot: Dot,
     /// The round of its latest proposal.
     round: u64,
+    /// The value from which an update has computed it.
+    found: Option<Value>,
 }
 
 impl Election {
@@ -132,6 +134,11 @@ impl Election {
     /// The record of the write, as it was first proposed.
     pub fn own_record(&self) -> Option<Arc<Record>> {
         self.own.as_ref().map(|own| own.record.clone())
+    }
+
+    /// The value from which the record of an update was computed.
+    pub fn found(&self) -> Option<Value> {
+        self.own.as_ref()?.found.clone()
     }
 
     /// The fencing token, once `stored` has won. A later proposal of a write may have the round of the next winner.

@@ -63,13 +63,14 @@ impl Coordinator {
     pub async fn time_for_deadlines(&self, timeout: Duration) -> Result<u64, ReplicationError> {
         let _slot = self.inner.admit()?;
         self.check_deadlines_accepted()?;
-        let time = self.inner.ask_time(Instant::now() + timeout).await?;
-        time.for_deadlines().map_err(|difference| {
-            ReplicationError::NoTime(format!(
-                "only two members report their clocks, and these differ by {} s; correct the wrong one, or start a third member",
-                difference / 1000
-            ))
-        })
+        self.inner
+            .time_for_deadlines(Instant::now() + timeout)
+            .await
+    }
+
+    /// The time in Unix milliseconds, as far as this node knows without asking.
+    pub fn time_to_show(&self) -> u64 {
+        self.inner.time_to_show()
     }
 
     /// The time that is left until a deadline, as far as this node knows without asking.
@@ -125,6 +126,16 @@ impl Coordinator {
 }
 
 impl Inner {
+    pub(super) async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
+        let time = self.ask_time(until).await?;
+        time.for_deadlines().map_err(|difference| {
+            ReplicationError::NoTime(format!(
+                "only two members report their clocks, and these differ by {} s; correct the wrong one, or start a third member",
+                difference / 1000
+            ))
+        })
+    }
+
     /// Expires what is due at `now`, which two clocks have confirmed. Returns the record, as a quorum read would.
     pub(super) async fn expire(
         self: &Arc<Self>,

@@ -73,7 +73,7 @@ impl Inner {
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
                 Step::List { after, limit } => {
                     let (topology, prefix) = (self.topology()?, &request.prefix);
-                    let listed = self.listed_partitions(&topology, request.allows_partial);
+                    let listed = self.listed_partitions(&topology, request);
                     is_partial |= listed.len() < usize::from(topology.partition_count());
                     let pages = self.pages(
                         &topology,
@@ -134,9 +134,15 @@ impl Inner {
         Ok(listing)
     }
 
-    fn listed_partitions(&self, topology: &Topology, allows_partial: bool) -> Vec<PartitionId> {
-        let all = 0..topology.partition_count();
-        if allows_partial {
+    fn listed_partitions(&self, topology: &Topology, request: &ListRequest) -> Vec<PartitionId> {
+        let is_wanted = |p: &_| {
+            request
+                .partitions
+                .as_ref()
+                .is_none_or(|range| range.contains(p))
+        };
+        let all = (0..topology.partition_count()).filter(is_wanted);
+        if request.allows_partial {
             let unreachable = self.unreachable_members(topology);
             let ids = topology.members.iter().map(|member| member.id.clone());
             let reachable: Vec<_> = ids.filter(|id| !unreachable.contains_key(id)).collect();

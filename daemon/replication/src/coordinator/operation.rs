@@ -4,6 +4,7 @@
 //! - A plain write is a [`WriteMachine`].
 //! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
+//! - An update runs as a conditional write does. Its look reads the value, and it succeeds where that would be refused.
 //! - A renewal runs as a conditional write does. An expiry needs no look, and ends with the record that a read returns.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
@@ -21,7 +22,7 @@ use ringmaster_shared::{
     id::NodeId,
     key::Key,
     proposal::WriteBallot,
-    version::{Actor, Dot, Record, RecordVersion},
+    version::{Actor, Dot, Presence, Record, VersionVector},
 };
 
 use super::{
@@ -238,23 +239,25 @@ impl WriteOperation {
             Phase::Look(round) if !round.can_be_met() => self.next(Start::Ballot),
             _ if replicas.is_empty() => Step::Wait,
             _ => {
-                let ask = |id| (id, ReplicaRequest::Version);
+                let request = if self.request.is_update() {
+                    ReplicaRequest::Record
+                } else {
+                    ReplicaRequest::Version
+                };
+                let ask = |id| (id, request.clone());
                 Step::Ask(replicas.into_iter().map(ask).collect())
             }
         }
     }
 
-    fn after_look(&mut self, version: &RecordVersion) -> Step {
-        self.used_round = self.used_round.max(version.clock.decided());
-        let fate = self.election.as_mut().map(|e| e.fate(&version.clock));
-        let holds = self
-            .request
-            .condition
-            .holds_for(&version.clock, version.presence);
+    /// `holds` is the condition's result for what the replica has.
+    fn after_look(&mut self, clock: VersionVector, presence: Presence, holds: bool) -> Step {
+        self.used_round = self.used_round.max(clock.decided());
+        let fate = self.election.as_mut().map(|e| e.fate(&clock));
         match fate {
             Some(Fate::Won) => self.next(Start::Read),
             Some(Fate::NotProposed) if !holds => {
-                let (clock, present) = (version.clock.clone(), version.presence.has_value());
+                let present = presence.has_value();
                 self.refuse(OperationFailure::Precondition { clock, present })
             }
             _ => self.next(Start::Ballot),
@@ -337,6 +340,7 @@ impl WriteOperation {
             (RoundStep::Done(mut written), _) => {
                 if let Some(election) = &self.election {
                     written.fence = Some(election.fence(&written.record));
+                    written.found = election.found();
                     // the stored record may have later writes, which the client has not seen
                     written.record = election.own_record().unwrap_or(written.record);
                 }
@@ -381,8 +385,14 @@ impl WriteOperation {
             Some(election) => election.refusal(&record),
             None => self.request.refusal(&record),
         };
-        if let Some(refusal) = refusal {
-            return Step::Failed(refusal);
+        match (refusal, self.request.is_update()) {
+            (Some(OperationFailure::Precondition { .. }), true) => {
+                return Step::Done(Some(Written::unchanged(record)));
+            }
+            (Some(refusal), _) => return Step::Failed(refusal),
+            // this is common on a busy lock, so only the deadline limits the attempts
+            (None, true) => return self.next(start),
+            (None, false) => {}
         }
         // Another write has superseded the reason, or the tag lacks only tombstones. Later looks accept this version.
         if let Condition::Exactly(tag) = &mut self.request.condition {

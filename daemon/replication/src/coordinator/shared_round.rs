@@ -26,7 +26,7 @@ use super::WriteRequest;
 
 /// A round ends by the deadline of its first write. A later write joins only if that costs it at most this part of its
 /// own timeout.
-const TIMEOUT_PARTS: u32 = 10;
+pub const TIMEOUT_PARTS: u32 = 10;
 
 /// What the writes of a round have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -21,7 +21,7 @@ use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
     quorum::QuorumRequirement,
-    version::{Dot, Record, RecordVersion},
+    version::{Dot, Record, RecordVersion, Value},
 };
 
 mod condition;
@@ -35,6 +35,7 @@ use super::{
         FailureKind, Nodes, OperationFailure, Reach, ReplicaFailure, ReplicaRequest,
         ReplicaResponse, Round, RoundStep,
     },
+    update::value_of,
 };
 
 pub(super) use self::request::needs_at;
@@ -57,12 +58,15 @@ pub struct Written {
     pub quorum_achieved: bool,
     /// After an election: the round in which the record was first proposed.
     pub fence: Option<u64>,
+    /// The value to which an update was applied.
+    pub found: Option<Value>,
 }
 
 impl Written {
-    /// The result of an expiry that found nothing due in this record, which a quorum has.
+    /// The result of an expiry or update that changes nothing in this record, which a quorum has.
     pub fn unchanged(record: Arc<Record>) -> Self {
         Self {
+            found: value_of(&record).cloned(),
             record,
             successful: Vec::new(),
             slowest: None,
@@ -360,6 +364,7 @@ impl WriteMachine {
             failed: self.round.missing().keys().cloned().collect(),
             quorum_achieved: self.quorum.is_met_by(answered),
             fence: None,
+            found: None,
         })
     }
 

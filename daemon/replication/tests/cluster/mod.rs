@@ -13,4 +13,5 @@ pub(super) mod ring_changes;
 mod serving;
 mod shared_rounds;
 mod tombstones;
+mod updates;
 mod watches;

@@ -79,7 +79,11 @@ impl Front {
             .header("content-length", bytes)
             .body(Body::from(vec![b'x'; bytes]))
             .expect("a request");
-        let answer = api::router(&self.node, &Program::of_this_process()).oneshot(request);
+        let answer = api::router(api::ApiState::new(
+            self.node.clone(),
+            Program::of_this_process(),
+        ))
+        .oneshot(request);
         tokio::spawn(async move { answer.await.expect("an answer").status().as_u16() })
     }
 

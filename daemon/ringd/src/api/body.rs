@@ -112,6 +112,16 @@ impl BodyBudget {
         }
     }
 
+    /// Lets a share cover so many bytes; returns whether there is room.
+    pub fn resize(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
+        *share = None;
+        if bytes > 0 {
+            let kibibytes = bytes.div_ceil(1024) as u32;
+            *share = self.budget.clone().try_acquire_many_owned(kibibytes).ok();
+        }
+        bytes == 0 || share.is_some()
+    }
+
     /// Refuses a write before its body takes memory, if its length is known and there is no room for it.
     /// A body that is not too long is read and discarded, so that the connection can be reused.
     pub async fn if_room(

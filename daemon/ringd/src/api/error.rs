@@ -128,6 +128,19 @@ impl ApiError {
         self.0.code
     }
 
+    pub fn may_have_written(&self) -> bool {
+        self.0.details["outcome"] == "unknown"
+    }
+
+    #[must_use]
+    pub fn with_unknown_outcome_if(self, may_have_written: bool) -> Self {
+        if may_have_written {
+            self.detail("outcome", "unknown")
+        } else {
+            self
+        }
+    }
+
     /// The replicas that a quorum lacked.
     pub fn missing_replicas(&self) -> Vec<NodeId> {
         let missing = self.0.details["missing"].as_object().into_iter().flatten();

@@ -145,6 +145,21 @@ fn bearer(request: &Request) -> Option<&str> {
 }
 
 impl Permit {
+    /// For a client that logs in once for its connection.
+    pub fn of_connection(
+        node: SharedNode,
+        token: Option<Arc<Token>>,
+        connection: ClientConnection,
+    ) -> Self {
+        Self {
+            node,
+            has_token: token.is_some(),
+            token,
+            connection: Some(connection),
+            operates: false,
+        }
+    }
+
     pub fn token(&self) -> Option<&Arc<Token>> {
         self.token.as_ref()
     }

@@ -36,7 +36,7 @@ use super::{data::key, error::ApiError, login::Permit};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
-const SLOW: Duration = Duration::from_millis(SLOW_MS);
+pub const SLOW: Duration = Duration::from_millis(SLOW_MS);
 const AGENT_BYTES_MAX: usize = 32;
 
 tokio::task_local! {

@@ -3,6 +3,7 @@
 mod connection_slots;
 mod entrance;
 mod next_head;
+mod redis_port;
 mod refusals;
 mod refused_nodes;
 mod sending_half;
@@ -48,7 +49,7 @@ use super::{
     error::ApiError,
     recording::CONNECTED_FROM,
 };
-use connection_slots::{ConnectionSlot, ConnectionSlots};
+use connection_slots::ConnectionSlots;
 use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
@@ -56,6 +57,7 @@ use refused_nodes::RefusedNodes;
 use sending_half::Half;
 use stalling::Stalling;
 
+pub use connection_slots::ConnectionSlot;
 pub use entrance::ClientConnection;
 pub use sending_half::SendingHalf;
 
@@ -91,8 +93,7 @@ pub struct ServerParts<'a> {
 
 /// A running server.
 pub struct Server {
-    connections: TaskTracker,
-    stop: CancellationToken,
+    acceptor: Acceptor,
 }
 
 impl Server {
@@ -104,7 +105,6 @@ impl Server {
         parts: ServerParts<'_>,
         stop: CancellationToken,
     ) -> Self {
-        let connections = TaskTracker::new();
         let acceptor = Acceptor {
             router,
             places: ConnectionSlots::new(limits.clients, limits.newcomers, parts.metrics.clone()),
@@ -112,21 +112,25 @@ impl Server {
             metrics: parts.metrics.clone(),
             tls: parts.tls,
             refused_nodes: Arc::default(),
-            connections: connections.clone(),
-            stop: stop.clone(),
+            connections: TaskTracker::new(),
+            stop,
         };
         for listener in listeners {
-            connections.spawn(acceptor.clone().accept(listener));
+            let accepting = acceptor.clone().accept(listener, Acceptor::serve);
+            acceptor.connections.spawn(accepting);
         }
-        Self { connections, stop }
+        Self { acceptor }
     }
 
     /// Lets requests in flight end, then closes all connections; waits no longer than `most`.
     pub async fn close(self, most: Duration) {
-        self.stop.cancel();
-        self.connections.close();
+        let Acceptor {
+            connections, stop, ..
+        } = self.acceptor;
+        stop.cancel();
+        connections.close();
         // the rest is aborted when the runtime ends
-        let _ = tokio::time::timeout(most, self.connections.wait()).await;
+        let _ = tokio::time::timeout(most, connections.wait()).await;
     }
 }
 
@@ -143,7 +147,11 @@ struct Acceptor {
 }
 
 impl Acceptor {
-    async fn accept(self, listener: TcpListener) {
+    async fn accept<F: Future<Output = ()> + Send + 'static>(
+        self,
+        listener: TcpListener,
+        serve: impl Fn(Self, TcpStream, SocketAddr, ConnectionSlot) -> F,
+    ) {
         let mut failing = false;
         loop {
             let accepted = tokio::select! {
@@ -153,12 +161,16 @@ impl Acceptor {
             match accepted {
                 Ok((stream, from)) => {
                     failing = false;
+                    if let Err(error) = stream.set_nodelay(true) {
+                        tracing::debug!("{from}: {error}");
+                        continue;
+                    }
                     let place = tokio::select! {
                         () = self.stop.cancelled() => return,
                         place = self.places.enter() => place,
                     };
                     let Some(place) = place else { return };
-                    let serving = self.clone().serve(stream, from, place);
+                    let serving = serve(self.clone(), stream, from, place);
                     self.connections
                         .spawn(CONNECTED_FROM.scope(from.ip(), serving));
                 }
@@ -176,10 +188,6 @@ impl Acceptor {
 
     async fn serve(self, stream: TcpStream, from: SocketAddr, place: ConnectionSlot) {
         let _open = self.metrics.connection_guard();
-        if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!("{from}: {error}");
-            return;
-        }
         let Some(tls) = self.tls.clone() else {
             let (reads, writes) = stream.into_split();
             let entrance = Entrance::Open;

@@ -1,4 +1,4 @@
-//! The node's port: TCP and UDP on the same number.
+//! The node's ports: TCP and UDP on the same number, and the Redis port.
 //!
 //! A killed process holds its port until the kernel has released it, so binding a taken port is retried
 //! briefly. After a boot, an address can come later than the node: from DHCP, a VPN, or a failover. Neither is
@@ -34,20 +34,32 @@ pub struct Sockets {
 }
 
 pub async fn bind(ip: IpAddr, port: u16) -> Result<Sockets, Failure> {
+    with_retries(ip, "--port", || try_bind(ip, port)).await
+}
+
+pub async fn bind_redis(ip: IpAddr, port: u16) -> Result<Vec<TcpListener>, Failure> {
+    with_retries(ip, "--redis-port", || try_listen(SocketAddr::new(ip, port))).await
+}
+
+async fn with_retries<T>(
+    ip: IpAddr,
+    flag: &str,
+    attempt: impl Fn() -> Result<T, Refused>,
+) -> Result<T, Failure> {
     let began = Instant::now();
     let mut said = false;
     loop {
-        let refused = match try_bind(ip, port) {
+        let refused = match attempt() {
             Ok(sockets) => return Ok(sockets),
             Err(refused) => refused,
         };
         let (patience, pause) = match refused.error.kind() {
             io::ErrorKind::AddrInUse => (PATIENCE, RETRY),
             io::ErrorKind::AddrNotAvailable => (ADDRESS_PATIENCE, ADDRESS_RETRY),
-            _ => return Err(refused.failure()),
+            _ => return Err(refused.failure(flag)),
         };
         if began.elapsed() >= patience {
-            return Err(refused.failure());
+            return Err(refused.failure(flag));
         }
         if patience == ADDRESS_PATIENCE && !std::mem::replace(&mut said, true) {
             let seconds = patience.as_secs();
@@ -69,14 +81,18 @@ struct Refused {
 
 fn try_bind(ip: IpAddr, port: u16) -> Result<Sockets, Refused> {
     let at = SocketAddr::new(ip, port);
-    let refused = |what| move |error| Refused { at, what, error };
-    let listener = listen(at).map_err(refused("TCP"))?;
-    let udp = UdpSocket::bind(at).map_err(refused("UDP"))?;
-    let mut tcp = vec![listener];
-    if ip == IpAddr::from([127, 0, 0, 1]) {
-        tcp.extend(also_on_ipv6(port)?);
-    }
+    let (tcp, what) = (try_listen(at)?, "UDP");
+    let udp = UdpSocket::bind(at).map_err(|error| Refused { at, what, error })?;
     Ok(Sockets { tcp, udp })
+}
+
+fn try_listen(at: SocketAddr) -> Result<Vec<TcpListener>, Refused> {
+    let what = "TCP";
+    let mut tcp = vec![listen(at).map_err(|error| Refused { at, what, error })?];
+    if at.ip() == IpAddr::from([127, 0, 0, 1]) {
+        tcp.extend(also_on_ipv6(at.port())?);
+    }
+    Ok(tcp)
 }
 
 /// `localhost` may also mean `::1`. Skipped on machines without IPv6.
@@ -97,7 +113,12 @@ fn has_listener(at: SocketAddr) -> bool {
     TcpStream::connect_timeout(&at, Duration::from_millis(200)).is_ok()
 }
 
-fn listen(at: SocketAddr) -> io::Result<TcpListener> {
+pub fn listen(at: SocketAddr) -> io::Result<TcpListener> {
+    reserve(at)?.listen(BACKLOG)
+}
+
+/// A socket that has the port, and refuses connections.
+pub fn reserve(at: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if at.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
@@ -106,16 +127,16 @@ fn listen(at: SocketAddr) -> io::Result<TcpListener> {
     // a restarted node need not wait for the connections of its predecessor
     socket.set_reuseaddr(true)?;
     socket.bind(at)?;
-    socket.listen(BACKLOG)
+    Ok(socket)
 }
 
 impl Refused {
-    fn failure(&self) -> Failure {
+    fn failure(&self, flag: &str) -> Failure {
         let Self { at, what, error } = self;
         let port = at.port();
         match error.kind() {
             io::ErrorKind::AddrInUse => Failure::Failed(format!(
-                "port {port} is taken: another program uses it for {what} on {}; stop that program or choose another --port",
+                "port {port} is taken: another program uses it for {what} on {}; stop that program or choose another {flag}",
                 at.ip()
             )),
             io::ErrorKind::AddrNotAvailable => Failure::Failed(format!(
@@ -123,7 +144,7 @@ impl Refused {
                 at.ip()
             )),
             io::ErrorKind::PermissionDenied => Failure::Usage(format!(
-                "this user may not use port {port}; choose a --port above 1023"
+                "this user may not use port {port}; choose a {flag} above 1023"
             )),
             _ => Failure::Failed(format!("cannot listen on {at} ({what}): {error}")),
         }

@@ -18,6 +18,7 @@ use tokio::{
 use super::{
     grouping::{self, Grouping},
     turns::Turns,
+    updating::UpdateQueues,
     writing::{Locked, Purpose, Writes},
 };
 use crate::{
@@ -38,6 +39,7 @@ pub struct WaitingWrites {
     /// Time zero of `rounds`.
     began: Instant,
     pub(super) grouping: Grouping,
+    pub(super) updates: UpdateQueues,
     turns: Turns,
 }
 
@@ -47,6 +49,7 @@ impl Default for WaitingWrites {
             rounds: Mutex::default(),
             began: Instant::now(),
             grouping: Grouping::default(),
+            updates: UpdateQueues::default(),
             turns: Turns::default(),
         }
     }
@@ -186,7 +189,7 @@ fn answer_round(last: Caller, superseded: Vec<Caller>, started: Instant, mut res
     last.answer(result);
 }
 
-async fn write_again(
+pub(super) async fn write_again(
     inner: &Arc<Inner>,
     request: &WriteRequest,
     time: Option<u64>,

@@ -55,7 +55,7 @@ impl Locked {
     /// Whether it stores no value of its own.
     pub fn is_delete(&self) -> bool {
         let is_renewal = matches!(self.purpose, Purpose::Change(InPlace::Renewal { .. }));
-        self.request.value.is_none() && !is_renewal
+        !self.request.may_store_value() && !is_renewal
     }
 
     /// Whether it makes a new record that depends on the key's value.
@@ -107,7 +107,7 @@ impl Writes {
         if locked.iter().any(Locked::depends_on_value) {
             drive.end_before_tombstone_gc();
         }
-        if locked.iter().any(|w| w.request.value.is_some()) {
+        if locked.iter().any(|w| w.request.may_store_value()) {
             drive.avoid_read_only();
         }
         let write = |(at, locked): (usize, Locked)| {
@@ -457,6 +457,7 @@ impl Drive {
             record: written.record,
             waited: Duration::ZERO,
             fence: written.fence,
+            found: written.found,
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::coordinator::{
         FailureKind, OperationFailure, ReplicaFailure, ReplicaRequest, ReplicaResponse, Round,
         RoundStep,
     },
+    update::value_of,
     write::{Condition, needs_at},
 };
 
@@ -334,6 +335,9 @@ impl Ballot {
             record: Arc::new(record.clone()),
             dot,
             round: self.number.round,
+            found: value_of(&promised.base)
+                .filter(|_| request.is_update())
+                .cloned(),
         });
         self.propose(election, record, true)
     }

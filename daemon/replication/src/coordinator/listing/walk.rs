@@ -5,11 +5,12 @@
 //!   bounded number of keys, however many it has.
 //! - A page takes at most [`ROUNDS_MAX`] rounds, and may end after any step. No entry is on two pages.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use ringmaster_shared::{
     api::data::Folder,
     folder::{COUNT_MAX, folder_of},
+    id::PartitionId,
     key::{KEY_MAX_BYTES, Key},
 };
 
@@ -35,6 +36,8 @@ pub struct ListRequest {
     pub sizes: bool,
     /// Skip the partitions without a quorum, unless none has one.
     pub allows_partial: bool,
+    /// `None` lists all.
+    pub partitions: Option<Range<PartitionId>>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

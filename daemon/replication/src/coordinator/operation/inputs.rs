@@ -1,7 +1,7 @@
 //! Passes what the driver reports to the state machine that is running: responses, failures, timers and epochs.
 
 use ringd_base::failpoints::broken;
-use ringmaster_shared::id::NodeId;
+use ringmaster_shared::{id::NodeId, version::RecordVersion};
 
 use super::{Phase, Replicas, Start, Step, WriteOperation};
 use crate::coordinator::{
@@ -31,7 +31,7 @@ impl WriteOperation {
     /// Whether it stores no value of its own.
     pub fn is_delete(&self) -> bool {
         let is_renewal = matches!(self.change_in_place(), Some(InPlace::Renewal { .. }));
-        self.request.value.is_none() && !is_renewal
+        !self.request.may_store_value() && !is_renewal
     }
 
     pub fn on_response(&mut self, replica: &NodeId, response: ReplicaResponse) -> Step {
@@ -44,7 +44,19 @@ impl WriteOperation {
         let response = response.without_read_only();
         match (&mut self.phase, &mut self.election) {
             (Phase::Look(_), _) => match response {
-                ReplicaResponse::Version(version) => self.after_look(&version.unwrap_or_default()),
+                ReplicaResponse::Version(version) => {
+                    let RecordVersion {
+                        clock, presence, ..
+                    } = version.unwrap_or_default();
+                    let holds = self.request.condition.holds_for(&clock, presence);
+                    self.after_look(clock, presence, holds)
+                }
+                ReplicaResponse::Record(record) => {
+                    let record = record.unwrap_or_default();
+                    let (presence, holds) =
+                        (record.presence(), self.request.condition.holds(&record));
+                    self.after_look(record.clock, presence, holds)
+                }
                 _ => Step::Wait,
             },
             (Phase::Ballot(ballot), Some(election)) => {

@@ -1,10 +1,12 @@
 //! Why a write may be refused: the client's condition, and the limit on siblings of one key.
 
+use std::sync::Arc;
+
 use ringd_base::failpoints::broken;
 use ringd_rpc::frames::FRAME_BYTES_MAX;
 use ringmaster_shared::version::{Presence, Record, Value, VersionVector};
 
-use super::super::{WriteRequest, round::OperationFailure};
+use super::super::{WriteRequest, round::OperationFailure, update::Chain};
 
 /// Siblings from which on operators are warned.
 pub const SIBLINGS_WARN: usize = 25;
@@ -25,12 +27,15 @@ pub enum Condition {
     Present,
     /// A read would return this version: see [`Record::matches`].
     Exactly(VersionVector),
+    /// These [updates](crate::coordinator::update) change the value. The write stores their result.
+    ChangedBy(Arc<Chain>),
 }
 
 impl Condition {
-    fn holds(&self, held: &Record) -> bool {
+    pub fn holds(&self, held: &Record) -> bool {
         match self {
             Self::Exactly(tag) if !broken("exact-tag") => held.matches(tag),
+            Self::ChangedBy(chain) => chain.changes(held),
             _ => self.holds_for(&held.clock, held.presence()),
         }
     }
@@ -42,6 +47,7 @@ impl Condition {
             Self::Absent | Self::AbsentWithoutElection => !presence.has_value(),
             Self::Present => presence.has_value(),
             Self::Exactly(tag) => clock.is_same_version(tag),
+            Self::ChangedBy(_) => false,
         }
     }
 
@@ -63,7 +69,7 @@ impl WriteRequest {
             Condition::Always => self.keeps_deadline && !broken("deadline-election"),
             Condition::AbsentWithoutElection => false,
             Condition::Present => !broken("present-election"),
-            Condition::Absent | Condition::Exactly(_) => true,
+            Condition::Absent | Condition::Exactly(_) | Condition::ChangedBy(_) => true,
         }
     }
 

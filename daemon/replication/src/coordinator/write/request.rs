@@ -9,7 +9,7 @@ use ringmaster_shared::{
     version::{Dot, Record, Sibling, VersionVector},
 };
 
-use super::super::WriteRequest;
+use super::super::{Condition, WriteRequest};
 
 /// The requirements of the current topology.
 #[derive(Debug, Clone)]
@@ -31,9 +31,23 @@ impl Needs {
 }
 
 impl WriteRequest {
+    pub fn is_update(&self) -> bool {
+        matches!(self.condition, Condition::ChangedBy(_))
+    }
+
+    pub fn may_store_value(&self) -> bool {
+        match &self.condition {
+            Condition::ChangedBy(chain) => !chain.only_deletes(),
+            _ => self.value.is_some(),
+        }
+    }
+
     /// The sibling that this write adds to a key that holds `base`.
     pub fn sibling(&self, base: &Record, dot: Dot, hlc: Hlc) -> Sibling {
-        let mut value = self.value.clone();
+        let mut value = match &self.condition {
+            Condition::ChangedBy(chain) => chain.value_after(base),
+            _ => self.value.clone(),
+        };
         if self.keeps_deadline
             && let Some(deadline) = base.presence().deadline()
         {

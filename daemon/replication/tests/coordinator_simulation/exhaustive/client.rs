@@ -10,6 +10,7 @@ use ringmaster_shared::{
 use super::{
     super::replica::{Answer, Refusal, index_of, needs, node_id},
     scenario::{Known, Op, Program, When},
+    updates::chain_of,
     verdict::{Call, Effect, Outcome, Report, Requires, Times, WriteId},
 };
 use crate::{
@@ -36,12 +37,12 @@ pub fn write_of(dot: &Dot) -> WriteId {
 /// A value is a set of writes, one bit for each.
 pub fn elements(record: &Record) -> u64 {
     let values = record.siblings.iter().filter_map(|s| s.value.as_ref());
-    let bits = |value: &Value| -> u64 {
-        String::from_utf8_lossy(value.bytes())
-            .parse()
-            .expect("a number")
-    };
     values.map(bits).fold(0, |all, one| all | one)
+}
+
+fn bits(value: &Value) -> u64 {
+    let text = String::from_utf8_lossy(value.bytes());
+    text.parse().expect("a number")
 }
 
 /// The write whose value a read of this record returns.
@@ -233,6 +234,7 @@ impl Turn<'_> {
                 return self.start();
             }
             Op::Finish => {}
+            Op::Apply(function) => self.call(Call::Apply(function)),
             Op::Sweep => self.call(Call::Sweep),
             op @ Op::Renew(_, deadline) => {
                 let requires = self.request(op).1;
@@ -322,6 +324,9 @@ impl Turn<'_> {
         match op {
             Op::Put(When::Absent) | Op::Delete(When::Absent) => {
                 (request.condition, requires) = (Condition::Absent, Requires::Absent);
+            }
+            Op::Apply(function) => {
+                request.condition = Condition::ChangedBy(chain_of(function, self.id()))
             }
             Op::Renew(When::Always, _) => request.condition = Condition::Present,
             Op::Put(when @ (When::Present | When::PresentAsSibling))
@@ -442,6 +447,10 @@ impl Turn<'_> {
                 }
                 Step::Failed(_) if self.client.is_expiring => return self.end(Outcome::NoEffect),
                 Step::Failed(OperationFailure::MayBeDue { .. }) => return self.expire(),
+                Step::Done(Some(written)) if matches!(self.op(), Op::Apply(_)) => {
+                    let found = written.found.map(|value| bits(&value).ilog2() as WriteId);
+                    return self.end_write(&operation, Outcome::Found(found));
+                }
                 Step::Done(written) => {
                     if let Some(written) = written {
                         if let Some(fence) = written.fence.filter(|_| self.program.reports_fences) {

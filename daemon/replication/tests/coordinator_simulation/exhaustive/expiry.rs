@@ -21,11 +21,11 @@ use super::{
 };
 use crate::testing::record;
 
-const DUE: u64 = 1;
+pub const DUE: u64 = 1;
 const LATER: u64 = 2;
-const RENEW: Op = Renew(Always, LATER);
+pub const RENEW: Op = Renew(Always, LATER);
 
-fn expiring(promise: Promise) -> Scenario {
+pub fn expiring(promise: Promise) -> Scenario {
     let mut initial = record("first", 1, 2);
     let value = &mut initial.siblings[0].value;
     *value = value.as_ref().map(|value| value.until(DUE));

@@ -13,6 +13,7 @@ mod mixed;
 mod scenario;
 mod search;
 mod steps;
+mod updates;
 mod verdict;
 
 use ringd_base::failpoints::while_broken;
@@ -49,8 +50,12 @@ fn holds(scenario: Scenario) {
     for program in programs {
         for (id, op) in (program.first_id..).zip(program.ops) {
             let is_acknowledged = searched.outcomes.contains(&(id, Outcome::Acknowledged));
+            let has_found =
+                |(of, outcome): &(_, _)| *of == id && matches!(outcome, Outcome::Found(_));
             assert!(
-                is_acknowledged || matches!(op, Read | Finish | Op::Sweep | Add(_, One)),
+                is_acknowledged
+                    || searched.outcomes.iter().any(has_found)
+                    || matches!(op, Read | Finish | Op::Sweep | Add(_, One)),
                 "{op:?} never succeeds"
             );
         }

@@ -28,9 +28,22 @@ pub enum When {
     Matches(Known),
 }
 
+/// What an update does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Function {
+    /// Replaces the value, and keeps its deadline.
+    Swap,
+    /// Stores a value if there is none.
+    Create,
+    /// Deletes the value if there is one.
+    Take,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Op {
     Read,
+    /// Returns the value that it has found.
+    Apply(Function),
     Put(When),
     /// A put that keeps the deadline.
     Update(When),

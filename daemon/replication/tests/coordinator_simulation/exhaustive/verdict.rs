@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmaster_shared::version::Record;
 
-use super::client::{elements, visible, write_of};
+use super::{
+    client::{elements, visible, write_of},
+    scenario::Function,
+};
 
 /// Numbers the operations of a scenario from 1; the first value of the key is of write 0.
 pub type WriteId = u8;
@@ -43,6 +46,7 @@ pub enum Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Call {
     Read,
+    Apply(Function),
     Write {
         requires: Requires,
         effect: Effect,
@@ -237,6 +241,16 @@ impl History {
             (Call::Sweep, _) | (_, Progress::Ended(_)) => return None,
             (_, Progress::Called | Progress::Repeating) if looks && is_due => return None,
             (Call::Read, _) => Progress::Ended(Outcome::Found(order.value)),
+            (Call::Apply(function), _) => {
+                match (function, order.value) {
+                    (Function::Create, Some(_)) | (Function::Take, None) => {}
+                    (Function::Take, Some(_)) => {
+                        (next.version, next.value, next.deadline) = (Some(id), None, None)
+                    }
+                    _ => (next.version, next.value) = (Some(id), Some(id)),
+                }
+                Progress::Ended(Outcome::Found(order.value))
+            }
             (Call::Renew { requires, deadline }, _)
                 if order.fits(requires) && order.deadline.is_some() =>
             {

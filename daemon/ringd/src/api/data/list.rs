@@ -1,7 +1,5 @@
 //! `GET /api/v1/data`: one page of keys and folders.
 
-use std::time::Instant;
-
 use axum::{Extension, Json, extract::State, http::Uri};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ringd_node::{SharedNode, access::tokens::Need};
@@ -66,15 +64,10 @@ pub async fn list(
         counts: page.counts,
         sizes: page.sizes,
         allows_partial: page.partial,
+        partitions: None,
     };
     let service = DataService::open(&node)?;
-    let _slot = service.admission_slot()?;
-    let began = Instant::now();
-    let found = service
-        .coordinator()
-        .list(&request, service.timeout())
-        .await?;
-    node.jobs.clients().served(began.elapsed());
+    let found = service.list(&request).await?;
     let counted: u64 = found.folders.iter().map(|f| f.count.unwrap_or(1)).sum();
     let listed = Listed(found.keys.len() as u64 + counted);
     let page = ListResponse {

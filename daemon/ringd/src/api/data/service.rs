@@ -9,8 +9,8 @@ use std::{
 use ringd_base::time;
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
-    Condition, Coordinator, ReadOutcome, ReadResult, ReplicationError, WriteOutcome, WriteRequest,
-    WriteResult,
+    Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult, ReplicationError,
+    Update, Updated, WriteOutcome, WriteRequest, WriteResult,
 };
 use ringmaster_shared::{
     api::data::Consistency,
@@ -105,6 +105,33 @@ impl<'a> DataService<'a> {
         let outcome = self.coordinator().write_then(request, ended).await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome.map_err(|error| self.refusal(&key, error))
+    }
+
+    /// `bytes` are those of the request. The caller must wait for the end, or the admission slot is free too early.
+    pub async fn update(
+        &self,
+        key: &Key,
+        update: Arc<dyn Update>,
+        bytes: usize,
+    ) -> ApiResult<Updated> {
+        let (slot, began) = (self.enter(bytes)?, Instant::now());
+        let outcome = self
+            .coordinator()
+            .update(key.clone(), update, self.timeout())
+            .await;
+        if tells_load(&outcome) {
+            let waited = outcome.as_ref().map_or(Duration::ZERO, |done| done.waited);
+            slot.ended(began.elapsed().saturating_sub(waited));
+        }
+        self.count(Kind::Put, began, outcome.as_ref().err());
+        Ok(outcome?)
+    }
+
+    pub async fn list(&self, request: &ListRequest) -> ApiResult<Listing> {
+        let (_slot, began) = (self.admission_slot()?, Instant::now());
+        let found = self.coordinator().list(request, self.timeout()).await?;
+        self.node.jobs.clients().served(began.elapsed());
+        Ok(found)
     }
 
     /// The moment from which a `ttl` counts.

@@ -403,6 +403,7 @@ mod tests {
         );
 
         let write = WriteOutcome {
+            found: None,
             slowest: None,
             partition: 0,
             replicas: vec![id("a")],

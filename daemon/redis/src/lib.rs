@@ -1,0 +1,30 @@
+//! The Redis port without its I/O: the protocol, the table of commands, transactions and scripts.
+//!
+//! - A [`Decoder`] turns bytes into requests, and a [`Session`] turns each into an [`Action`] for the node.
+//! - Whatever touches a key is a [`Program`]: a pure function of the key's value, its deadline and the time.
+//! - Anything outside the table gets an error that names it, and changes nothing.
+//! - Time and memory are bounded for every input.
+
+mod command;
+mod decoder;
+mod entry;
+mod error;
+mod handshake;
+mod program;
+mod reply;
+mod scan;
+mod script;
+mod session;
+mod table;
+#[cfg(test)]
+#[path = "../tests/session/mod.rs"]
+mod tests;
+
+pub use self::{
+    decoder::Decoder,
+    handshake::Identity,
+    program::{Access, Job, Program},
+    reply::{Protocol, REPLY_BYTES_MAX, Reply},
+    scan::Scan,
+    session::{Action, Login, Port, Session},
+};

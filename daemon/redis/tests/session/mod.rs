@@ -1,0 +1,248 @@
+//! Sessions on a map of values. The workspace's `tests/redis/` compares the replies with those of a real Redis.
+
+mod fuzz;
+mod scripts;
+
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+use ringmaster_shared::{key::Key, version::Value};
+
+use crate::{Access, Action, Decoder, Identity, Login, Port, Reply, Scan, Session};
+
+const NOW: u64 = 1_000_000;
+const VALUE_BYTES_MAX: usize = 1 << 20;
+
+impl Login for bool {
+    fn log_in(&mut self, token: &str) -> bool {
+        *self |= token == "secret";
+        token == "secret"
+    }
+
+    fn is_logged_in(&self) -> bool {
+        *self
+    }
+}
+
+fn port() -> Port {
+    let identity = Identity {
+        node_id: "a".into(),
+        version: "1",
+    };
+    Port::new(identity, VALUE_BYTES_MAX)
+}
+
+struct Client<'a> {
+    session: Session<'a>,
+    is_logged_in: bool,
+    values: BTreeMap<Key, Value>,
+}
+
+impl<'a> Client<'a> {
+    fn new(port: &'a Port) -> Self {
+        Self {
+            session: Session::new(port),
+            is_logged_in: true,
+            values: BTreeMap::new(),
+        }
+    }
+
+    /// Also checks that each program does only what it declares.
+    fn send(&mut self, words: &[Bytes]) -> Reply {
+        let job = match self.session.handle(words, &mut self.is_logged_in).1 {
+            Action::Reply(reply) => return reply,
+            Action::Scan(_) | Action::Quit => return Reply::OK,
+            Action::Run(job) => job,
+        };
+        let (program, mut replies) = (job.program, Vec::new());
+        for key in job.keys {
+            let held = self.values.remove(&key);
+            let next = program.value_after(held.as_ref(), NOW);
+            match program.access() {
+                Access::Read => assert_eq!(next, held),
+                Access::Overwrite => assert_eq!(next, program.value_after(None, NOW)),
+                Access::Delete => assert!(next.is_none() || next == held),
+                Access::Update => {}
+            }
+            assert!(program.may_set_deadline() || next == program.value_after(held.as_ref(), 0));
+            replies.push(program.reply(held.as_ref(), NOW));
+            self.values.extend(next.map(|value| (key, value)));
+        }
+        program.combine(replies)
+    }
+
+    /// The encoded reply, with spaces between its lines.
+    fn words(&mut self, words: &[&str]) -> String {
+        let words: Vec<_> = words
+            .iter()
+            .map(|word| Bytes::from(word.to_string()))
+            .collect();
+        self.encoded(&words)
+    }
+
+    fn encoded(&mut self, words: &[Bytes]) -> String {
+        let mut out = Vec::new();
+        self.send(words).encode(self.session.protocol(), &mut out);
+        String::from_utf8_lossy(&out)
+            .trim_end()
+            .replace("\r\n", " ")
+    }
+
+    /// The last reply to inline commands between semicolons.
+    fn call(&mut self, lines: &str) -> String {
+        let mut input = BytesMut::from(format!("{}\n", lines.replace(';', "\n")).as_str());
+        let mut last = String::new();
+        while let Some(words) = Decoder::default()
+            .decode(&mut input, usize::MAX)
+            .expect("valid")
+        {
+            last = self.encoded(&words);
+        }
+        last
+    }
+
+    fn only_value(&self) -> &Value {
+        assert_eq!(self.values.len(), 1);
+        self.values.values().next().expect("valid")
+    }
+}
+
+#[test]
+fn commands_reply_as_redis_does() {
+    for (lines, reply) in [
+        ("GET k", "$-1"),
+        ("HELLO 3; GET k", "_"),
+        ("set k v; SET k w NX GET; GET k", "$1 v"),
+        ("SET k 1 PX 1500; INCRBY k 4; SET k 9 KEEPTTL; TTL k", ":2"),
+        ("SETEX k 9 v; SET k w; PTTL k", ":-1"),
+        ("SETEX k 9 v; EXPIRE k 5 GT; EXPIRE k 7 LT; PTTL k", ":7000"),
+        ("SET k v; EXPIRE k 0; EXISTS k", ":0"),
+        ("SET k v; DEL k k j", ":1"),
+        ("SET k v; MGET k j", "*2 $1 v $-1"),
+        (
+            "SET k 01; INCR k",
+            "-ERR value is not an integer or out of range",
+        ),
+        ("SET k v EX 1 PX 1", "-ERR syntax error"),
+        (
+            "MULTI; INCR k; SET k v XX NX; EXISTS k k; PING; EXEC",
+            "*4 :1 -ERR syntax error :2 +PONG",
+        ),
+        ("MULTI; INCR k; DISCARD; GET k", "$-1"),
+    ] {
+        assert_eq!(Client::new(&port()).call(lines), reply, "{lines}");
+    }
+}
+
+#[test]
+fn what_is_outside_the_table_is_named_and_discards_its_transaction() {
+    let port = port();
+    for (line, named) in [
+        ("HSET k f v", "'HSET'"),
+        ("SET k v EXAT 1", "EXAT"),
+        ("SET k v EX 400000000", "ten years"),
+        ("GET other", "one key"),
+        ("GET ''", "1 to 1024 bytes"),
+        (r#"GET "\xff""#, "UTF-8"),
+        ("SELECT 1", "database 0"),
+        ("SCAN 0", "SCAN"),
+        ("EVAL 'while true do end' 1 k", "'while'"),
+        (&"INCR k;".repeat(256), "256 commands"),
+    ] {
+        let mut client = Client::new(&port);
+        let reply = client.call(&format!("MULTI; SET k 1; {line}"));
+        assert!(
+            reply.starts_with("-ERR") && reply.contains(named),
+            "{reply}"
+        );
+        assert!(client.call("EXEC").starts_with("-EXECABORT"));
+        assert!(client.values.is_empty());
+    }
+}
+
+#[test]
+fn a_reply_beyond_the_limit_discards_its_transaction() {
+    let port = port();
+    let mut client = Client::new(&port);
+    client.words(&["SET", "k", &"x".repeat(VALUE_BYTES_MAX)]);
+    let reply = client.call(&format!("MULTI; {} DEL k; EXEC", "GET k;".repeat(16)));
+    assert!(reply.contains("a reply of more than"));
+    assert_eq!(client.only_value().len(), VALUE_BYTES_MAX);
+}
+
+#[test]
+fn text_is_a_json_string_and_other_json_keeps_its_form() {
+    let port = port();
+    let mut client = Client::new(&port);
+    client.call(r#"SET k "a\"\n""#);
+    assert_eq!(client.only_value(), &Value::Json(r#""a\"\n""#.into()));
+    client.call(r#"SET k "\xff""#);
+    assert_eq!(client.only_value(), &Value::Raw(vec![255].into()));
+    let object = Value::Json(r#"{"n":1.10}"#.into());
+    client
+        .values
+        .insert(Key::new("k").expect("valid"), object.clone());
+    assert_eq!(client.call("GETEX k PX 5"), r#"$10 {"n":1.10}"#);
+    assert_eq!(client.only_value(), &object.until(NOW + 5));
+}
+
+#[test]
+fn only_a_login_is_answered_without_a_token() {
+    let port = port();
+    let mut client = Client::new(&port);
+    client.call("MULTI; SET k v");
+    client.is_logged_in = false;
+    for line in [
+        "EXEC",
+        "GET k",
+        "PING",
+        "INFO",
+        "HELLO 3",
+        "SCRIPT LOAD return",
+        "AUTH wrong; MULTI",
+    ] {
+        assert!(client.call(line).starts_with("-NOAUTH"), "{line}");
+    }
+    assert_eq!(
+        client.call("HELLO 3 AUTH anyone secret SETNAME shop; GET k"),
+        "_"
+    );
+    assert_eq!(client.session.client_name(), "shop");
+}
+
+#[test]
+fn a_pattern_has_a_literal_prefix_and_matches_bytes() {
+    for (pattern, prefix, matching, other) in [
+        ("sess:*", "sess:", "sess:", "sess"),
+        ("a\\*?", "a*", "a*b", "a*bc"),
+        ("*a*b", "", "xaabb", "xaba"),
+        ("k[^c-a]", "k", "kd", "kb"),
+        ("k[\\]x]", "k", "k]", "k\\"),
+        ("??", "", "é", "e"),
+    ] {
+        let scan = Scan::parse(b"0", &["match".into(), pattern.into()]).expect("valid");
+        assert_eq!(scan.prefix, prefix);
+        assert!(scan.matches(matching) && !scan.matches(other), "{pattern}");
+    }
+    let with_elements = |count| Scan::parse(b"0", &["match".into(), "?".repeat(count).into()]);
+    assert!(with_elements(127).expect("valid").matches(&"x".repeat(127)));
+    assert!(with_elements(128).is_err());
+}
+
+#[test]
+fn a_bad_request_is_refused_before_the_rest_arrives() {
+    for input in [
+        "*1\r\n$5000\r\n",
+        "*5000\r\n",
+        "*1\r\n*",
+        "*1\r\n$-1\r\n",
+        "*1\r\n$1\r\nabc",
+        "GET / HTTP/1.1\r\n",
+        "\x16",
+        "GET 'k\n",
+        &"x".repeat(4096),
+    ] {
+        let decoded = Decoder::default().decode(&mut input.into(), 4096);
+        assert!(decoded.is_err(), "{input}");
+    }
+}

@@ -1,0 +1,258 @@
+//! Answers the commands of one connection, one after the other.
+//!
+//! - A command that has begun always gets its reply, also during a drain. An error of the cluster leaves the
+//!   connection open, because clients resend after a disconnect.
+//! - Requests and replies count against the node's memory for bodies, and hold it for a limited time.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringd_redis::{Action, Decoder, Login, Reply, Session};
+use ringd_rpc::tls::Tls;
+use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, sleep, sleep_until, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    RedisApi, Transport,
+    credentials::Credentials,
+    error_reply,
+    execute::{Answer, Work},
+    recording,
+};
+use crate::api::{
+    body::busy,
+    error::{ApiError, ApiResult, not_serving},
+    server::{ClientConnection, ConnectionSlot},
+};
+
+/// Of requests, and of a reply: the connection itself takes about as much memory.
+const UNCOUNTED_BYTES: usize = 16 << 10;
+
+pub struct Connection<'a> {
+    api: &'a RedisApi,
+    transport: Transport,
+    decoder: Decoder,
+    session: Session<'a>,
+    credentials: Credentials<'a>,
+    slot: ConnectionSlot,
+    closing: CancellationToken,
+    /// For the input, the running command and the open transaction.
+    memory: Option<OwnedSemaphorePermit>,
+}
+
+/// The connection closes, after this reply if there is one.
+struct End(Option<Reply>);
+
+impl From<Reply> for End {
+    fn from(reply: Reply) -> Self {
+        Self(Some(reply))
+    }
+}
+
+impl From<ApiError> for End {
+    fn from(error: ApiError) -> Self {
+        error_reply(&error).into()
+    }
+}
+
+impl<'a> Connection<'a> {
+    pub fn new(
+        api: &'a RedisApi,
+        transport: Transport,
+        client: ClientConnection,
+        slot: ConnectionSlot,
+        closing: CancellationToken,
+    ) -> Self {
+        Self {
+            api,
+            transport,
+            decoder: Decoder::default(),
+            session: Session::new(&api.port),
+            credentials: Credentials::new(api.node(), client),
+            slot,
+            closing,
+            memory: None,
+        }
+    }
+
+    pub async fn serve(mut self) {
+        let End(last) = loop {
+            if let Err(end) = self.exchange().await {
+                break end;
+            }
+        };
+        if let Some(reply) = last {
+            let _ = self.send(reply).await;
+        }
+        tokio::select! {
+            () = self.transport.close() => {}
+            () = self.slot.dropped() => {}
+        }
+    }
+
+    async fn exchange(&mut self) -> Result<(), End> {
+        let (words, node) = (self.next_request().await?, self.api.node());
+        let (began, in_flight) = (Instant::now(), node.metrics.request_guard());
+        if self.closing.is_cancelled() {
+            return Err(End(None));
+        }
+        if !self.credentials.client.is_encrypted
+            && node.access.tls.as_ref().is_some_and(Tls::is_enforced)
+        {
+            let why = "TLS is required here: connect with rediss:// and the CA of the cluster";
+            return Err(ApiError::bad_request(why).into());
+        }
+        self.credentials.refresh();
+        let (name, action) = self.session.handle(&words, &mut self.credentials);
+        self.take_slot()?;
+        let work = match action {
+            Action::Quit => return Err(Reply::OK.into()),
+            Action::Run(job) => Work::Job(job),
+            Action::Scan(scan) => Work::Scan(scan),
+            Action::Reply(reply) => {
+                recording::count(node, name, Ok(&reply), began.elapsed());
+                drop(in_flight);
+                let _memory = self.memory_for_reply(&reply, false)?;
+                return self.send(reply).await;
+            }
+        };
+        self.await_turn(&work).await?;
+        let result = work.run(node, self.credentials.permit.as_ref()).await;
+        let (result, _memory) = self.with_memory(result, &work);
+        let client = recording::client(&self.credentials, &self.session);
+        recording::record(node, client, name, &work, &result, began.elapsed());
+        drop(in_flight);
+        if result.as_ref().is_err_and(ApiError::is_overloaded) {
+            sleep(node.admission.refusal_wait()).await;
+        }
+        self.send(result.map_or_else(|error| error_reply(&error), |answer| answer.reply))
+            .await
+    }
+
+    /// Until it has logged in, a client keeps no other one out.
+    fn take_slot(&self) -> ApiResult<()> {
+        if self.credentials.is_logged_in() && !self.slot.admit_client() {
+            return Err(busy("all client connections of this node are in use"));
+        }
+        Ok(())
+    }
+
+    async fn next_request(&mut self) -> Result<Vec<Bytes>, End> {
+        let limits = &self.api.node().config.limits;
+        let (mut since, mut is_idle) = (Instant::now(), false);
+        loop {
+            let bytes_max = Session::request_bytes_max(&self.credentials);
+            let had_memory = self.memory.is_some();
+            self.count_memory()?;
+            if let Some(words) = self.decoder.decode(&mut self.transport.input, bytes_max)? {
+                return Ok(words);
+            }
+            let has_memory = self.memory.is_some();
+            if has_memory && !had_memory {
+                since = Instant::now();
+            }
+            let patience = if has_memory {
+                limits.body_timeout
+            } else {
+                limits.header_timeout
+            };
+            tokio::select! {
+                biased;
+                is_open = self.transport.receive() => is_open.then_some(()).ok_or(End(None))?,
+                () = self.closing.cancelled() => return Err(End(None)),
+                () = self.slot.dropped() => return Err(End(None)),
+                () = sleep_until(since + patience), if has_memory || !is_idle => {
+                    if has_memory {
+                        return Err(too_slow(patience).into());
+                    }
+                    // pools keep their connections, so one closes only when its slot is needed
+                    self.slot.set_idle();
+                    is_idle = true;
+                }
+            }
+        }
+    }
+
+    fn count_memory(&mut self) -> ApiResult<()> {
+        let bytes =
+            self.transport.input.len() + self.decoder.held_bytes() + self.session.held_bytes();
+        let bodies = &self.api.state.shared.bodies;
+        let fits = bodies.resize(&mut self.memory, bytes.saturating_sub(UNCOUNTED_BYTES));
+        fits.then_some(())
+            .ok_or_else(|| busy("the memory for requests is full"))
+    }
+
+    /// Waits for a node that is starting.
+    ///
+    /// After that or a pause of the process, the client may have closed the connection and written the key through
+    /// another node. Its old write would undo that, so it is dropped.
+    async fn await_turn(&mut self, work: &Work) -> Result<(), End> {
+        let node = self.api.node();
+        let is_starting = node.lifecycle.get() == Lifecycle::Joining;
+        if is_starting {
+            let mut lifecycle = node.lifecycle.watch();
+            let started = lifecycle.wait_for(|state| state.lifecycle != Lifecycle::Joining);
+            drop(timeout(node.config.limits.request_timeout, started).await);
+            if node.lifecycle.get() != Lifecycle::Serving {
+                return Err(not_serving(node).into());
+            }
+        }
+        if work.is_write() && (is_starting || node.was_paused()) && self.transport.has_ended().await
+        {
+            return Err(busy(
+                "the node was delayed, and the client has closed its side of the connection",
+            )
+            .into());
+        }
+        Ok(())
+    }
+
+    fn with_memory(
+        &self,
+        result: ApiResult<Answer>,
+        work: &Work,
+    ) -> (ApiResult<Answer>, Option<OwnedSemaphorePermit>) {
+        match result
+            .as_ref()
+            .map(|answer| self.memory_for_reply(&answer.reply, work.is_write()))
+        {
+            Ok(Ok(memory)) => (result, memory),
+            Ok(Err(error)) => (Err(error), None),
+            Err(_) => (result, None),
+        }
+    }
+
+    fn memory_for_reply(
+        &self,
+        reply: &Reply,
+        has_written: bool,
+    ) -> ApiResult<Option<OwnedSemaphorePermit>> {
+        let (answers, mut memory) = (&self.api.state.shared.answers, None);
+        if answers.resize(&mut memory, reply.size().saturating_sub(UNCOUNTED_BYTES)) {
+            return Ok(memory);
+        }
+        let why = "the memory for replies is full of those that clients have not read";
+        Err(ApiError::new(ErrorCode::TooBusy, why).with_unknown_outcome_if(has_written))
+    }
+
+    async fn send(&mut self, reply: Reply) -> Result<(), End> {
+        let mut bytes = Vec::with_capacity(reply.size());
+        reply.encode(self.session.protocol(), &mut bytes);
+        drop(reply);
+        tokio::select! {
+            biased;
+            sent = self.transport.send(&bytes) => sent.map_err(|_| End(None)),
+            () = self.slot.dropped() => Err(End(None)),
+        }
+    }
+}
+
+fn too_slow(patience: Duration) -> ApiError {
+    let patience = ringd_base::duration::in_words(patience);
+    let why = format!("the rest of the request or transaction did not arrive within {patience}");
+    ApiError::new(ErrorCode::RequestTimeout, why)
+}

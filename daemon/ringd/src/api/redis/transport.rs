@@ -1,0 +1,74 @@
+//! The byte stream of a connection, with or without TLS.
+
+use std::{io, time::Duration};
+
+use bytes::BytesMut;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink},
+    time::timeout,
+};
+
+const READ_BYTES: usize = 4 << 10;
+/// A larger buffer is freed when it is no longer needed.
+const KEPT_BYTES_MAX: usize = 64 << 10;
+/// For the runtime to report what the kernel has already received.
+const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
+const LINGER: Duration = Duration::from_millis(500);
+
+pub struct Transport {
+    reads: Box<dyn AsyncRead + Send + Sync + Unpin>,
+    writes: Box<dyn AsyncWrite + Send + Sync + Unpin>,
+    /// Received, and not yet decoded.
+    pub input: BytesMut,
+    has_grown: bool,
+}
+
+impl Transport {
+    pub fn new(
+        reads: impl AsyncRead + Send + Sync + Unpin + 'static,
+        writes: impl AsyncWrite + Send + Sync + Unpin + 'static,
+    ) -> Self {
+        Self {
+            reads: Box::new(reads),
+            writes: Box::new(writes),
+            input: BytesMut::new(),
+            has_grown: false,
+        }
+    }
+
+    /// Adds to the input; returns `false` at its end. Safe to cancel.
+    pub async fn receive(&mut self) -> bool {
+        if self.has_grown && self.input.len() < READ_BYTES {
+            (self.input, self.has_grown) = (BytesMut::from(&self.input[..]), false);
+        }
+        self.input.reserve(READ_BYTES);
+        self.has_grown |= self.input.capacity() > KEPT_BYTES_MAX;
+        matches!(self.reads.read_buf(&mut self.input).await, Ok(1..))
+    }
+
+    /// Whether the client has closed the connection behind the commands that wait. A long pipeline hides that.
+    pub async fn has_ended(&mut self) -> bool {
+        while self.input.len() < KEPT_BYTES_MAX
+            && let Ok(is_open) = timeout(READ_AHEAD_TIME, self.receive()).await
+        {
+            if !is_open {
+                return true;
+            }
+        }
+        false
+    }
+
+    pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.writes.write_all(bytes).await?;
+        self.writes.flush().await
+    }
+
+    /// Unread input would reset the connection, and the client could lose its last replies.
+    pub async fn close(mut self) {
+        let closing = async {
+            self.writes.shutdown().await?;
+            copy(&mut self.reads, &mut sink()).await
+        };
+        let _ = timeout(LINGER, closing).await;
+    }
+}
