@@ -20,6 +20,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 
+use crate::redis::Redis;
+
 /// Longer than the timeouts of the nodes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -31,6 +33,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Api {
     http: Client,
     base: String,
+    /// The address of the node's Redis port.
+    pub(crate) redis: Option<String>,
 }
 
 #[derive(Debug)]
@@ -109,13 +113,26 @@ impl Api {
 
     pub fn secure_at(http: Client, address: &str) -> Self {
         let base = format!("https://{address}");
-        Self { http, base }
+        Self {
+            http,
+            base,
+            redis: None,
+        }
     }
 
     /// `address` is `host:port`.
     pub fn at(http: Client, address: &str) -> Self {
         let base = format!("http://{address}");
-        Self { http, base }
+        Self {
+            http,
+            base,
+            redis: None,
+        }
+    }
+
+    /// A new connection to the node's Redis port, without TLS.
+    pub async fn redis(&self) -> anyhow::Result<Redis> {
+        Redis::connect(self.redis.as_ref().expect("the node has a Redis port")).await
     }
 
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {

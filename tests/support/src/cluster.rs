@@ -20,6 +20,8 @@ use crate::{
     client::Api,
     network::Network,
     node::{Node, copy_dir},
+    port::free_port,
+    redis::Redis,
     wait::{GENEROUS, eventually, holds, same},
 };
 
@@ -57,6 +59,7 @@ pub struct Cluster {
     /// Instead of the program under test.
     program: Option<PathBuf>,
     allows_wrong_clocks: bool,
+    has_redis_ports: bool,
     /// Indexes of the nodes that are not members.
     retired: BTreeSet<usize>,
     /// Number of keys that [`Self::seed_keys`] wrote.
@@ -79,6 +82,7 @@ impl Cluster {
             environment: Vec::new(),
             program: None,
             allows_wrong_clocks: false,
+            has_redis_ports: false,
             retired: BTreeSet::new(),
             seeded: 0,
             agreement_timeout: GENEROUS,
@@ -93,6 +97,18 @@ impl Cluster {
     /// Like [`Self::start`], with additional environment variables.
     pub async fn start_with(count: usize, environment: &[(&str, &str)]) -> Self {
         Self::empty().formed(count, environment).await
+    }
+
+    /// Like [`Self::start`], with Redis ports.
+    pub async fn start_with_redis(count: usize) -> Self {
+        Self::empty().with_redis().formed(count, &[]).await
+    }
+
+    /// Nodes added later have a Redis port.
+    #[must_use]
+    pub fn with_redis(mut self) -> Self {
+        self.has_redis_ports = true;
+        self
     }
 
     /// Like [`Self::start_with`], with links that can be cut.
@@ -215,6 +231,7 @@ impl Cluster {
 
     fn node_at(&self, host: usize, id: &str, root: &Path) -> Node {
         let mut node = Node::new(id, root);
+        node.redis_port = self.has_redis_ports.then(free_port);
         if let Some(program) = &self.program {
             node.set_program(program.clone());
         }
@@ -358,6 +375,15 @@ impl Cluster {
 
     pub fn api(&self, index: usize) -> Api {
         self.nodes[index].api()
+    }
+
+    /// Waits until the Redis port of a node accepts a connection.
+    pub async fn redis(&self, index: usize) -> Redis {
+        let api = self.api(index);
+        eventually("the Redis port is open", GENEROUS, async || {
+            api.redis().await
+        })
+        .await
     }
 
     /// Clients of all members.

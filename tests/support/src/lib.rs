@@ -30,6 +30,7 @@ pub mod prometheus;
 pub mod proxy;
 pub mod pty;
 pub mod raw;
+pub mod redis;
 pub mod released;
 pub mod restarts;
 pub mod shell;

@@ -33,6 +33,8 @@ const CLOCK_FILE: &str = "clock";
 pub struct Node {
     pub id: String,
     pub port: u16,
+    /// Applies to later starts.
+    pub redis_port: Option<u16>,
     /// Its address in a network namespace; otherwise it runs on localhost.
     ip: Option<String>,
     http: Client,
@@ -52,6 +54,7 @@ impl Node {
         Self {
             id: id.to_owned(),
             port: free_port(),
+            redis_port: None,
             ip: None,
             http: http(),
             uses_tls: false,
@@ -108,12 +111,20 @@ impl Node {
         format!("{host}:{}", self.port)
     }
 
+    /// `ip:port` of its Redis port.
+    pub fn redis_address(&self) -> String {
+        let ip = self.ip.as_deref().unwrap_or("127.0.0.1");
+        format!("{ip}:{}", self.redis_port.expect("a Redis port"))
+    }
+
     pub fn api(&self) -> Api {
-        if self.uses_tls {
+        let mut api = if self.uses_tls {
             Api::secure_at(self.http.clone(), &self.address())
         } else {
             Api::at(self.http.clone(), &self.address())
-        }
+        };
+        api.redis = self.redis_port.map(|_| self.redis_address());
+        api
     }
 
     /// The process ID, from a start until the process is reaped.
@@ -217,6 +228,7 @@ impl Node {
             .arg(format!("--node-id={}", self.id))
             .arg(format!("--port={}", self.port))
             .arg(format!("--data-dir={}", self.data_dir().display()))
+            .args(self.redis_port.map(|port| format!("--redis-port={port}")))
             .args(more)
             .envs(self.environment.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
@@ -236,6 +248,7 @@ impl Node {
     /// Call it before the first start, if another process took the port.
     pub fn take_another_port(&mut self) {
         self.port = free_port();
+        self.redis_port = self.redis_port.map(|_| free_port());
     }
 
     pub fn is_running(&mut self) -> bool {
