@@ -228,6 +228,8 @@ struct Inner {
     expiries: ExpiryCounters,
     /// A replica has refused all rounds up to this one, as it does after a start.
     ended_round: AtomicU64,
+    /// How long the winning attempt of the latest update took.
+    election_ms: AtomicU64,
     operations: Arc<Semaphore>,
     tails: Arc<Semaphore>,
 }
@@ -282,6 +284,7 @@ impl Coordinator {
             time: ClusterTime::default(),
             expiries: ExpiryCounters::default(),
             ended_round: AtomicU64::new(0),
+            election_ms: AtomicU64::new(0),
             operations: Arc::new(Semaphore::new(OPERATIONS_MAX)),
             tails: Arc::new(Semaphore::new(TAIL_KIB_MAX)),
         };

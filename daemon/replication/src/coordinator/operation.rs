@@ -34,6 +34,7 @@ use super::{
     unresolved::UnresolvedDots,
     write::{AGAIN_MAX, Condition, Needs, WriteMachine, Written},
 };
+use crate::rounds;
 
 pub type Requests = Vec<(NodeId, ReplicaRequest)>;
 
@@ -117,6 +118,8 @@ pub struct WriteOperation {
     only_finishes: bool,
     /// The highest round that is known to be used for the key.
     used_round: u64,
+    /// Rounds that the next ballot skips.
+    skipped_rounds: u64,
     dot: Option<Dot>,
     /// Further attempts after a stale refusal, or a refusal that the quorum read did not confirm.
     attempts_left: u32,
@@ -147,6 +150,7 @@ impl WriteOperation {
             election: None,
             only_finishes: false,
             used_round: 0,
+            skipped_rounds: 0,
             dot: None,
             attempts_left: AGAIN_MAX,
         }
@@ -177,6 +181,10 @@ impl WriteOperation {
             phase: Phase::Before(start),
             ..Self::new(request, replicas, me)
         }
+    }
+
+    pub fn is_update(&self) -> bool {
+        self.request.is_update()
     }
 
     fn change_in_place(&self) -> Option<InPlace> {
@@ -239,7 +247,7 @@ impl WriteOperation {
             Phase::Look(round) if !round.can_be_met() => self.next(Start::Ballot),
             _ if replicas.is_empty() => Step::Wait,
             _ => {
-                let request = if self.request.is_update() {
+                let request = if self.is_update() {
                     ReplicaRequest::Record
                 } else {
                     ReplicaRequest::Version
@@ -275,7 +283,8 @@ impl WriteOperation {
         let Some(election) = &self.election else {
             return self.begin();
         };
-        let round = least.round.max(self.used_round.saturating_add(1));
+        let step = 1 + std::mem::take(&mut self.skipped_rounds);
+        let round = least.round.max(self.used_round.saturating_add(step));
         self.used_round = round;
         let number = WriteBallot { round, ..least };
         let (ballot, step) = Ballot::begin(election, number, &self.replicas, &self.me);
@@ -300,6 +309,11 @@ impl WriteOperation {
                 if promised.ends_round() {
                     step
                 } else {
+                    self.skipped_rounds = if self.is_update() {
+                        rounds::OVERTAKE
+                    } else {
+                        0
+                    };
                     Step::BackOff
                 }
             }
@@ -385,7 +399,7 @@ impl WriteOperation {
             Some(election) => election.refusal(&record),
             None => self.request.refusal(&record),
         };
-        match (refusal, self.request.is_update()) {
+        match (refusal, self.is_update()) {
             (Some(OperationFailure::Precondition { .. }), true) => {
                 return Step::Done(Some(Written::unchanged(record)));
             }

@@ -41,7 +41,7 @@ const CHAIN_MAX: usize = 256;
 pub struct Updated {
     pub found: Option<Value>,
     pub now: u64,
-    /// Time spent waiting for earlier writes of the same key.
+    /// Time spent waiting for other writes of the same key, also through other nodes.
     pub waited: Duration,
 }
 
@@ -132,24 +132,32 @@ async fn run_queue(inner: Arc<Inner>, id: QueueId) {
             Err(error) => Err(error),
         };
         for (at, queued) in queued.into_iter().enumerate() {
-            let updated = result.clone().map(|(values, now)| Updated {
-                found: values[at].clone(),
-                now,
-                waited: started - queued.began,
+            let updated = result.clone().map(|chain| Updated {
+                found: chain.values[at].clone(),
+                now: chain.now,
+                waited: started - queued.began + chain.waited,
             });
             let _ = queued.answer.send(updated);
         }
     }
 }
 
-/// The value that each update has found, and the time.
+#[derive(Clone)]
+struct ChainOutcome {
+    /// The one that each update has found.
+    values: Arc<[Option<Value>]>,
+    now: u64,
+    /// For other coordinators.
+    waited: Duration,
+}
+
 async fn run_chain(
     inner: &Arc<Inner>,
     key: &Key,
     updates: Vec<Arc<dyn Update>>,
     lock: KeyGuard,
     deadline: Instant,
-) -> Result<(Arc<[Option<Value>]>, u64), ReplicationError> {
+) -> Result<ChainOutcome, ReplicationError> {
     let now = if updates.iter().any(|update| update.may_set_deadline()) {
         inner.time_for_deadlines(deadline).await?
     } else {
@@ -169,5 +177,9 @@ async fn run_chain(
     let first = grouping::run(inner, locked, Source::SingleRequests, deadline).await;
     let again = |time| write_again(inner, &request, time, deadline);
     let outcome = inner.repeat_while_due(key, first, deadline, again).await?;
-    Ok((chain.values(outcome.found.as_ref()), now))
+    Ok(ChainOutcome {
+        values: chain.values(outcome.found.as_ref()),
+        now,
+        waited: outcome.waited,
+    })
 }

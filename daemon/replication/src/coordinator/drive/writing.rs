@@ -4,7 +4,10 @@
 //! A key's lock is held from the first request until its write is acknowledged or has failed.
 //! No key waits for another: one that has to pause, or that a replica skips, continues in a driver of its own.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use rand::Rng;
@@ -92,6 +95,7 @@ pub struct Writes {
     /// The first step of a write that continues alone.
     resumes_with: Option<Step>,
     backoffs: u32,
+    began: Instant,
     attempt_began: Instant,
 }
 
@@ -132,6 +136,7 @@ impl Writes {
     }
 
     fn of(drive: Drive, writes: Vec<Write>) -> Self {
+        let began = Instant::now();
         Self {
             drive,
             endings: Vec::with_capacity(writes.len()),
@@ -139,7 +144,8 @@ impl Writes {
             keys: writes,
             resumes_with: None,
             backoffs: 0,
-            attempt_began: Instant::now(),
+            began,
+            attempt_began: began,
         }
     }
 
@@ -210,6 +216,7 @@ impl Writes {
         };
         let alone = Self {
             resumes_with: Some(step),
+            began: self.began,
             ..Self::of(self.drive.split_off(at), vec![write])
         };
         self.endings.push((at, Ending::Alone(Box::new(alone))));
@@ -267,8 +274,13 @@ impl Writes {
                 }
                 Step::BackOff if !drive.is_single() => return self.continue_alone(at, step),
                 Step::BackOff => {
-                    let longest = BACKOFF.delay(self.backoffs);
-                    let pause = rand::rng().random_range(rounds::PACE..longest);
+                    let pause = if write.operation.is_update() {
+                        let election_ms = drive.inner.election_ms.load(Relaxed);
+                        // it grows slowly, because a whole chain waits
+                        rounds::update_backoff(election_ms).jittered(self.backoffs / 2)
+                    } else {
+                        rand::rng().random_range(rounds::PACE..BACKOFF.delay(self.backoffs))
+                    };
                     self.backoffs += 1;
                     let until = (Instant::now() + pause).min(drive.deadline);
                     drive.pause(at, until).await;
@@ -288,7 +300,15 @@ impl Writes {
                     }
                 }
                 Step::Done(Some(written)) => {
-                    let outcome = drive.outcome(at, write, written);
+                    let mut outcome = drive.outcome(at, write, written);
+                    if write.operation.is_update() {
+                        // the earlier attempts have lost against other writes of the key
+                        outcome.waited = self.attempt_began - self.began;
+                        if outcome.fence.is_some() {
+                            let took_ms = self.attempt_began.elapsed().as_millis() as u64;
+                            drive.inner.election_ms.store(took_ms + 1, Relaxed);
+                        }
+                    }
                     return self.end(at, Ending::Ended(Ok(outcome)));
                 }
                 Step::Done(None) => return self.end(at, Ending::Finished),

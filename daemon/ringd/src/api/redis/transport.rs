@@ -13,7 +13,7 @@ const READ_BYTES: usize = 4 << 10;
 const KEPT_BYTES_MAX: usize = 64 << 10;
 /// For the runtime to report what the kernel has already received.
 const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
-const LINGER: Duration = Duration::from_millis(500);
+const LINGER: Duration = Duration::from_millis(250);
 
 pub struct Transport {
     reads: Box<dyn AsyncRead + Send + Sync + Unpin>,
@@ -38,7 +38,7 @@ impl Transport {
 
     /// Adds to the input; returns `false` at its end. Safe to cancel.
     pub async fn receive(&mut self) -> bool {
-        if self.has_grown && self.input.len() < READ_BYTES {
+        if self.has_grown && self.input.len() < KEPT_BYTES_MAX / 2 {
             (self.input, self.has_grown) = (BytesMut::from(&self.input[..]), false);
         }
         self.input.reserve(READ_BYTES);
