@@ -9,4 +9,5 @@ mod faults;
 mod guide;
 mod long_run;
 mod recipes;
+mod redis;
 mod releases;

@@ -1,0 +1,163 @@
+//! Random commands get the same replies from Redis and from any of three nodes.
+
+mod commands;
+mod scripts;
+
+use std::collections::BTreeSet;
+
+use test_support::{
+    cluster::Cluster,
+    port::free_port,
+    process::{self, require},
+    program::Program,
+    redis::{Redis, Resp, encode},
+};
+
+use self::commands::{Command, Generator};
+use super::balanced::listens;
+
+const ROUNDS: u64 = 150;
+const PIPELINES_PER_ROUND: usize = 12;
+/// The servers run a command at different times, but within the timeout of a test.
+const SLACK_SECONDS: u64 = 240;
+
+/// What may differ between two replies.
+#[derive(Clone)]
+enum Tolerance {
+    None,
+    /// A remaining time, with so many units in a second.
+    Time(u64),
+    /// The text after the code of an error, and a number beyond 64 bits, whose conversion C leaves undefined.
+    Script,
+    /// Of the commands of a transaction.
+    Each(Vec<Tolerance>),
+}
+
+impl Tolerance {
+    fn allows(&self, a: &Resp, b: &Resp) -> bool {
+        match (self, a, b) {
+            (Self::Time(units), Resp::Integer(a @ 1..), Resp::Integer(b @ 1..)) => {
+                a.abs_diff(*b) <= SLACK_SECONDS * units
+            }
+            (Self::Script, Resp::Error(a), Resp::Error(b)) => {
+                a.split(' ').next() == b.split(' ').next()
+            }
+            (Self::Script, Resp::Integer(i64::MIN), Resp::Integer(i64::MAX)) => true,
+            (_, Resp::Array(a), Resp::Array(b)) if a.len() == b.len() => {
+                (0..a.len()).all(|n| match self {
+                    Self::Each(all) => all[n].allows(&a[n], &b[n]),
+                    _ => self.allows(&a[n], &b[n]),
+                })
+            }
+            _ => a == b,
+        }
+    }
+}
+
+/// A connection to Redis and one to a node, in the same version of the protocol.
+struct Pair {
+    redis: Redis,
+    node: Redis,
+}
+
+impl Pair {
+    /// Sends the commands as one pipeline. `Err` describes the first difference.
+    async fn compare(&mut self, commands: &[Command], log: &mut Vec<String>) -> Result<(), String> {
+        let bytes: Vec<u8> = commands.iter().flat_map(|c| encode(&c.words)).collect();
+        self.redis.write(&bytes).await.expect("sent to Redis");
+        self.node.write(&bytes).await.expect("sent to the node");
+        let mut result = Ok(());
+        for Command { words, tolerance } in commands {
+            let words = format!("{:?}", Vec::from_iter(words.iter().map(Resp::bulk)));
+            let expected = self.redis.read().await.expect(&words);
+            let seen = self.node.read().await.expect(&words);
+            if result.is_ok() && !tolerance.allows(&expected, &seen) {
+                let before = log[log.len().saturating_sub(8)..].join("\n  ");
+                result = Err(format!(
+                    "  {before}\ninput {words}\nRedis {expected:?}\nringd {seen:?}"
+                ));
+            }
+            log.push(format!("{words} {expected:?}"));
+        }
+        result
+    }
+}
+
+/// The keys of all pages, whose cursors and order differ between the servers.
+async fn scan(connection: &mut Redis, options: &str) -> BTreeSet<String> {
+    let (mut keys, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    let text = |reply: &Resp| reply.text().expect("text").to_owned();
+    loop {
+        let reply = connection.call(&format!("SCAN {cursor} {options}")).await;
+        let Resp::Array(parts) = &reply else {
+            panic!("{options}: {reply:?}");
+        };
+        let [next, Resp::Array(page)] = &parts[..] else {
+            panic!("{options}: {reply:?}");
+        };
+        keys.extend(page.iter().map(text));
+        cursor = text(next);
+        if cursor == "0" {
+            return keys;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs redis-server"]
+async fn random_commands_get_the_replies_of_redis() {
+    require("redis-server");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (mut server, port) = (process::command("redis-server"), free_port().to_string());
+    server.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]);
+    let _server = Program::start(server.current_dir(&dir), &dir.path().join("redis.log"));
+    let address = format!("127.0.0.1:{port}");
+    listens(&address).await;
+    let mut cluster = Cluster::empty().with_redis();
+    // a timeout on a busy machine would be a difference
+    cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "20s");
+    cluster.form(3).await;
+    let mut pairs = Vec::new();
+    for n in 0..6 {
+        let mut redis = Redis::connect(&address).await.expect("Redis listens");
+        let mut node = cluster.redis(n % 3).await;
+        for connection in [&mut redis, &mut node] {
+            let reply = connection.call(&format!("HELLO {}", 2 + n % 2)).await;
+            assert!(
+                matches!((n % 2, &reply), (0, Resp::Array(_)) | (1, Resp::Map(_))),
+                "{reply:?}"
+            );
+        }
+        pairs.push(Pair { redis, node });
+    }
+
+    let rounds =
+        std::env::var("RINGD_REDIS_ROUNDS").map_or(ROUNDS, |n| n.parse().expect("a number"));
+    let (mut log, mut differences) = (Vec::new(), Vec::new());
+    for seed in 0..rounds {
+        let mut generator = Generator::new(seed);
+        for turn in 0..PIPELINES_PER_ROUND {
+            let (pipeline, at) = (generator.pipeline(), turn % pairs.len());
+            if let Err(difference) = pairs[at].compare(&pipeline, &mut log).await {
+                differences.push(format!("round {seed}:\n{difference}"));
+                break;
+            }
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n\n"));
+    eprintln!("{} replies compared", log.len());
+
+    let scans = [
+        "COUNT 1000",
+        "MATCH 1*",
+        "match ?:* count 50",
+        "MATCH *[2-4]:[^a]*",
+        "MATCH *\\**",
+        "MATCH 2*:a TYPE string",
+    ];
+    for (Pair { redis, node }, options) in pairs.iter_mut().zip(scans) {
+        let expected = scan(redis, options).await;
+        assert!(!expected.is_empty(), "{options}");
+        assert_eq!(scan(node, options).await, expected, "{options}");
+    }
+}
