@@ -129,11 +129,10 @@ impl Addresses {
         }
     }
 
-    /// The node did not answer: the next packet triggers a new lookup, unless the last one failed.
-    pub fn expire(&mut self, address: &str) {
-        if let Some(name) = self.names.get_mut(address).filter(|n| n.failures == 0) {
-            name.looked_up_ms = 0;
-        }
+    /// The node may have another IP address. Returns whether to start a lookup, however recent the last one is.
+    pub fn refresh(&mut self, address: &str) -> bool {
+        let name = self.names.get_mut(address);
+        name.is_some_and(|name| !std::mem::replace(&mut name.looking_up, true))
     }
 
     /// Packets that are queued for a lookup.
@@ -221,11 +220,25 @@ mod tests {
             Route::Now(to),
             "kept"
         );
-        addresses.expire("n:5");
         assert_eq!(
             addresses.route("n:5", b"x", later + 1 + FRESH_MS),
             Route::NowAndLookUp(to)
         );
+    }
+
+    #[test]
+    fn a_refresh_waits_neither_for_the_cache_nor_for_the_backoff() {
+        let (old, new) = (addr("10.0.0.1:5"), addr("10.0.0.2:5"));
+        for found in [&[old][..], &[]] {
+            let mut addresses = Addresses::new(None);
+            addresses.route("n:5", b"x", 0);
+            addresses.resolved("n:5", found, 1);
+            assert!(addresses.refresh("n:5"));
+            assert!(!addresses.refresh("n:5"), "one lookup at a time");
+            addresses.resolved("n:5", &[new], 2);
+            assert_eq!(addresses.route("n:5", b"x", 3), Route::Now(new));
+            assert!(!addresses.refresh("10.0.0.1:5"), "not a name");
+        }
     }
 
     #[test]

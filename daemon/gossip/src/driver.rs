@@ -323,6 +323,12 @@ impl<E: Exchange> Driver<E> {
                 }
                 Output::Exchange { address } => self.start_exchange(state, address, None),
                 Output::Happened(event) => {
+                    if let MembershipEvent::Returned { id, .. }
+                    | MembershipEvent::Restarted { id, .. } = &event
+                        && let Some(address) = self.core.address_of(id)
+                    {
+                        refresh(state, address);
+                    }
                     self.publish_notice(&event);
                     state.stats.happened(&event);
                     state.reporter.report(self.clock.now().ms, &event);
@@ -355,7 +361,7 @@ impl<E: Exchange> Driver<E> {
         address: String,
         within: Duration,
     ) {
-        state.addresses.expire(&address);
+        refresh(state, &address);
         if state.jobs.len() >= JOBS_MAX {
             return;
         }
@@ -518,6 +524,14 @@ impl<E: Exchange> Driver<E> {
             state.reporter.health(now.ms, news, &view);
         }
         state.reporter.report_suppressed(now.ms);
+    }
+}
+
+/// A container that is created again keeps its name and gets another IP address. TCP looks the name up for each
+/// connection, so packets to the cached address would look like blocked UDP.
+fn refresh<E: Exchange>(state: &mut LoopState<E>, address: &str) {
+    if state.addresses.refresh(address) {
+        look_up(state, address.to_owned());
     }
 }
 

@@ -152,6 +152,10 @@ impl Core {
         self.health.view(now)
     }
 
+    pub fn address_of(&self, id: &NodeId) -> Option<&str> {
+        Some(&self.members.get(id)?.state.address)
+    }
+
     /// Results of this node's latest probes, the oldest first.
     pub fn probe_log(&self) -> &ProbeLog {
         &self.log
