@@ -72,7 +72,7 @@ config = {
     "config": {
         "User": f"{USER}:{USER}",
         "Entrypoint": ["/usr/bin/ringd"],
-        "Env": ["PATH=/usr/bin", f"RINGD_DATA_DIR=/{DATA}"],
+        "Env": ["PATH=/usr/bin", "RINGD_IN_IMAGE=1", f"RINGD_DATA_DIR=/{DATA}"],
         "WorkingDir": f"/{DATA}",
         "ExposedPorts": {"8081/tcp": {}, "8081/udp": {}},
         "Labels": {

@@ -2,7 +2,8 @@
 
 use std::{fs, path::PathBuf};
 
-use ringmaster_shared::member::Lifecycle;
+use reqwest::Method;
+use ringmaster_shared::{event::EventCode, member::Lifecycle};
 use test_support::{
     binaries::{binaries, write_program},
     client::{Api, http},
@@ -31,30 +32,38 @@ fn lists(key: &str) -> Vec<Vec<String>> {
 
 struct Compose {
     // first, so that the processes end before their namespaces are deleted
-    _nodes: Vec<Program>,
+    nodes: Vec<Program>,
     ports: Vec<CuttableProxy>,
     /// Runs the console where the names of the containers do not resolve.
     console: PathBuf,
-    _containers: Containers,
+    containers: Containers,
 }
 
 impl Compose {
     async fn up() -> Self {
+        let compose = Self::start().await;
+        compose.succeeds("wait --members 3 --timeout 90").await;
+        compose
+    }
+
+    fn start_node(containers: &mut Containers, host: usize) -> Program {
+        let environment = lists("environment").remove(host);
+        let name = format!("node-{}", host + 1);
+        containers.publish(&name, &[host]);
+        let volume = containers.path(&name).display().to_string();
+        let arguments = lists("command").remove(0).into_iter();
+        let mut command = containers.command(host, &name, &binaries().ringd);
+        command
+            .args(arguments.map(|flag| flag.replace("/var/lib/ringd", &volume)))
+            .envs(environment.iter().filter_map(|item| item.split_once(": ")));
+        Program::start(&mut command, &containers.path(&format!("{name}.log")))
+    }
+
+    async fn start() -> Self {
         let mut containers = Containers::create(3).await;
         let (mut nodes, mut ports) = (Vec::new(), Vec::new());
-        for (host, environment) in lists("environment").iter().enumerate() {
-            let name = format!("node-{}", host + 1);
-            containers.publish(&name, &[host]);
-            let volume = containers.path(&name).display().to_string();
-            let arguments = lists("command").remove(0).into_iter();
-            let mut command = containers.command(host, &name, &binaries().ringd);
-            command
-                .args(arguments.map(|flag| flag.replace("/var/lib/ringd", &volume)))
-                .envs(environment.iter().filter_map(|item| item.split_once(": ")));
-            nodes.push(Program::start(
-                &mut command,
-                &containers.path(&format!("{name}.log")),
-            ));
+        for host in 0..3 {
+            nodes.push(Self::start_node(&mut containers, host));
             let address = format!("{}:8081", containers.network.address(host));
             ports.push(CuttableProxy::to_address(address.parse().expect("an address")).await);
         }
@@ -66,14 +75,12 @@ impl Compose {
             binaries().ringmaster.display()
         );
         write_program(script, &console);
-        let compose = Self {
-            _nodes: nodes,
+        Self {
+            nodes,
             ports,
             console,
-            _containers: containers,
-        };
-        compose.succeeds("wait --members 3 --timeout 90").await;
-        compose
+            containers,
+        }
     }
 
     fn endpoints(&self) -> Vec<String> {
@@ -94,6 +101,64 @@ impl Compose {
         let ended = self.run(&self.endpoints(), line).await;
         assert_eq!(ended.code, Some(0), "{line}: {ended:?}");
         ended
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root and dnsmasq"]
+async fn no_node_is_ready_before_the_cluster_has_formed() {
+    let compose = Compose::start().await;
+    eventually("all nodes are ready", GENEROUS, async || {
+        let mut ready = 0;
+        for api in [0, 1, 2].map(|node| compose.api(node)) {
+            let reply = api.send(Method::GET, "/readyz", None).await;
+            if reply.is_ok_and(|reply| reply.status == 200) {
+                let ring = api.ring().await.expect("response");
+                assert_eq!((ring.nodes.len(), ring.transition.is_some()), (3, false));
+                ready += 1;
+            }
+        }
+        holds(ready == 3, format!("{ready} are"))
+    })
+    .await;
+    let health_check = || {
+        let mut ringd = compose.containers.command(0, "node-1", &binaries().ringd);
+        ringd.arg("--ready").output().expect("it runs")
+    };
+    assert_eq!(health_check().status.code(), Some(0));
+    compose.succeeds("drain node-1").await;
+    let drained = health_check();
+    assert_eq!(drained.status.code(), Some(1));
+    assert!(
+        String::from_utf8_lossy(&drained.stderr).contains("draining"),
+        "{drained:?}"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs root and dnsmasq"]
+async fn a_node_that_returns_at_a_new_address_raises_no_alarm() {
+    let mut compose = Compose::up().await;
+    compose.nodes.pop();
+    compose.containers.network.renumber(&[(2, 12)]);
+    let node = Compose::start_node(&mut compose.containers, 2);
+    compose.nodes.push(node);
+    let address = format!("{}:8081", compose.containers.network.address(2));
+    compose.ports[2] = CuttableProxy::to_address(address.parse().expect("an address")).await;
+    compose.succeeds("wait --members 3 --timeout 90").await;
+    let api = compose.api(0);
+    let probes = async || {
+        api.metric_sum("ringd_gossip_probe_round_trip_seconds_count")
+            .await
+            .expect("response")
+    };
+    // more than a node needs to report blocked UDP
+    let enough = probes().await + 8.0;
+    let look = async || holds(probes().await >= enough, "too few");
+    eventually("the members are probed", GENEROUS, look).await;
+    for node in 0..3 {
+        let alarms = compose.api(node).events(&[EventCode::UdpBlocked]).await;
+        assert_eq!(alarms.expect("response"), []);
     }
 }
 

@@ -11,6 +11,7 @@ mod catalogue;
 mod cluster_rules;
 pub mod code;
 mod commands;
+mod containers;
 pub mod culprits;
 mod finding;
 pub mod fix;

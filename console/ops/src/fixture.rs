@@ -186,6 +186,7 @@ fn status(cluster: &Cluster, i: usize) -> StatusResponse {
             pid: 4_100 + i as u32,
             start_flags: vec![],
             unit: None,
+            container: None,
             program: None,
             restart_missed: false,
             program_replaced: false,

@@ -7,6 +7,7 @@
 mod environment;
 mod file;
 mod hosts;
+pub mod image;
 pub mod layers;
 mod path;
 pub mod seeds;
@@ -15,7 +16,7 @@ mod spelling;
 mod start_flags;
 
 use std::{
-    net::{IpAddr, Ipv4Addr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
@@ -64,6 +65,8 @@ pub struct Config {
     pub storage: StorageConfig,
     /// Flags that start this node with the same settings; see [`start_flags`].
     pub start_flags: Vec<String>,
+    /// The process runs in the container image.
+    pub is_in_image: bool,
 }
 
 /// How a node that is not in the ring gets into it.
@@ -186,6 +189,7 @@ impl Config {
                     tokens_file: tokens_file.as_deref(),
                 },
             ),
+            is_in_image: layers.is_in_image,
             node_id,
             port,
             redis_port,
@@ -252,6 +256,12 @@ impl LogConfig {
             })?,
         })
     }
+}
+
+/// The bind address and the port, whatever other settings are missing.
+pub fn listens_at(layers: &Layers) -> Result<SocketAddr, Failure> {
+    let ip = layers.required("bind", bind)?;
+    Ok(SocketAddr::new(ip, layers.required("port", port)?))
 }
 
 /// A refused URL is not repeated in the message: it may hold a password.
@@ -380,7 +390,7 @@ fn advertise(layers: &Layers, bind: IpAddr, port: u16) -> Result<String, Failure
             "--bind {bind} needs --advertise HOST:PORT, because others cannot reach {bind}"
         )));
     }
-    Ok(std::net::SocketAddr::new(bind, port).to_string())
+    Ok(SocketAddr::new(bind, port).to_string())
 }
 
 #[cfg(test)]

@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Instant,
 };
 
@@ -40,6 +43,7 @@ use crate::{
     access::Access,
     admission::{Admission, Bounds},
     config::{Config, JoinMode},
+    container,
     restart::{
         orders::{Order, OrderSender},
         procedure::Leases,
@@ -49,6 +53,7 @@ use crate::{
     status::{
         backlog::Backlogs,
         figures::KnownFigures,
+        formed,
         health::history::HealthHistory,
         load_log::LoadLog,
         metrics::{Metrics, rates::Summary},
@@ -97,6 +102,8 @@ pub struct Node {
     pub(crate) paths: Mutex<Paths>,
     pub(crate) pauses: Mutex<PauseLog>,
     pub(crate) reached: Mutex<Reached>,
+    /// From a first start with seeds until [`formed::wait`] ends.
+    pub(crate) is_forming: AtomicBool,
     /// How the other members were started, as far as this node knows.
     pub processes: watch::Sender<Arc<BTreeMap<NodeId, ProcessInfo>>>,
     program: Program,
@@ -126,6 +133,7 @@ impl Node {
             replication_factor: config.replication_factor,
             start_flags: config.start_flags.clone(),
             unit: program::systemd_unit(),
+            container: config.is_in_image.then(container::of_this_process),
             program: program.path(),
             build,
         };
@@ -173,7 +181,9 @@ impl Node {
         let processes = Arc::new(identity.processes());
         let mut history = HealthHistory::default();
         let first = view::build(&facts, &look, &mut history);
+        let has_seeds = !config.other_seeds().is_empty() || config.discovery.is_some();
         Ok(Arc::new(Self {
+            is_forming: AtomicBool::new(has_seeds && topology.current().is_none()),
             reached: Mutex::new(Reached::at_start(&facts.address)),
             facts,
             config,
@@ -318,6 +328,11 @@ impl Node {
     /// Whether this process was paused a moment ago.
     pub fn was_paused(&self) -> bool {
         self.pauses.lock().has_just_resumed(Instant::now())
+    }
+
+    /// Whether the cluster is new, and nodes that will hold replicas are not in the ring yet.
+    pub fn awaits_replicas(&self) -> bool {
+        self.is_forming.load(Ordering::Relaxed) && formed::incomplete_ring(self).is_some()
     }
 
     /// 0 before any topology is known.

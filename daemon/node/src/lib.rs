@@ -7,6 +7,7 @@ pub mod access;
 pub mod admission;
 mod build_info;
 pub mod config;
+pub mod container;
 pub mod data_dir;
 pub mod discovery;
 mod handle;

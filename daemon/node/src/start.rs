@@ -44,7 +44,7 @@ use crate::{
     peer_server::{FormationParts, PeerServer, reachability_check::ReceivedDatagrams, written},
     restart::shutdown_cause::Started,
     stage::{Opened, Running, Stage},
-    status::{announce, figures, load_log, paths::prober, poller, reached},
+    status::{announce, figures, formed, load_log, paths::prober, poller, reached},
 };
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -356,6 +356,7 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         figures::keep_current(node.clone(), running.clone()),
     );
     node.spawn_worker("path_probes", prober::run(node.clone(), running.clone()));
+    node.spawn_worker("formation", formed::wait(node.clone(), running.clone()));
     node.spawn_worker("reachability", reached::wait(node.clone(), running.clone()));
     node.spawn_worker(
         "cluster_merge",

@@ -3,6 +3,7 @@
 pub(crate) mod announce;
 pub(crate) mod backlog;
 pub mod figures;
+pub(crate) mod formed;
 pub mod health;
 pub mod load_log;
 pub mod metrics;

@@ -56,6 +56,7 @@ pub fn facts() -> NodeFacts {
         replication_factor: 3,
         start_flags: Vec::new(),
         unit: None,
+        container: None,
         program: None,
         build: Build::default(),
     }

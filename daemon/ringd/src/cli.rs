@@ -7,12 +7,14 @@
 
 mod arguments;
 mod check;
+mod ready;
 
 use std::{io::Write, mem::ManuallyDrop, path::PathBuf, process::ExitCode};
 
 use ringd_base::failure::Failure;
 use ringd_node::{
-    config::{Config, Environment, Layers, LogConfig},
+    config::{Config, Environment, Layers, LogConfig, image, listens_at},
+    container,
     membership::merge,
     restart::{shutdown_cause::End, ticket::StandbyTicket},
 };
@@ -51,6 +53,12 @@ fn run() -> Result<ExitCode, Failure> {
             settings.environment.log_remarks();
             Ok(print(&text))
         }
+        Invocation::Ready(flags) => {
+            signals::unblock();
+            let (_, layers) = sources(flags)?;
+            ready::check(listens_at(&layers)?)?;
+            Ok(print("ready\n"))
+        }
         Invocation::Run(flags) => {
             let signals = Signals::listen().map_err(|e| cannot_listen(&e))?;
             if flags.exit_with_parent {
@@ -81,8 +89,12 @@ struct Settings {
 
 impl Settings {
     fn load(flags: Flags) -> Result<Self, Failure> {
-        let environment = Environment::read(std::env::vars_os(), std::env::home_dir())?;
-        let layers = Layers::load(flags.settings, &environment, flags.config.as_deref())?;
+        let has_config_flag = flags.config.is_some();
+        let (environment, mut layers) = sources(flags)?;
+        if environment.is_in_image {
+            let has_file = has_config_flag || environment.config.is_some();
+            image::add_defaults(&mut layers, &environment, has_file, &container::host_name())?;
+        }
         Ok(Self {
             log: LogConfig::resolve(&layers)?,
             node: Config::resolve(&layers)?,
@@ -90,6 +102,12 @@ impl Settings {
             environment,
         })
     }
+}
+
+fn sources(flags: Flags) -> Result<(Environment, Layers), Failure> {
+    let environment = Environment::read(std::env::vars_os(), std::env::home_dir())?;
+    let layers = Layers::load(flags.settings, &environment, flags.config.as_deref())?;
+    Ok((environment, layers))
 }
 
 fn cannot_listen(error: &std::io::Error) -> Failure {

@@ -12,7 +12,7 @@ use ringd_gossip::encryption::Encryption;
 use ringd_node::{
     Build, Node, SharedNode,
     access::Access,
-    config::Config,
+    config::{Config, image},
     data_dir::STORE_DIR,
     membership::entry,
     restart::{
@@ -199,6 +199,13 @@ async fn log_next_step(node: &SharedNode) {
     let mut lifecycle = node.lifecycle.watch();
     let serves = lifecycle.wait_for(|now| now.lifecycle == Lifecycle::Serving);
     if serves.await.is_ok() {
+        if node.config.is_in_image {
+            let members = node.topology.current().map_or(0, |ring| ring.members.len());
+            for warning in image::warnings(&node.config, members) {
+                tracing::warn!("{warning}");
+            }
+            return;
+        }
         let address = &node.facts.address;
         tracing::info!("to open the console: ringmaster -e {address}");
         tracing::info!("to add a node, start it with --seed-node={address}");

@@ -181,6 +181,30 @@ pub enum PathFault {
     Unknown,
 }
 
+/// The container or pod that runs a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Container {
+    pub engine: Engine,
+    /// The ID of the container or the name of the pod, if the node knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The namespace of the pod, if the node knows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Engine {
+    /// Also an engine that the node does not recognise.
+    Docker,
+    Podman,
+    Kubernetes,
+    /// An engine that only a later release knows.
+    #[serde(other)]
+    Unknown,
+}
+
 /// How the process of a node was started. Members remember it of each other, for when it is down.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProcessInfo {
@@ -192,6 +216,9 @@ pub struct ProcessInfo {
     /// The systemd unit that runs it, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
+    /// Present if it runs in the container image. Absent from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<Container>,
     /// Path of the program; absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,
@@ -227,6 +254,9 @@ pub struct NodeStatus {
     /// The systemd unit that runs this process, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
+    /// Present if it runs in the container image. Absent from 0.3.0 and earlier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub container: Option<Container>,
     /// Path of the program; absent from 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub program: Option<String>,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use ringmaster_shared::{
     api::{
-        health::{Problem, ProblemCode, ProcessInfo, StatusResponse},
+        health::{Container, Problem, ProblemCode, ProcessInfo, StatusResponse},
         membership::MemberInfo,
     },
     event::{Event, EventCode},
@@ -147,10 +147,25 @@ impl<'a> Case<'a> {
                 commit: node.commit.clone(),
                 start_flags: node.start_flags.clone(),
                 unit: node.unit.clone(),
+                container: node.container.clone(),
                 program: node.program.clone(),
             });
         own.or_else(|| self.cluster.member(id)?.process.clone())
             .or_else(|| self.common_service(id))
+            .or_else(|| self.common_engine(id))
+    }
+
+    /// If all other nodes run in containers, an unseen member probably does, too.
+    fn common_engine(&self, id: &NodeId) -> Option<ProcessInfo> {
+        let containers = self.answering().map(|(_, s)| s.node.container.clone());
+        let other = containers.collect::<Option<Vec<_>>>()?.pop()?;
+        is_unseen(self.cluster.member(id)?).then(|| ProcessInfo {
+            container: Some(Container {
+                name: None,
+                ..other
+            }),
+            ..ProcessInfo::default()
+        })
     }
 
     /// No node reports the process of an unseen member. If all others run as one service, it probably does, too.

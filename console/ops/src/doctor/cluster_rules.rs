@@ -307,13 +307,18 @@ fn builds(case: &Case) -> Option<Finding> {
             .advise("Restart the others, if the restart was for them too:")
     } else if builds.len() > 1 {
         let title = format!("{} builds of ringd are running", builds.len());
-        Finding::info(Code::VersionsMixed, title)
+        let finding = Finding::info(Code::VersionsMixed, title)
             .explain(
                 "They work together, as during an upgrade. Each node runs the program on its own \
                  disk.",
             )
-            .evidence(evidence)
-            .advise("Install the same program on all machines; then continue the upgrade:")
+            .evidence(evidence);
+        if case.answering().any(|(_, s)| s.node.container.is_some()) {
+            let advice =
+                "Give all containers the same image, one at a time (docs/operations/upgrade.md).";
+            return Some(finding.advise(advice));
+        }
+        finding.advise("Install the same program on all machines; then continue the upgrade:")
     } else {
         return None;
     };

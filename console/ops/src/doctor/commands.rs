@@ -9,6 +9,7 @@ use ringmaster_shared::{
 
 use super::{
     case::Case,
+    containers::Task,
     fix::{Connection, Fix, Machine, Operation, curl},
 };
 use crate::format::shell_word;
@@ -90,7 +91,7 @@ impl Case<'_> {
         for id in ids {
             match (self.advice_if_running(id), self.hung_process(id)) {
                 (Some(advice), _) => steps.extend(advice),
-                (None, Some(pid)) => steps.extend(
+                (None, Some(pid)) if self.container_of(id).is_none() => steps.extend(
                     [
                         self.on_machine(
                             id,
@@ -104,7 +105,7 @@ impl Case<'_> {
                     .into_iter()
                     .chain(self.if_service_fails(id)),
                 ),
-                (None, None) => down.push(id),
+                (None, _) => down.push(id),
             }
         }
         if !down.is_empty() && !how.is_empty() {
@@ -112,7 +113,7 @@ impl Case<'_> {
         }
         // each runs in the foreground of its machine, so they are copied one by one
         for id in &down {
-            if down.len() > 1 || !is_local(self.address_of(id)) {
+            if down.len() > 1 || self.host_of_machine(id).is_some() {
                 steps.push(self.on_machine(id, ":"));
             }
             steps.push(self.start_command(id));
@@ -123,6 +124,9 @@ impl Case<'_> {
 
     /// A service reports to its journal why it does not start; a node in a terminal prints it.
     fn if_service_fails(&self, id: &NodeId) -> Vec<Fix> {
+        if let Some(steps) = self.if_container_fails(id) {
+            return steps;
+        }
         let process = self.process_of(id).unwrap_or_default();
         let Some(unit) = &process.unit else {
             return Vec::new();
@@ -195,6 +199,9 @@ impl Case<'_> {
     /// Unknown values are placeholders in angle brackets, which a shell rejects: a guess could start
     /// an empty node, or one that the others refuse.
     pub fn start_command(&self, id: &NodeId) -> Fix {
+        if let Some(start) = self.container_command(id, Task::Start) {
+            return start;
+        }
         let process = self.process_of(id).unwrap_or_default();
         if let Some(unit) = &process.unit {
             return Fix::Shell(format!("systemctl start {}", shell_word(unit)));
@@ -269,12 +276,17 @@ impl Case<'_> {
     /// `On the machine of node-2 (10.0.0.2)`, and the `rest` of the sentence; without the host where all
     /// run on one machine.
     pub fn on_machine(&self, id: &NodeId, rest: &str) -> Fix {
-        let address = self.address_of(id);
         let machine = Machine {
             node: id.clone(),
-            host: (!is_local(address)).then(|| host_of(address).to_owned()),
+            host: self.host_of_machine(id).map(str::to_owned),
         };
         Fix::OnMachine(machine, rest.to_owned())
+    }
+
+    /// The address of a container is not that of its machine.
+    fn host_of_machine(&self, id: &NodeId) -> Option<&str> {
+        let address = self.address_of(id);
+        (!is_local(address) && self.container_of(id).is_none()).then(|| host_of(address))
     }
 
     /// The command that shows the free space on the disk of a node.
@@ -282,8 +294,10 @@ impl Case<'_> {
         let process = self.process_of(id).unwrap_or_default();
         let mut flags = process.start_flags.iter();
         match flags.find_map(|flag| flag.strip_prefix("--data-dir=")) {
-            Some(dir) => Fix::Shell(format!("df -h {}", shell_word(dir))),
-            None => Fix::shell("df -h"),
+            Some(dir) if process.container.is_none() => {
+                Fix::Shell(format!("df -h {}", shell_word(dir)))
+            }
+            _ => Fix::shell("df -h"),
         }
     }
 }

@@ -28,7 +28,7 @@ pub enum Fix {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
     pub node: NodeId,
-    /// `None` where all nodes run on one machine.
+    /// `None` where all nodes run on one machine, and for a container.
     pub host: Option<String>,
 }
 

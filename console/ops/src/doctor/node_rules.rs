@@ -86,6 +86,9 @@ fn wont_join(case: &Case, id: &NodeId, status: &StatusResponse) -> Option<Findin
         .steps(if is_service(case, id) {
             let advice = "Or name that seed in its settings, and restart its service.";
             vec![Fix::advice(advice)]
+        } else if case.container_of(id).is_some() {
+            let advice = "Or name that seed in its settings, and create its container again.";
+            vec![Fix::advice(advice)]
         } else {
             let advice = "Or stop it (Ctrl+C) and start it with that seed:";
             vec![Fix::advice(advice), case.start_command(id)]
@@ -131,7 +134,9 @@ fn is_service(case: &Case, id: &NodeId) -> bool {
 }
 
 fn start_again(case: &Case, id: &NodeId) -> &'static str {
-    if is_service(case, id) {
+    if let Some(how) = case.how_to_start_container(id) {
+        how
+    } else if is_service(case, id) {
         "Start its service:"
     } else {
         "On its machine, start it again with any seed:"
@@ -215,7 +220,9 @@ fn member_down(case: &Case, m: &MemberInfo, quorum: &str) -> Finding {
     };
     let brief = [
         format!("{state} No write is lost."),
-        "Start it on its machine; it catches up by itself:".to_owned(),
+        case.how_to_start_container(id)
+            .unwrap_or("Start it on its machine; it catches up by itself:")
+            .to_owned(),
     ];
     let finding = finding.brief(brief.into_iter().filter(|_| case.has_ended(id)));
     let finding = finding.steps(case.way_out([id]));
@@ -229,20 +236,20 @@ fn dead(case: &Case, m: &MemberInfo, title: String) -> Finding {
     let finding = Finding::warning(Code::MemberDead, title)
         .steps(case.start_advice(start_again(case, id), [id]));
     match case.hung_process(id) {
-        Some(pid) => finding.explain(format!(
+        Some(pid) if case.container_of(id).is_none() => finding.explain(format!(
             "No connection to it is refused, so its machine is unreachable, or its process {pid} \
              exists and hangs: paused, swapping, or waiting for its disk. The writes that it \
              misses are kept as hints."
         )),
-        None if case.cluster.is_rejoining(id) => finding.explain(
+        _ if case.cluster.is_rejoining(id) => finding.explain(
             "Its new process answers this console, but gossip has not found it yet. If that lasts, \
              read its log, and check that UDP and TCP pass between it and the other nodes.",
         ),
-        None if is_unseen(m) => finding.explain(
+        _ if is_unseen(m) => finding.explain(
             "The other nodes have restarted, and it has not returned with them. Its partitions have \
              one replica fewer. Once started, it catches up automatically.",
         ),
-        None => finding.explain(
+        _ => finding.explain(
             "No node reached it within the suspicion timeout. No data has moved: its partitions \
              have one replica fewer, and the writes that it misses are kept as hints. Once \
              started, it catches up by itself.",

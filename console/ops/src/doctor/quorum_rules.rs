@@ -98,13 +98,15 @@ fn what_to_start(case: &Case, missing: &[&NodeId]) -> Option<String> {
         let available = case.available.iter().chain([*id]).cloned().collect();
         partition_counts(ring, &available).unavailable == 0
     };
-    let which = match missing.len() {
-        1 => "it on its machine",
-        _ if !missing.iter().all(suffices) => "them on their machines",
-        2 => "one of the two on its machine",
-        _ => "one of them on its machine",
+    let (which, place) = match missing.len() {
+        1 => ("it", " on its machine"),
+        _ if !missing.iter().all(suffices) => ("them", " on their machines"),
+        2 => ("one of the two", " on its machine"),
+        _ => ("one of them", " on its machine"),
     };
-    Some(format!("Start {which}, and every key works again:"))
+    let has_containers = missing.iter().any(|id| case.container_of(id).is_some());
+    let place = if has_containers { "" } else { place };
+    Some(format!("Start {which}{place}, and every key works again:"))
 }
 
 /// `node-3 is dead, for 14 s: no answer to node-1`

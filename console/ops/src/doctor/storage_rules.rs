@@ -9,6 +9,7 @@ use ringmaster_shared::{
 use super::{
     case::Case,
     code::Code,
+    containers::Task,
     culprits,
     finding::Finding,
     fix::{Fix, Operation},
@@ -45,6 +46,13 @@ fn disk(case: &Case, id: &NodeId, storage: &StorageStatus) -> Option<Finding> {
 
 fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
     let title = format!("{id} cannot write to its disk and has stopped serving");
+    let (how, restart) = match case.container_command(id, Task::Restart) {
+        Some(restart) => ("then restart the node:", restart),
+        None => (
+            "then stop the node (Ctrl+C) and start it again:",
+            case.start_command(id),
+        ),
+    };
     Finding::error(Code::StoragePoisoned, title)
         .explain(
             "A write or a sync failed, so the node does not know what reached the disk. It serves \
@@ -55,10 +63,7 @@ fn broken(case: &Case, id: &NodeId, event: &Event) -> Finding {
         .step(case.on_machine(id, ", check the kernel log and the free space:"))
         .shell("dmesg | tail -50")
         .step(case.disk_command(id))
-        .step(Fix::StillThere(
-            "then stop the node (Ctrl+C) and start it again:".to_owned(),
-        ))
-        .step(case.start_command(id))
+        .steps([Fix::StillThere(how.to_owned()), restart])
         .advise("If the disk is broken, start it with an empty data directory on another one.")
         .since(event.time)
 }

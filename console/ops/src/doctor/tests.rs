@@ -3,6 +3,7 @@
 mod acceptors;
 mod access;
 mod commands;
+mod containers;
 mod culprits;
 mod progress;
 mod proposals;

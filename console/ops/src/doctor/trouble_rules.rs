@@ -11,6 +11,7 @@ use ringmaster_shared::{
 use super::{
     case::Case,
     code::Code,
+    containers::Task,
     culprits,
     finding::Finding,
     fix::{Fix, Operation},
@@ -72,7 +73,9 @@ fn crashes(case: &Case) -> impl Iterator<Item = Finding> {
         let seen = format!("{count} new processes in the last 10 minutes, according to {reporter}");
         let read_log = match case.process_of(id).and_then(|process| process.unit) {
             Some(unit) => Fix::Shell(format!("journalctl -u {} -n 100", shell_word(&unit))),
-            None => Fix::advice("Read the end of its log."),
+            None => case
+                .container_command(id, Task::ReadLog)
+                .unwrap_or_else(|| Fix::advice("Read the end of its log.")),
         };
         Finding::warning(Code::NodeCrashes, format!("{id} crashes repeatedly"))
             .explain(
@@ -174,6 +177,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
         }
     };
     let pid = case.last_status(id).map(|status| status.node.pid);
+    let top = pid.map(|pid| Fix::Shell(format!("top -b -n 1 -p {pid}")));
     let title = format!("{id} is much slower than the other nodes");
     Finding::warning(Code::NodeSlow, title)
         .explain(
@@ -183,7 +187,7 @@ fn slow(case: &Case, id: &NodeId, what: Latency, (ms, others_ms): (u64, u64)) ->
         .evidence([evidence])
         .evidence(culprits::of_slow_requests(case, &[id]))
         .step(case.on_machine(id, ", look at CPU, memory and disk:"))
-        .steps(pid.map(|pid| Fix::Shell(format!("top -b -n 1 -p {pid}"))))
+        .steps(case.container_command(id, Task::ShowLoad).or(top))
         .shell("iostat -x 1 3")
         .advise("List the slow requests with their clients and keys:")
         .step(case.run(Operation::ShowLoad))

@@ -71,10 +71,13 @@ impl Case<'_> {
         let plan = "(shows the plan; --yes applies it):";
         let waiting = candidates(self.cluster).into_iter().next();
         let with = waiting.clone().unwrap_or_else(|| self.unused_id());
-        if waiting.is_none() && self.is_packaged(id) {
+        let packaged = self.is_packaged(id).then(|| new_machines(&[id]));
+        if waiting.is_none()
+            && let Some(successor) = self.new_container(id).or(packaged)
+        {
             return vec![
                 Fix::LastResort(format!("{opening}{when}.")),
-                new_machines(&[id]),
+                successor,
                 Fix::Advice(removal(ring, id)),
                 self.run(Operation::Remove(id.clone())),
             ];
@@ -115,7 +118,10 @@ impl Case<'_> {
         if down.iter().all(|id| self.is_packaged(id)) {
             steps.push(new_machines(down));
         } else {
-            steps.extend(down.iter().map(|id| self.new_node_command(id, id)));
+            steps.extend(down.iter().map(|id| {
+                self.new_container(id)
+                    .unwrap_or_else(|| self.new_node_command(id, id))
+            }));
         }
         steps.push(Fix::advice(
             "Then ask the doctor again: recovery may wait until you accept that loss.",

@@ -21,6 +21,8 @@ use crate::restart::ticket::VARIABLE as STANDBY_VARIABLE;
 
 const PREFIX: &str = "RINGD_";
 const CONFIG: &str = "RINGD_CONFIG";
+/// The container image sets it to 1.
+const IN_IMAGE: &str = "RINGD_IN_IMAGE";
 /// Read elsewhere, and by tests.
 const OTHERS: [&str; 4] = [
     CONFIG,
@@ -40,11 +42,12 @@ pub struct Environment {
     /// `RINGD_CONFIG`, also when it is empty.
     pub config: Option<String>,
     pub home: Option<PathBuf>,
+    pub is_in_image: bool,
     /// Names of variables of settings that are set but empty.
-    empty: BTreeSet<String>,
+    pub(super) empty: BTreeSet<String>,
     /// Names of variables that Kubernetes set.
     service_links: Vec<String>,
-    unknown: Vec<String>,
+    pub(super) unknown: Vec<String>,
 }
 
 impl Environment {
@@ -77,6 +80,8 @@ impl Environment {
             self.service_links.push(name.to_owned());
         } else if name == CONFIG {
             self.config = Some(text);
+        } else if name == IN_IMAGE {
+            self.is_in_image = text == "1";
         } else if let Some(setting) = known.get(name) {
             if text.is_empty() {
                 self.empty.insert(name.to_owned());

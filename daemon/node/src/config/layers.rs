@@ -70,6 +70,7 @@ pub struct Layers {
     home: Option<PathBuf>,
     /// The config file; `None` also for a pipe, which no other process could read.
     pub file: Option<PathBuf>,
+    pub is_in_image: bool,
 }
 
 impl Layers {
@@ -81,6 +82,7 @@ impl Layers {
     ) -> Result<Self, Failure> {
         let mut this = Self::of_flags(flags);
         this.home.clone_from(&environment.home);
+        this.is_in_image = environment.is_in_image;
         this.sources.push(environment.layer.clone());
         let config = config_flag.map(|path| ("--config", path));
         let variable = environment.config.as_deref();
@@ -119,6 +121,13 @@ impl Layers {
             sources: vec![layer],
             ..Self::default()
         }
+    }
+
+    /// Replaces the default of the settings table.
+    pub(super) fn add_default(&mut self, key: &str, text: &str) {
+        let (text, origin) = (text.to_owned(), Origin::Default(key.to_owned()));
+        let given = vec![Given { text, origin }];
+        self.sources.push([(key.to_owned(), given)].into());
     }
 
     /// The texts for `keys` from the strongest source that has any of them.

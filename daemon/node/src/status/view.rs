@@ -19,9 +19,9 @@ use ringmaster_shared::{
     api::{
         background::BackgroundStatus,
         health::{
-            ClusterStatus, CopyProgress, FailedRequests, GossipHealth, NodeStatus, PathFault,
-            Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse, StorageStatus,
-            UnreachedMember, Usage,
+            ClusterStatus, Container, CopyProgress, FailedRequests, GossipHealth, NodeStatus,
+            PathFault, Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse,
+            StorageStatus, UnreachedMember, Usage,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -65,6 +65,7 @@ pub struct NodeFacts {
     pub start_flags: Vec<String>,
     /// The systemd unit that runs this process.
     pub unit: Option<String>,
+    pub container: Option<Container>,
     /// Path of the program.
     pub program: Option<String>,
     pub build: Build,
@@ -78,6 +79,7 @@ impl NodeFacts {
             commit: self.build.commit.to_owned(),
             start_flags: self.start_flags.clone(),
             unit: self.unit.clone(),
+            container: self.container.clone(),
             program: self.program.clone(),
         }
     }
@@ -344,6 +346,7 @@ fn node_status(facts: &NodeFacts, look: &NodeSnapshot, quorum: &QuorumSummary) -
         pid: std::process::id(),
         start_flags: facts.start_flags.clone(),
         unit: facts.unit.clone(),
+        container: facts.container.clone(),
         program: facts.program.clone(),
         program_replaced: look.program_replaced,
         restart_missed: look.restart_missed,

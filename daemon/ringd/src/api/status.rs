@@ -40,7 +40,7 @@ pub async fn healthz(_: NoQuery) -> &'static str {
     "ok\n"
 }
 
-/// Serving, with a quorum for some keys, reached by the members, and not draining.
+/// Serving in a formed cluster, with a quorum for some keys, reached by the members, and not draining.
 #[utoipa::path(get, path = "/readyz", tag = "health", security(()),
     responses((status = 200, description = "Requests may be sent here", body = String),
               (status = 503, description = "The node does not serve")))]
@@ -49,6 +49,10 @@ pub async fn readyz(State(node): State<SharedNode>, _: NoQuery) -> ApiResult<&'s
         if node.lacks_all_quorums() {
             let message = "this node reaches no quorum for any key; ask another node";
             return Err(ApiError::new(ErrorCode::QuorumNotMet, message).retry_after(1));
+        }
+        if node.awaits_replicas() {
+            let message = "the cluster is forming, and not all replicas are in the ring yet";
+            return Err(ApiError::new(ErrorCode::NotServing, message).retry_after(1));
         }
         if node.awaits_members() {
             let message = "this node has just started, and not all members reach it by its advertised name yet; ask another node";

@@ -30,6 +30,8 @@ pub enum Invocation {
     Run(Flags),
     /// `--check`
     Check(Flags),
+    /// `--ready`
+    Ready(Flags),
     /// `--help`, `--version`, `--completions`.
     Print(String),
 }
@@ -43,6 +45,7 @@ pub struct Flags {
     pub exit_with_parent: bool,
 }
 
+const READY: &str = "ready";
 const COMPLETIONS: &str = "completions";
 /// Not in the help.
 const EXIT_WITH_PARENT: &str = "exit-with-parent";
@@ -121,6 +124,12 @@ fn command() -> Command {
                 .help("Test the flags, variables, file, keyring and data directory, change nothing, and exit with 0 if a node can start with them. Root also tests them as the owner of the data directory"),
         )
         .arg(
+            Arg::new(READY)
+                .long(READY)
+                .action(ArgAction::SetTrue)
+                .help("Health check: exit with 0 if the running node at --bind and --port is ready for clients, else with 1. Needs no certificate or token"),
+        )
+        .arg(
             Arg::new(COMPLETIONS)
                 .long(COMPLETIONS)
                 .value_name("SHELL")
@@ -175,6 +184,7 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, Fai
         Ok(matches) => Ok(match matches.get_one::<Shell>(COMPLETIONS) {
             Some(shell) => Invocation::Print(completions(*shell)),
             None if matches.get_flag(CHECK) => Invocation::Check(flags(&matches)),
+            None if matches.get_flag(READY) => Invocation::Ready(flags(&matches)),
             None => Invocation::Run(flags(&matches)),
         }),
         Err(error) => match error.kind() {

@@ -127,6 +127,7 @@ fn process(name: &str) -> ProcessInfo {
             "--data-dir=/srv/Büro \"1\"".to_owned(),
         ],
         unit: Some("ringd.service".to_owned()),
+        container: None,
         program: Some("/usr/bin/ringd".to_owned()),
     }
 }

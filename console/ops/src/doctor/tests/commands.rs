@@ -251,6 +251,7 @@ fn a_new_console_has_the_right_command_too() {
             start_flags: vec!["--node-id=node-3".into(), "--data-dir=/srv/3".into()],
             program: None,
             unit: unit.map(str::to_owned),
+            container: None,
         });
         findings(&scene)[0].fix.join("\n")
     };
