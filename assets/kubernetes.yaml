@@ -4,7 +4,7 @@
 #   kubectl apply -f kubernetes.yaml
 #
 # Without the secret no pod starts, so the cluster is never open to all programs by mistake.
-# Clients use https://ringd:8081.
+# Clients use https://ringd:8081. For Redis clients, remove both "#redis " below.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,9 @@ metadata:
   labels: {app.kubernetes.io/name: ringd}
 spec:
   selector: {app.kubernetes.io/name: ringd}
-  ports: [{name: ringd, port: 8081}]
+  ports:
+    - {name: ringd, port: 8081}
+    #redis - {name: redis, port: 6379}
 ---
 # Gives each pod its name: ringd-0.ringd-nodes, ringd-1.ringd-nodes, ...
 apiVersion: v1
@@ -99,6 +101,7 @@ spec:
             - --tls-dir=/etc/ringd
             - --tokens-file=/etc/ringd/tokens.toml
             - --gossip-keyring-file=/etc/ringd/keyring
+            #redis - --redis-port=6379
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

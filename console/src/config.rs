@@ -41,6 +41,8 @@ pub struct Settings {
     pub mouse: bool,
     /// Shown when the dashboard opens.
     pub warnings: Vec<String>,
+    /// Shown then if there is no warning.
+    pub notice: Option<String>,
     pub clusters: Clusters,
     /// The name and colour of the cluster, if it was chosen by its name.
     pub name: Option<(String, NameColor)>,
@@ -81,6 +83,7 @@ impl Settings {
             warnings,
             clusters,
             name: None,
+            notice: None,
             top: None,
             always_read_only: common.read_only,
         };

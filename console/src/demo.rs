@@ -53,6 +53,8 @@ use crate::{
 
 /// The first port of the operations guide; its ports are used if they are free.
 const FIRST_PORT: u16 = 8081;
+/// Not 6379, which belongs to the Redis that the user may start.
+const FIRST_REDIS_PORT: u16 = 6381;
 /// How long the nodes may take to agree on the members and the ring.
 const START_DEADLINE: Duration = Duration::from_secs(60);
 /// How long a daemon may take to exit after an interrupt.
@@ -103,14 +105,17 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
             return exit::FAILED.into();
         }
     };
+    let redis = cluster.redis_line().await;
     let code = if args.no_console {
-        wait(&cluster, &mut stops).await
+        wait(&cluster, redis, &mut stops).await
     } else {
         let mut common = common.clone();
         common.endpoints = cluster.endpoints();
         common.access = Access::default();
         common.cluster = None;
-        Box::pin(runtime::run(Settings::new(&common, Vec::new()))).await
+        let mut settings = Settings::new(&common, Vec::new());
+        settings.notice = redis;
+        Box::pin(runtime::run(settings)).await
     };
     to_stderr(format_args!("stopping the nodes ..."));
     if let Some(traffic) = traffic {
@@ -145,17 +150,22 @@ async fn load(client: &Client, dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Prints the endpoints and waits for an interrupt.
-async fn wait(cluster: &DemoCluster, stops: &mut Signals) -> ExitCode {
+async fn wait(cluster: &DemoCluster, redis: Option<String>, stops: &mut Signals) -> ExitCode {
     let endpoints = cluster.endpoints();
-    print_lines([
+    let lines = [
         format!("ready: {}", endpoints.join(" ")),
         format!("data and logs: {}", cluster.dir().display()),
         format!(
             "console: ringmaster --endpoint {}",
             endpoints.join(" --endpoint ")
         ),
-        "Ctrl+C stops the nodes".to_owned(),
-    ]);
+    ];
+    print_lines(
+        lines
+            .into_iter()
+            .chain(redis)
+            .chain(["Ctrl+C stops the nodes".to_owned()]),
+    );
     stops.next().await;
     exit::OK.into()
 }
@@ -198,6 +208,8 @@ impl DemoCluster {
         let mut attempt = 1;
         loop {
             let ports = free_ports(FIRST_PORT, args.nodes, attempt == 1)?;
+            let redis_ports = free_ports(FIRST_REDIS_PORT, args.nodes, attempt == 1)?;
+            let ports: Vec<_> = ports.into_iter().zip(redis_ports).collect();
             let launched = cluster.launch(&ringd, &ports).await;
             if matches!(launched, Ok(None)) {
                 return Ok(cluster);
@@ -221,13 +233,26 @@ impl DemoCluster {
             .collect()
     }
 
+    /// How to reach the first node's Redis port; `None` if its `ringd` has none.
+    async fn redis_line(&self) -> Option<String> {
+        let client = connect::client(&[], &Access::default()).ok()?;
+        let first = client.node(&self.nodes.first()?.target.address);
+        let flags = first.status().await.ok()?.node.start_flags;
+        let port = flags.iter().find_map(|f| f.strip_prefix("--redis-port="))?;
+        Some(format!("Redis port: redis-cli -p {port}"))
+    }
+
     /// The directory of data and logs.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
     /// Waits until all nodes agree; `Some` with the reason if a node exited.
-    async fn launch(&mut self, ringd: &Path, ports: &[u16]) -> anyhow::Result<Option<String>> {
+    async fn launch(
+        &mut self,
+        ringd: &Path,
+        ports: &[(u16, u16)],
+    ) -> anyhow::Result<Option<String>> {
         let client = connect::client(&[], &Access::default())?;
         let first = spawn(ringd, &self.dir, 1, ports[0], None)?;
         let (seed, group) = (first.target.clone(), first.child.id().and_then(to_pid));
@@ -354,7 +379,7 @@ fn spawn(
     ringd: &Path,
     dir: &Path,
     number: usize,
-    port: u16,
+    (port, redis_port): (u16, u16),
     seed: Option<&str>,
 ) -> anyhow::Result<DemoNode> {
     let name = format!("node-{number}");
@@ -366,6 +391,8 @@ fn spawn(
         .arg(format!("--port={port}"))
         .arg(format!("--data-dir={}", dir.join(&name).display()))
         .arg("--exit-with-parent")
+        // 0.3.0 would refuse the flag
+        .env("RINGD_REDIS_PORT", redis_port.to_string())
         .stdin(Stdio::piped())
         .stdout(out.try_clone()?)
         .stderr(out)

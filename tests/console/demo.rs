@@ -43,6 +43,8 @@ struct Running {
     program: Child,
     endpoints: Vec<String>,
     dir: PathBuf,
+    /// The printed `redis-cli` command.
+    redis: String,
     pids: Vec<Pid>,
 }
 
@@ -58,7 +60,7 @@ impl Running {
         let stdout = program.stdout.take().expect("piped");
         let mut lines = BufReader::new(stdout).lines();
         let (mut endpoints, mut dir) = (Vec::new(), None);
-        while endpoints.is_empty() || dir.is_none() {
+        let redis = loop {
             let line = timeout(LONG, lines.next_line()).await;
             let line = line.expect("output").expect("readable");
             let Some(line) = line else {
@@ -70,7 +72,10 @@ impl Running {
             if let Some(path) = line.strip_prefix("data and logs: ") {
                 dir = Some(PathBuf::from(path));
             }
-        }
+            if let Some(command) = line.strip_prefix("Redis port: ") {
+                break command.to_owned();
+            }
+        };
         let mut pids = Vec::new();
         for endpoint in &endpoints {
             pids.push(api(endpoint).pid().await);
@@ -79,6 +84,7 @@ impl Running {
             program,
             endpoints,
             dir: dir.expect("set above"),
+            redis,
             pids,
         }
     }
@@ -121,6 +127,22 @@ async fn without_dashboard_it_runs_until_sigint() {
         "{get:?}"
     );
     demo.stop().await;
+}
+
+/// The second demo finds the usual ports taken.
+#[tokio::test]
+#[ignore = "needs redis-cli"]
+async fn each_demo_prints_a_redis_command_that_reaches_it() {
+    process::require("redis-cli");
+    let first = Running::start(&["--nodes=1"]).await;
+    let second = Running::start(&["--nodes=2"]).await;
+    for demo in [second, first] {
+        let line = format!("{} SET greeting hello", demo.redis);
+        let set = process::command("sh").args(["-c", &line]).output();
+        let get = command::ringmaster(&demo.endpoints, &["get", "greeting"]).await;
+        assert_eq!(get.out, "hello\n", "{set:?} {get:?}");
+        demo.stop().await;
+    }
 }
 
 #[tokio::test]

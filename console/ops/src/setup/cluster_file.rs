@@ -24,6 +24,7 @@ pub(super) struct ClusterFile {
     /// In the config file of the console.
     pub name: String,
     pub replication_factor: Option<u8>,
+    pub redis_port: Option<u16>,
     /// Of the last run that changed a file.
     pub serial: i64,
     #[serde(default)]
@@ -119,6 +120,8 @@ pub struct Change {
     pub nodes: Vec<NamedNode>,
     pub remove: Vec<NodeId>,
     pub replication_factor: Option<u8>,
+    /// 0 turns the port off.
+    pub redis_port: Option<u16>,
     /// Several nodes may lose their machines in one run.
     pub at_once: bool,
 }
@@ -151,6 +154,10 @@ impl ClusterFile {
                 return refuse(why.to_owned());
             }
         }
+        new.redis_port = change
+            .redis_port
+            .or(self.redis_port)
+            .filter(|port| *port != 0);
         for id in &change.remove {
             if change.nodes.iter().any(|node| node.id == *id) {
                 return refuse(format!(
@@ -171,6 +178,7 @@ impl ClusterFile {
                 .insert(node.id.clone(), node.machine(self.nodes.get(&node.id)));
         }
         new.check()?;
+        new.check_redis_port()?;
         let stays = |id: &NodeId| {
             new.nodes.get(id).map(Machine::address) == self.nodes.get(id).map(Machine::address)
         };
@@ -184,6 +192,27 @@ impl ClusterFile {
             ));
         }
         Ok(new)
+    }
+
+    fn check_redis_port(&self) -> anyhow::Result<()> {
+        let Some(port) = self.redis_port else {
+            return Ok(());
+        };
+        let mut hosts = BTreeMap::new();
+        for (id, machine) in &self.nodes {
+            if machine.port == port {
+                return refuse(format!(
+                    "{port} is the main port of {id}; choose another --redis-port"
+                ));
+            }
+            if let Some(other) = hosts.insert(&machine.host, id) {
+                return refuse(format!(
+                    "{other} and {id} share a machine, and cannot both have the Redis port {port}; use --redis-port 0, \
+                     and set redis_port in the ringd.toml of each node"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn check(&self) -> anyhow::Result<()> {

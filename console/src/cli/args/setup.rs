@@ -41,6 +41,9 @@ pub struct InitArgs {
     /// Replicas of each key in a new cluster; without it, 3
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u8).range(1..=9))]
     pub replication_factor: Option<u8>,
+    /// Port for Redis clients on every node, such as 6379. Later runs keep it; 0 turns it off
+    #[arg(long, value_name = "PORT")]
+    pub redis_port: Option<u16>,
     /// Allow to replace or remove several nodes in one run, because their machines are lost
     #[arg(long)]
     pub at_once: bool,

@@ -31,6 +31,7 @@ pub fn run(args: &InitArgs) -> Result<Exit> {
             nodes: args.nodes.clone(),
             remove: args.remove.clone(),
             replication_factor: args.replication_factor,
+            redis_port: args.redis_port,
             at_once: args.at_once,
         },
         single: args.single,

@@ -23,10 +23,14 @@ keyring_file = "/etc/ringd/keyring"
 pub fn node(cluster: &ClusterFile, id: &NodeId, machine: &Machine) -> String {
     let advertise = machine.bind().is_unspecified().then(|| machine.address());
     let hosts: Vec<&str> = machine.allowed_hosts().collect();
-    let settings: [(&str, Option<Value>); 8] = [
+    let settings: [(&str, Option<Value>); 9] = [
         ("node_id", Some(id.as_str().into())),
         ("bind", Some(machine.bind().to_string().into())),
         ("port", Some(i64::from(machine.port).into())),
+        (
+            "redis_port",
+            cluster.redis_port.map(|p| i64::from(p).into()),
+        ),
         ("advertise", advertise.map(Into::into)),
         ("allowed_hosts", (!hosts.is_empty()).then(|| hosts.into())),
         ("zone", machine.zone.as_deref().map(Into::into)),

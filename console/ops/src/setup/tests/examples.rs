@@ -408,3 +408,29 @@ fn settings_that_were_copied_from_another_node_are_refused() {
     site.write("ring/nodes/node-1/ringd/ringd.toml", &other);
     site.refuses("has the settings of node-2", || site.install(NODE_1, false));
 }
+
+#[test]
+fn the_redis_port_stays_on_until_it_is_turned_off() {
+    let site = Site::new();
+    let init = |port| {
+        let mut request = site.request(&[], &[]);
+        request.change.redis_port = port;
+        init::run(&request, Timestamp::now())
+    };
+    for (given, installed) in [
+        (None, None),
+        (Some(6379), Some(6379)),
+        (None, Some(6379)),
+        (Some(0), None),
+    ] {
+        init(given).expect("updated");
+        site.install(NODE_1, false).expect("installed");
+        let port = settings(&site, SETTINGS).remove("redis_port");
+        assert_eq!(port, installed.map(toml::Value::Integer), "{given:?}");
+    }
+    site.refuses("main port of node-1", || init(Some(8081)));
+    let mut shared = site.request(&[(4, 1)], &[]);
+    shared.change.nodes[0].port = Some(8082);
+    shared.change.redis_port = Some(6379);
+    site.refuses("share a machine", || init::run(&shared, Timestamp::now()));
+}
