@@ -137,7 +137,7 @@ impl Campaign {
         Self {
             name,
             seed,
-            cluster: empty.for_faults(3).await,
+            cluster: empty.with_redis().for_faults(3).await,
             nemesis: Nemesis::new(StdRng::seed_from_u64(seed), faults),
             rounds: 0,
             kept: BTreeMap::new(),

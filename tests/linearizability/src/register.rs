@@ -42,6 +42,14 @@ pub enum Effect {
     Renew {
         deadline: u64,
     },
+    /// May also shorten or remove the deadline.
+    SetDeadline {
+        deadline: u64,
+    },
+    /// Keeps the deadline. An absent value counts as 0.
+    Add {
+        amount: u64,
+    },
 }
 
 /// The steps of one sequence take effect in the order of their positions, even if they overlap.
@@ -72,11 +80,15 @@ impl Expect {
 }
 
 impl Effect {
-    /// The value that it writes.
+    /// The value that it writes, if that is the same in every state.
     pub fn value(self) -> Option<u64> {
         match self {
             Self::Put { value, .. } | Self::PutKeepingDeadline { value } => Some(value),
-            Self::None | Self::Delete | Self::Renew { .. } => None,
+            Self::None
+            | Self::Delete
+            | Self::Renew { .. }
+            | Self::SetDeadline { .. }
+            | Self::Add { .. } => None,
         }
     }
 }
@@ -105,6 +117,8 @@ impl Step {
             Effect::PutKeepingDeadline { value } => (Some(value), before.deadline),
             Effect::Delete => (None, NEVER),
             Effect::Renew { deadline } => (Some(before.value?), deadline.max(before.deadline)),
+            Effect::SetDeadline { deadline } => (Some(before.value?), deadline),
+            Effect::Add { amount } => (Some(before.value.unwrap_or(0) + amount), before.deadline),
         };
         let fits =
             |reported: u64| deadline <= reported && (deadline == NEVER) == (reported == NEVER);
@@ -152,6 +166,8 @@ impl fmt::Display for Step {
             }
             Effect::Delete => write!(f, "delete"),
             Effect::Renew { deadline } => write!(f, "renew{}", Deadline(deadline)),
+            Effect::SetDeadline { deadline } => write!(f, "keep the value{}", Deadline(deadline)),
+            Effect::Add { amount } => write!(f, "add {amount}"),
         }?;
         let link = if self.effect == Effect::None {
             ""

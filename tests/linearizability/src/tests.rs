@@ -227,6 +227,34 @@ fn a_value_stays_until_its_renewed_deadline_which_a_write_can_keep() {
 }
 
 #[test]
+fn an_increment_with_unknown_outcome_counts_at_most_once() {
+    let ends_with = |value| {
+        let add = Action::Step(Step::new(Expect::Anything, Effect::Add { amount: 10 }));
+        check(&[
+            write(1, 0, 1),
+            operation(add, 2, None),
+            read(Some(value), 3, 4),
+        ])
+        .is_ok()
+    };
+    assert_eq!([1, 11, 21, 10].map(ends_with), [true, true, false, false]);
+}
+
+#[test]
+fn a_deadline_can_be_shortened_or_removed() {
+    let is_gone_at = |at, deadline| {
+        let change = Step::new(Expect::Present, Effect::SetDeadline { deadline });
+        check(&[
+            step(put(1, 100), 0, 1),
+            step(change, 2, 3),
+            read(None, at, at),
+        ])
+        .is_ok()
+    };
+    assert!(is_gone_at(50, 50) && !is_gone_at(49, 50) && !is_gone_at(200, NEVER));
+}
+
+#[test]
 fn an_expiry_takes_effect_at_one_time_for_all_operations() {
     let history = [
         step(put(1, 100), 0, 1),
@@ -297,7 +325,7 @@ fn mixed_history() -> impl Strategy<Value = Vec<Operation>> {
         prop::option::weighted(0.1, deadline()),
         prop::option::weighted(0.3, 0..9_u64),
     );
-    let parts = (expects, 0..7, deadline(), times, rare);
+    let parts = (expects, 0..9, deadline(), times, rare);
     prop::collection::vec(parts, 1..7).prop_map(|parts| {
         let operations = parts.into_iter().zip(0..).map(|(parts, value)| {
             let (expects, kind, deadline, (called, took), (reported, position)) = parts;
@@ -308,6 +336,8 @@ fn mixed_history() -> impl Strategy<Value = Vec<Operation>> {
                     deadline: deadline.min(60),
                 },
                 3 => Effect::PutKeepingDeadline { value },
+                4 => Effect::SetDeadline { deadline },
+                5 => Effect::Add { amount: 8 << value },
                 _ => Effect::Put { value, deadline },
             };
             let order = position.map(|n| Order {

@@ -22,7 +22,7 @@ use ringmaster_shared::{
     key::Key,
     version::VersionVector,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     checks::{
@@ -292,10 +292,7 @@ pub fn found(
     siblings: Option<&[SiblingInfo]>,
     context: &str,
 ) -> Seen {
-    let winner = value
-        .to_value()
-        .as_u64()
-        .expect("only numbers were written");
+    let winner = number(&value.to_value());
     let (values, tombstones) = siblings.map_or_else(|| (vec![winner], 0), counted);
     assert_eq!(
         values.first(),
@@ -310,11 +307,15 @@ pub fn found(
     }
 }
 
+/// The Redis port stores a number as a string.
+pub(crate) fn number(value: &Value) -> u64 {
+    let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+    number.expect("only numbers were written")
+}
+
 fn counted(siblings: &[SiblingInfo]) -> (Vec<u64>, usize) {
     let values = siblings.iter().filter_map(|s| s.value.as_ref());
-    let values: Vec<u64> = values
-        .map(|v| v.to_value().as_u64().expect("only numbers were written"))
-        .collect();
+    let values: Vec<u64> = values.map(|v| number(&v.to_value())).collect();
     let tombstones = siblings.len() - values.len();
     (values, tombstones)
 }

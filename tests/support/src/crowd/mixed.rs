@@ -1,9 +1,10 @@
-//! Clients that send all kinds of requests for the same keys, and watchers of these keys.
+//! Clients that send all kinds of HTTP requests and Redis commands for the same keys, and watchers of these keys.
 //!
 //! They have keys and a history of their own, which `checks::mixed` examines.
 
 mod merged;
 mod pool;
+mod redis;
 mod request;
 
 use std::{
@@ -25,7 +26,7 @@ pub use self::request::{KINDS, Kind};
 use self::{pool::Pool, request::Request};
 use super::{Clients, Shared, locked, watchers::Watchers};
 use crate::{
-    checks::mixed::History,
+    checks::mixed::{History, Op},
     client::Api,
     wait::{GENEROUS, eventually, holds},
 };
@@ -139,6 +140,31 @@ impl Store {
         *locked(&self.counts).entry(name.to_owned()).or_default() += 1;
     }
 
+    fn count_unknown(&self, key: &str) {
+        locked(&self.pool).usage(key).unknown += 1;
+        self.count("unknown outcomes");
+    }
+
+    fn add_to_history(&self, key: &str, op: Op) {
+        let mut history = locked(&self.history);
+        history.keys.entry(key.to_owned()).or_default().push(op);
+    }
+
+    /// Sends a request of this kind with random arguments. Returns whether a response decided it.
+    async fn send_random(
+        &self,
+        node: &Target,
+        kind: Kind,
+        keys: &[String],
+        random: &mut StdRng,
+    ) -> bool {
+        if let Kind::Redis(command) = kind {
+            return self.call(node, command, &keys[0], random).await;
+        }
+        let request = Request::draw(self, kind, keys, random);
+        self.send(node, &request).await
+    }
+
     fn any_kind(&self, random: &mut StdRng) -> Kind {
         *self
             .kinds
@@ -172,8 +198,7 @@ async fn run(store: Arc<Store>, number: usize, mut random: StdRng) {
         let node = store.node(number + store.crowd.phase.load(Ordering::Relaxed));
         let kind = store.any_kind(&mut random);
         let keys = locked(&store.pool).pick(kind.is_batch(), &mut random);
-        let request = Request::draw(&store, kind, &keys, &mut random);
-        let is_decided = store.send(&node, &request).await;
+        let is_decided = store.send_random(&node, kind, &keys, &mut random).await;
         let pause_ms = random.random_range(if is_decided { PACE_MS } else { BACKOFF_MS });
         sleep(Duration::from_millis(pause_ms)).await;
     }

@@ -41,12 +41,17 @@ impl Mixed {
             keys: (0..KEYS).map(name).collect(),
             random: StdRng::seed_from_u64(number),
         };
-        for _ in 0..REQUESTS {
-            let random = &mut merged.random;
-            let draw = |key| Request::draw(store, store.any_kind(random), key, random);
-            let requests = merged.keys[RANDOM].chunks(1).map(draw).collect();
-            merged.send(nodes, requests).await;
-        }
+        let begin = async |key| {
+            let random = &mut StdRng::seed_from_u64(store.next_number());
+            for _ in 0..REQUESTS {
+                let (node, kind) = (
+                    nodes.choose(random).expect("a node"),
+                    store.any_kind(random),
+                );
+                store.send_random(node, kind, key, random).await;
+            }
+        };
+        join_all(merged.keys[RANDOM].chunks(1).map(begin)).await;
         merged.send_to(nodes, SESSIONS, Kind::Put, SHORT_TTL).await;
         merged
             .send_to(nodes, RENEWED_BEFORE_MERGE, Kind::Renew, LONG_TTL)
@@ -86,11 +91,7 @@ impl MergedKeys {
     async fn send_to(&mut self, nodes: &[Target], keys: Range<usize>, kind: Kind, ttl: Duration) {
         let request =
             |key: &String| Request::unconditional(kind, key, self.store.next_number(), Some(ttl));
-        let requests = self.keys[keys].iter().map(request).collect();
-        self.send(nodes, requests).await;
-    }
-
-    async fn send(&mut self, nodes: &[Target], requests: Vec<Request>) {
+        let requests: Vec<_> = self.keys[keys].iter().map(request).collect();
         let sent = requests.iter().map(|request| {
             let node = nodes.choose(&mut self.random).expect("a node");
             self.store.send(node, request)

@@ -11,11 +11,11 @@ use reqwest::Method;
 use ringmaster_shared::{context, id::ClusterId, key::Key};
 use serde_json::{Value, json};
 
-use super::{COLLECTED, Store, Target, locked, pool::Tag};
+use super::{COLLECTED, Store, Target, locked, pool::Tag, redis::Command};
 use crate::{
     checks::{mixed::Op, record::Outcome},
     client::Reply,
-    observer::{batches::replies_by_key, outcome},
+    observer::{batches::replies_by_key, number, outcome},
 };
 
 /// Values expire while their key rests, around its next turn, or after the run.
@@ -41,9 +41,11 @@ pub enum Kind {
     BatchPut,
     BatchDelete,
     BatchRenew,
+    /// Not a [`Request`]; see [`Store::call`].
+    Redis(Command),
 }
 
-pub const KINDS: [Kind; 15] = [
+pub const KINDS: [Kind; 27] = [
     Kind::Get,
     Kind::Put,
     Kind::PutIfTag,
@@ -59,6 +61,18 @@ pub const KINDS: [Kind; 15] = [
     Kind::BatchPut,
     Kind::BatchDelete,
     Kind::BatchRenew,
+    Kind::Redis(Command::Get),
+    Kind::Redis(Command::Pttl),
+    Kind::Redis(Command::Set),
+    Kind::Redis(Command::SetNx),
+    Kind::Redis(Command::SetXx),
+    Kind::Redis(Command::SetGet),
+    Kind::Redis(Command::GetDel),
+    Kind::Redis(Command::Del),
+    Kind::Redis(Command::Pexpire),
+    Kind::Redis(Command::Persist),
+    Kind::Redis(Command::IncrBy),
+    Kind::Redis(Command::CompareAndSet),
 ];
 
 impl Kind {
@@ -68,6 +82,7 @@ impl Kind {
             Self::PutIfTag => 12,
             Self::Put | Self::PutIfAbsent => 8,
             Self::BatchGet | Self::BatchPut | Self::BatchDelete | Self::BatchRenew => 2,
+            Self::Redis(command) if command != Command::Get => 3,
             _ => 5,
         }
     }
@@ -132,6 +147,18 @@ struct Exchange<'a> {
     wall_clock: Timestamp,
 }
 
+pub(super) fn any_ttl(random: &mut StdRng) -> Duration {
+    let ttls_ms = TTLS_MS.choose(random).expect("a range").clone();
+    Duration::from_millis(random.random_range(ttls_ms))
+}
+
+/// A TTL counts at the earliest from the call.
+pub(super) fn earliest_deadline(ttl: Option<Duration>, called: u64) -> u64 {
+    ttl.map_or(NEVER, |ttl| {
+        (called + ttl.as_nanos() as u64).saturating_sub(ROUNDING_NANOS)
+    })
+}
+
 impl Request {
     pub fn read(key: &str) -> Self {
         Self::unconditional(Kind::Get, key, 0, None)
@@ -176,11 +203,10 @@ impl Request {
                 Verb::Put => kind != Kind::PutKeepTtl && random.random_bool(0.6),
                 verb => verb == Verb::Renew,
             };
-            let ttls_ms = TTLS_MS.choose(random).expect("a range").clone();
             Entry {
                 key: key.clone(),
                 value: store.next_number(),
-                ttl: has_ttl.then(|| Duration::from_millis(random.random_range(ttls_ms))),
+                ttl: has_ttl.then(|| any_ttl(random)),
             }
         };
         Self {
@@ -244,11 +270,9 @@ impl Request {
         })
     }
 
-    /// What the request does if it succeeds. A `ttl` counts at the earliest from the call.
+    /// What the request does if it succeeds.
     fn intent(&self, entry: &Entry, called: u64) -> Step {
-        let deadline = entry.ttl.map_or(NEVER, |ttl| {
-            (called + ttl.as_nanos() as u64).saturating_sub(ROUNDING_NANOS)
-        });
+        let deadline = earliest_deadline(entry.ttl, called);
         let value = entry.value;
         let effect = match self.kind.verb() {
             Verb::Get => Effect::None,
@@ -277,7 +301,7 @@ impl Exchange<'_> {
         };
         match (status, intent.effect, &self.request.condition) {
             (200, Effect::None, _) => {
-                let value = body["value"].as_u64().expect("only numbers were written");
+                let value = number(&body["value"]);
                 Some(reporting(
                     finds(Expect::Value(value)),
                     self.deadline_in(body),
@@ -376,8 +400,7 @@ impl Store {
         match proven {
             Some(step) => self.learn(exchange, &entry.key, step, status, &body),
             None if replaces && outcome(result, 0) == Outcome::Unknown => {
-                locked(&self.pool).usage(&entry.key).unknown += 1;
-                self.count("unknown outcomes");
+                self.count_unknown(&entry.key);
             }
             None => return status == 412,
         }
@@ -390,11 +413,7 @@ impl Store {
             needs_fence: is_write && request.condition.is_some(),
             fence: body["fence"].as_u64().filter(|_| is_write),
         };
-        locked(&self.history)
-            .keys
-            .entry(entry.key.clone())
-            .or_default()
-            .push(op);
+        self.add_to_history(&entry.key, op);
         proven.is_some()
     }
 

@@ -1,0 +1,182 @@
+//! The commands that go to the Redis port, and what each reply shows about its key.
+
+use std::{ops::Range, time::Duration};
+
+use linearizability::{Effect, Expect, NEVER, Step};
+use rand::{Rng, rngs::StdRng};
+
+use super::{
+    Kind, Store, Target, locked,
+    request::{any_ttl, earliest_deadline},
+};
+use crate::{checks::mixed::Op, redis::Resp};
+
+/// So wide that no sum repeats a value of its key.
+const AMOUNTS: Range<u64> = 1 << 40..1 << 52;
+const COMPARE_AND_SET: &str = "local found = redis.call('GET', KEYS[1]) \
+    if found == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2], 'KEEPTTL') end \
+    return found";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Command {
+    Get,
+    Pttl,
+    Set,
+    SetNx,
+    SetXx,
+    SetGet,
+    GetDel,
+    Del,
+    Pexpire,
+    Persist,
+    IncrBy,
+    CompareAndSet,
+}
+
+/// A command with the arguments that it may need.
+struct Call<'a> {
+    command: Command,
+    key: &'a str,
+    value: u64,
+    amount: u64,
+    /// A recent value of the key.
+    expected: u64,
+    ttl: Option<Duration>,
+}
+
+impl Call<'_> {
+    fn words(&self) -> Vec<String> {
+        let Self { key, value, .. } = self;
+        let ttl_ms = self.ttl.map(|ttl| ttl.as_millis());
+        let px = ttl_ms.map(|ms| format!(" PX {ms}")).unwrap_or_default();
+        let line = match self.command {
+            Command::Get => format!("GET {key}"),
+            Command::Pttl => format!("PTTL {key}"),
+            Command::Set => format!("SET {key} {value}{px}"),
+            Command::SetNx => format!("SET {key} {value} NX{px}"),
+            Command::SetXx => format!("SET {key} {value} XX{px}"),
+            Command::SetGet => format!("SET {key} {value} GET{px}"),
+            Command::GetDel => format!("GETDEL {key}"),
+            Command::Del => format!("DEL {key}"),
+            Command::Pexpire => format!("PEXPIRE {key} {}", ttl_ms.expect("a TTL")),
+            Command::Persist => format!("PERSIST {key}"),
+            Command::IncrBy => format!("INCRBY {key} {}", self.amount),
+            Command::CompareAndSet => format!("EVAL 1 {key} {} {value}", self.expected),
+        };
+        let mut words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+        if self.command == Command::CompareAndSet {
+            words.insert(1, COMPARE_AND_SET.to_owned());
+        }
+        words
+    }
+
+    /// What the command does if its condition holds.
+    fn intent(&self, called: u64) -> Step {
+        let Self { value, amount, .. } = *self;
+        let deadline = earliest_deadline(self.ttl, called);
+        let put = Effect::Put { value, deadline };
+        let (expects, effect) = match self.command {
+            Command::Get | Command::Pttl => (Expect::Present, Effect::None),
+            Command::Set | Command::SetGet => (Expect::Anything, put),
+            Command::SetNx => (Expect::Absent, put),
+            Command::SetXx => (Expect::Present, put),
+            Command::GetDel | Command::Del => (Expect::Present, Effect::Delete),
+            Command::Pexpire => (Expect::Present, Effect::SetDeadline { deadline }),
+            Command::Persist => (Expect::Present, Effect::SetDeadline { deadline: NEVER }),
+            Command::IncrBy => (Expect::Anything, Effect::Add { amount }),
+            Command::CompareAndSet => (
+                Expect::Value(self.expected),
+                Effect::PutKeepingDeadline { value },
+            ),
+        };
+        Step::new(expects, effect)
+    }
+
+    /// The step that a reply proves. Panics if the command cannot have this reply.
+    fn proven(&self, intent: Step, reply: &Resp) -> Step {
+        let finds = |expects| Step::new(expects, Effect::None);
+        let found = Expect::exactly(reply.text().and_then(|text| text.parse().ok()));
+        match (self.command, reply) {
+            (Command::Get | Command::GetDel | Command::SetXx, Resp::Nil)
+            | (Command::Del | Command::Pexpire, Resp::Integer(0))
+            | (Command::Pttl, Resp::Integer(-2)) => finds(Expect::Absent),
+            (Command::SetNx, Resp::Nil) => finds(Expect::Present),
+            // the key is absent, or has no deadline
+            (Command::Persist, Resp::Integer(0)) => finds(Expect::Anything),
+            (Command::Set | Command::SetNx | Command::SetXx, Resp::Status(_))
+            | (Command::Del | Command::Pexpire | Command::Persist, Resp::Integer(1)) => intent,
+            (Command::CompareAndSet, Resp::Bulk(_) | Resp::Nil) if found != intent.expects => {
+                finds(found)
+            }
+            (
+                Command::Get | Command::GetDel | Command::SetGet | Command::CompareAndSet,
+                Resp::Bulk(_) | Resp::Nil,
+            ) => Step::new(found, intent.effect),
+            // the node's clock may be wrong, so this only shows whether there is a deadline
+            (Command::Pttl, Resp::Integer(left)) => Step {
+                reported: Some(if *left == -1 { NEVER } else { NEVER - 1 }),
+                ..intent
+            },
+            (Command::IncrBy, Resp::Integer(sum)) => {
+                let value = sum.cast_unsigned();
+                let before = (value != self.amount).then(|| value - self.amount);
+                Step::new(
+                    Expect::exactly(before),
+                    Effect::PutKeepingDeadline { value },
+                )
+            }
+            _ => panic!("{:?} returned {reply:?}", self.words()),
+        }
+    }
+}
+
+impl Store {
+    /// Sends and records a command. Returns whether a reply decided it.
+    pub(super) async fn call(
+        &self,
+        (node, api): &Target,
+        command: Command,
+        key: &str,
+        random: &mut StdRng,
+    ) -> bool {
+        let Ok(mut connection) = api.redis().await else {
+            return false;
+        };
+        let tag = locked(&self.pool).usage(key).any_tag(random);
+        let call = Call {
+            command,
+            key,
+            value: self.next_number(),
+            amount: random.random_range(AMOUNTS),
+            expected: tag.and_then(|tag| tag.value).unwrap_or(0),
+            ttl: (command == Command::Pexpire || random.random_bool(0.6)).then(|| any_ttl(random)),
+        };
+        let called = self.crowd.recorder.now();
+        let reply = connection.send(&call.words()).await;
+        let (returned, intent) = (self.crowd.recorder.now(), call.intent(called));
+        let proven = match reply {
+            Ok(reply) if reply.is_error("TRYAGAIN") => return false,
+            Ok(reply) if !reply.is_error("ERR outcome unknown") => {
+                Some(call.proven(intent, &reply))
+            }
+            _ if intent.effect == Effect::None => return false,
+            _ => None,
+        };
+        let kind = Kind::Redis(command);
+        match proven {
+            None => self.count_unknown(key),
+            Some(step) if step.effect == Effect::None && intent.effect != Effect::None => {}
+            Some(_) => self.count(&format!("{kind:?}")),
+        }
+        let op = Op {
+            client: format!("{kind:?} at {node}"),
+            step: proven.unwrap_or(intent),
+            called,
+            returned: proven.map(|_| returned),
+            needs_fence: false,
+            fence: None,
+        };
+        self.add_to_history(key, op);
+        proven.is_some()
+    }
+}
