@@ -233,7 +233,7 @@ async fn clients(
     for (kind, (alone, beside)) in all.iter().zip(&figures) {
         println!(
             "{:<4} of {} clients: p99 {:.2} ms, beside a backup {:.2} ms ({:.2} times); {:.0} and {:.0} per second, {} failed",
-            kind.name(),
+            kind.name(target.protocol),
             CLIENTS.connections,
             alone.percentile_ms(99),
             beside.percentile_ms(99),

@@ -18,7 +18,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use crate::{access::Access, etcd, valkey};
+use crate::{access::Access, etcd, resp};
 
 /// Keys of a batch: the most that a transaction of etcd takes by default.
 pub const BATCH: u64 = 128;
@@ -37,6 +37,14 @@ pub enum Protocol {
     EtcdJson,
     /// RESP, with `WAITAOF` after each write.
     Valkey,
+    /// RESP without it.
+    Resp,
+}
+
+impl Protocol {
+    pub fn is_resp(self) -> bool {
+        matches!(self, Self::Valkey | Self::Resp)
+    }
 }
 
 /// A system under test.
@@ -64,7 +72,7 @@ pub enum Operation {
     GetAllEverywhere(Vec<String>),
     PutAll(Vec<String>),
     PutAllUntil(Vec<String>, Timestamp),
-    /// Reads a counter, and writes the next number on the condition that it has not changed.
+    /// Reads a counter, and writes the next number on the condition that it has not changed. In RESP, `INCR`.
     Increment(String),
 }
 
@@ -112,7 +120,7 @@ enum Wire {
     Ring(Ring),
     Etcd(etcd::grpc::Client),
     EtcdJson(Connection, String),
-    Valkey(valkey::Client),
+    Resp(resp::Client),
 }
 
 impl Client {
@@ -126,7 +134,9 @@ impl Client {
                 access: target.access.clone(),
             }),
             Protocol::EtcdJson => Wire::EtcdJson(connect(&address, None).await?, address),
-            Protocol::Valkey => Wire::Valkey(valkey::Client::connect(&address).await?),
+            Protocol::Valkey | Protocol::Resp => {
+                Wire::Resp(resp::Client::connect(&address, target.protocol).await?)
+            }
             Protocol::Etcd => Wire::Etcd(etcd::grpc::Client::connect(&address).await?),
         };
         let value = "x".repeat(value_bytes);
@@ -137,7 +147,7 @@ impl Client {
         match &mut self.wire {
             Wire::Ring(ring) => ring.send(operation, &self.value).await,
             Wire::Etcd(client) => client.send(operation, &self.value).await,
-            Wire::Valkey(client) => client.send(operation, &self.value).await,
+            Wire::Resp(client) => client.send(operation, &self.value).await,
             Wire::EtcdJson(connection, address) => {
                 let request = etcd::request(address, operation, &self.value)?;
                 let response = exchange(connection, request).await?;
@@ -162,7 +172,8 @@ impl Client {
         let value = match &mut self.wire {
             Wire::Ring(ring) => ring.counter(key).await?.map(|(value, _)| value),
             Wire::Etcd(client) => client.counter(key).await.map(|(value, _)| value),
-            Wire::EtcdJson(..) | Wire::Valkey(_) => None,
+            Wire::Resp(client) => client.counter(key).await?,
+            Wire::EtcdJson(..) => None,
         };
         value.with_context(|| format!("cannot read the counter {key}"))
     }

@@ -126,7 +126,8 @@ impl Load {
         for result in results {
             figures.add(result?);
         }
-        if kind == Kind::Counter {
+        // the last writes to durable Valkey are not counted
+        if matches!(kind, Kind::Counter | Kind::IncrHot) && target.protocol != Protocol::Valkey {
             let value = connect(0).await?.counter(&workload.counter_key()).await?;
             let (done, failed) = (figures.done as u64, figures.failed as u64);
             ensure!(

@@ -34,6 +34,7 @@ mod keys;
 mod load;
 mod program;
 mod rates;
+mod resp;
 mod ringd;
 mod steady;
 mod valkey;
@@ -172,7 +173,28 @@ async fn main() -> anyhow::Result<()> {
         let length = Duration::from_secs(args.rates.seconds);
         return watch::limits::run(&cluster.target(), keys, value_bytes, length).await;
     }
+    if args.rates.redis {
+        return compare_redis(&args, &ringd, dir.path()).await;
+    }
     compare_rates(&args, &ringd, dir.path()).await
+}
+
+async fn compare_redis(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<()> {
+    let cluster = Ringd::start_with_redis(ringd).await?;
+    let mut targets = vec![
+        (Role::Variant, cluster.redis_target()),
+        (Role::Other, cluster.target()),
+    ];
+    let mut peers = Vec::new();
+    if let Some(path) = find_valkey(args).await? {
+        peers.push((Role::Valkey, Valkey::start(&path, dir).await?));
+        peers.push((
+            Role::Variant,
+            Valkey::start_with_defaults(&path, dir).await?,
+        ));
+    }
+    targets.extend(peers.iter().map(|(role, peer)| (*role, peer.target())));
+    rates::run(&args.rates, &targets).await
 }
 
 async fn compare_watches(args: &Args, ringd: &Path, dir: &Path) -> anyhow::Result<()> {
@@ -264,7 +286,7 @@ async fn start_etcd(args: &Args, dir: &Path) -> anyhow::Result<Option<Etcd>> {
     Ok(Some(Etcd::start(&path, dir).await.context("etcd")?))
 }
 
-async fn start_valkey(args: &Args, dir: &Path) -> anyhow::Result<Option<Valkey>> {
+async fn find_valkey(args: &Args) -> anyhow::Result<Option<PathBuf>> {
     let found = args
         .valkey
         .clone()
@@ -274,5 +296,12 @@ async fn start_valkey(args: &Args, dir: &Path) -> anyhow::Result<Option<Valkey>>
         return Ok(None);
     };
     program::print_version(&path).await?;
+    Ok(Some(path))
+}
+
+async fn start_valkey(args: &Args, dir: &Path) -> anyhow::Result<Option<Valkey>> {
+    let Some(path) = find_valkey(args).await? else {
+        return Ok(None);
+    };
     Ok(Some(Valkey::start(&path, dir).await.context("Valkey")?))
 }

@@ -25,7 +25,7 @@ pub struct Settings {
     /// Turns per measurement.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub turns: u32,
-    /// Numbers of connections for put, create, get and ttl, comma separated.
+    /// Numbers of connections for put, create, get, ttl, incr and incr-hot, comma separated.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64")]
     connections: Vec<usize>,
     /// Size of the values in bytes.
@@ -34,6 +34,9 @@ pub struct Settings {
     /// Only these rows, comma separated, and without the echo server, TLS and etcd's JSON gateway.
     #[arg(long, value_delimiter = ',', value_name = "ROWS")]
     pub only: Vec<Kind>,
+    /// Only compare the Redis port with HTTP ("other"), with durable Valkey and with its defaults.
+    #[arg(long, conflicts_with = "against")]
+    pub redis: bool,
     /// Send all clients to one ringd node, instead of spreading them over the three.
     #[arg(long)]
     one_node: bool,
@@ -46,7 +49,7 @@ pub struct Settings {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     Ringd,
-    /// The binary of `--against`.
+    /// The binary of `--against`, or HTTP with `--redis`.
     Other,
     Etcd,
     Valkey,
@@ -58,6 +61,15 @@ pub enum Role {
 impl Settings {
     pub fn turn(&self) -> Duration {
         Duration::from_secs(self.seconds) / self.turns
+    }
+
+    fn is_chosen(&self, kind: Kind) -> bool {
+        let is_available = match kind {
+            Kind::Put | Kind::Get | Kind::Ttl => true,
+            Kind::Incr | Kind::IncrHot => self.redis,
+            _ => !self.redis,
+        };
+        is_available && (self.only.is_empty() || self.only.contains(&kind))
     }
 
     fn load(&self, connections: usize) -> Load {
@@ -101,7 +113,7 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
         "of Valkey",
         "of other"
     );
-    let is_chosen = |kind: &&Kind| settings.only.is_empty() || settings.only.contains(kind);
+    let is_chosen = |kind: &&Kind| settings.is_chosen(**kind);
     for &kind in Kind::value_variants().iter().filter(is_chosen) {
         let fixed = kind.connections().map(|connections| vec![connections]);
         for connections in fixed.unwrap_or_else(|| settings.connections.clone()) {
@@ -123,6 +135,8 @@ pub async fn run(settings: &Settings, targets: &[(Role, Target)]) -> anyhow::Res
 fn taking_part(targets: &[(Role, Target)], kind: Kind) -> Vec<(Role, Target)> {
     let takes_part = |(role, target): &&(Role, Target)| match kind {
         Kind::Put | Kind::Get => true,
+        Kind::Ttl if target.protocol.is_resp() => true,
+        Kind::Incr | Kind::IncrHot => target.protocol.is_resp(),
         Kind::Create => matches!(target.protocol, Protocol::Ring | Protocol::Etcd),
         _ => !matches!(role, Role::Echo | Role::Variant | Role::Valkey),
     };
@@ -208,7 +222,7 @@ fn print_rows(load: &Load, targets: &[(Role, Target)], kind: Kind, all: &[Figure
         };
         println!(
             "{:<40} {:>5} {rate:>8.0} {:>7.2} {:>7.2} {:>6} {:>7.0} {:>7} {:>7} {:>9} {:>8}{conflicts}",
-            format!("{} {}", target.name, kind.name()),
+            format!("{} {}", target.name, kind.name(target.protocol)),
             load.connections,
             figures.percentile_ms(50),
             figures.percentile_ms(99),

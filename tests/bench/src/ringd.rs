@@ -34,7 +34,11 @@ pub struct Ringd {
 
 impl Ringd {
     pub async fn start(ringd: &Path) -> anyhow::Result<Self> {
-        Self::start_with(ringd, None).await
+        Self::start_with(Cluster::empty(), ringd, None).await
+    }
+
+    pub async fn start_with_redis(ringd: &Path) -> anyhow::Result<Self> {
+        Self::start_with(Cluster::empty().with_redis(), ringd, None).await
     }
 
     /// With TLS and a login; needs the `ringmaster` beside the daemon.
@@ -46,14 +50,14 @@ impl Ringd {
             ringmaster.display()
         );
         let files = AccessFiles::create_with(&ringmaster, NODES);
-        Self::start_with(ringd, Some((Access::of(&files)?, files))).await
+        Self::start_with(Cluster::empty(), ringd, Some((Access::of(&files)?, files))).await
     }
 
     async fn start_with(
+        mut cluster: Cluster,
         ringd: &Path,
         access: Option<(Access, AccessFiles)>,
     ) -> anyhow::Result<Self> {
-        let mut cluster = Cluster::empty();
         cluster.set_program(ringd);
         let mut agreed_after_s = 0.0;
         for i in 0..NODES {
@@ -83,6 +87,15 @@ impl Ringd {
                 ..target
             },
             None => target,
+        }
+    }
+
+    pub fn redis_target(&self) -> Target {
+        Target {
+            name: "ringd, Redis port".into(),
+            addresses: self.cluster.nodes.iter().map(Node::redis_address).collect(),
+            protocol: Protocol::Resp,
+            ..self.target()
         }
     }
 

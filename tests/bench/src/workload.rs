@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use rand::{Rng, SeedableRng, distr::weighted::WeightedIndex, rngs::StdRng};
 
 use crate::{
-    client::{BATCH, Lease, Operation},
+    client::{BATCH, Lease, Operation, Protocol},
     keys,
 };
 
@@ -32,6 +32,10 @@ pub enum Kind {
     Hot,
     /// All connections increment one counter by compare-and-set.
     Counter,
+    /// With --redis: each connection sends INCR for its own keys.
+    Incr,
+    /// With --redis: all connections send INCR for one key.
+    IncrHot,
     /// Half reads and half writes, of zipfian keys.
     YcsbA,
     /// The same with 95 % reads.
@@ -47,8 +51,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub fn name(self) -> &'static str {
+    pub fn name(self, protocol: Protocol) -> &'static str {
         match self {
+            Self::Put if protocol.is_resp() => "SET",
+            Self::Ttl if protocol.is_resp() => "SET EX",
             Self::Put => "PUT",
             Self::Create => "PUT if absent",
             Self::Get | Self::GetAny => "GET",
@@ -57,6 +63,8 @@ impl Kind {
             Self::TtlShared => "PUT with ttl, shared lease",
             Self::Hot => "PUT of one key",
             Self::Counter => "counter",
+            Self::Incr => "INCR of many keys",
+            Self::IncrHot => "INCR of one key",
             Self::YcsbA => "YCSB A",
             Self::YcsbB => "YCSB B",
             Self::Batch => "keys in batches",
@@ -66,7 +74,14 @@ impl Kind {
     /// `None`: each number of `--connections`.
     pub fn connections(self) -> Option<usize> {
         match self {
-            Self::Put | Self::Create | Self::Get | Self::Ttl | Self::Mixed | Self::GetAny => None,
+            Self::Put
+            | Self::Create
+            | Self::Get
+            | Self::Ttl
+            | Self::Incr
+            | Self::IncrHot
+            | Self::Mixed
+            | Self::GetAny => None,
             Self::TtlShared | Self::Hot | Self::YcsbA | Self::YcsbB => Some(64),
             Self::Counter => Some(16),
             Self::Batch => Some(8),
@@ -116,7 +131,8 @@ impl Workload {
             Kind::Ttl => Operation::PutExpiring(expiring_key(connection, n), Lease::Own),
             Kind::TtlShared => Operation::PutExpiring(expiring_key(connection, n), Lease::Shared),
             Kind::Hot => Operation::Put("hot".into()),
-            Kind::Counter => Operation::Increment(self.counter_key()),
+            Kind::Incr => Operation::Increment(format!("count-{}", own_key(connection, n))),
+            Kind::Counter | Kind::IncrHot => Operation::Increment(self.counter_key()),
             Kind::YcsbA => self.ycsb(&mut random, 0.5),
             Kind::YcsbB => self.ycsb(&mut random, 0.95),
             Kind::Batch => Operation::PutAll(keys::stored_range(first_new + n * BATCH, BATCH)),
