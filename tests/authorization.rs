@@ -6,6 +6,7 @@ mod names;
 mod operator;
 mod port;
 mod proxy;
+mod redis;
 mod renewal;
 mod rights;
 mod switch;

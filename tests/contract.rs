@@ -16,6 +16,7 @@ mod history;
 mod log;
 mod oversized;
 mod ownership;
+mod redis;
 mod released_data;
 mod representations;
 mod texts;

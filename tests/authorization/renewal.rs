@@ -82,7 +82,7 @@ async fn the_ca_is_replaced_without_a_failed_request() {
 }
 
 /// Writes the tokens file without the token of this name.
-fn remove_token(file: &Path, name: &str) {
+pub fn remove_token(file: &Path, name: &str) {
     let text = fs::read_to_string(file).expect("read");
     let header = format!("[{name}]");
     let mut tables: Vec<&str> = text.split_inclusive("\n\n").collect();

@@ -322,3 +322,25 @@ async fn promises_and_dots_need_no_free_space() {
     let reply = reply.await.expect("response");
     assert_eq!(reply.status, 200, "{}", reply.text());
 }
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn full_disks_refuse_the_values_of_redis_clients_and_take_their_deletes() {
+    let (cluster, disks) = start_on_small_disks(Cluster::empty().with_redis()).await;
+    cluster.write(0, "k", &json!(1), GENEROUS).await;
+    cluster.replicas_converge(0, &["k".to_owned()]).await;
+    for (disk, api) in disks.iter().zip(cluster.apis()).take(2) {
+        disk.fill(3 * MIB);
+        api.becomes_read_only(true).await;
+    }
+    let mut redis = cluster.redis(2).await;
+    for command in ["INCR k", "SET k 2", "EXPIRE k 90"] {
+        let reply = redis.call(command).await;
+        assert!(
+            reply.is_error("TRYAGAIN not written"),
+            "{command}: {reply:?}"
+        );
+    }
+    assert_eq!(redis.call("GETDEL k").await.text(), Some("1"));
+    assert_eq!(cluster.api(0).value("k").await.expect("read"), None);
+}

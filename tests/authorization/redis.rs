@@ -1,0 +1,96 @@
+//! TLS and tokens on the Redis port.
+
+use std::{fs, sync::Arc};
+
+use test_support::{
+    access::AccessFiles,
+    client::provider,
+    cluster::Cluster,
+    redis::{Redis, Resp},
+    wait::{GENEROUS, eventually, holds},
+};
+use tokio::net::TcpStream;
+use tokio_rustls::{
+    TlsConnector,
+    client::TlsStream,
+    rustls::{
+        ClientConfig, RootCertStore,
+        pki_types::{CertificateDer, pem::PemObject},
+    },
+};
+
+use super::renewal::remove_token;
+
+async fn connect(
+    cluster: &Cluster,
+    files: &AccessFiles,
+) -> anyhow::Result<Redis<TlsStream<TcpStream>>> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(files.path("certs/ca.crt"))?)?;
+    let config = ClientConfig::builder_with_provider(provider().into())
+        .with_safe_default_protocol_versions()?;
+    let config = config.with_root_certificates(roots).with_no_client_auth();
+    let tcp = TcpStream::connect(cluster.nodes[0].redis_address()).await?;
+    let stream = TlsConnector::from(Arc::new(config)).connect("127.0.0.1".try_into()?, tcp);
+    Ok(Redis::over(stream.await?))
+}
+
+#[tokio::test]
+async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
+    let files = AccessFiles::create(1);
+    files.add_token("shop", &["--write", "ours:", "--read", "shown:"]);
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.form_secure(1, &files).await;
+    let token = fs::read_to_string(files.path("shop.token")).expect("read");
+    let auth = format!("AUTH anyone {}", token.trim());
+
+    let mut plain = cluster.redis(0).await;
+    assert!(plain.call(&auth).await.is_error("ERR TLS is required"));
+    assert!(plain.closes().await);
+    let large = format!("SET ours:1 {}", "x".repeat(5000));
+    let mut stranger = connect(&cluster, &files).await.expect("connected");
+    assert!(stranger.call("AUTH wrong").await.is_error("WRONGPASS"));
+    assert!(stranger.call("GET ours:1").await.is_error("NOAUTH"));
+    assert!(stranger.call(&large).await.is_error("ERR Protocol error"));
+
+    let mut redis = connect(&cluster, &files).await.expect("connected");
+    for allowed in [
+        &auth,
+        &large,
+        "MGET ours:1 shown:1",
+        "SCAN 0 MATCH shown:*",
+        "EVAL return 1 ours:1",
+    ] {
+        assert!(!redis.call(allowed).await.is_error(""), "{allowed}");
+    }
+    for refused in [
+        "GET other",
+        "INCR shown:1",
+        "DEL ours:1 shown:1",
+        "MGET ours:1 other",
+        "SCAN 0",
+        "SCAN 0 MATCH ours*",
+        "EVAL return 1 shown:1",
+    ] {
+        assert!(redis.call(refused).await.is_error("NOPERM"), "{refused}");
+    }
+    assert!(
+        redis
+            .call("EVAL return(redis.call('get','other')) 1 ours:1")
+            .await
+            .is_error("ERR")
+    );
+    redis.call("MULTI").await;
+    redis.call("PERSIST shown:1").await;
+    assert!(redis.call("EXEC").await.is_error("NOPERM"));
+    assert_eq!(redis.call("EXISTS ours:1 shown:1").await, Resp::Integer(1));
+
+    remove_token(&files.path("tokens.toml"), "shop");
+    eventually("the connection loses its token", GENEROUS, async || {
+        holds(
+            redis.call("GET ours:1").await.is_error("NOAUTH"),
+            "it still reads",
+        )
+    })
+    .await;
+}
