@@ -263,3 +263,27 @@ async fn a_taken_port_stops_the_start() {
             .contains("choose another --redis-port")
     );
 }
+
+#[tokio::test]
+async fn a_pipeline_larger_than_the_socket_buffers_is_received_before_any_reply_is_read() {
+    let cluster = Cluster::start_with_redis(1).await;
+    let (mut redis, text) = (cluster.redis(0).await, "x".repeat(1 << 20));
+    redis
+        .write(&encode(&["ECHO", &text]).repeat(30))
+        .await
+        .expect("sent");
+    for _ in 0..30 {
+        assert!(redis.read().await.expect("a reply").text() == Some(&text));
+    }
+}
+
+#[tokio::test]
+async fn a_delete_of_many_keys_is_admitted_once() {
+    let cluster = cluster_with(1, "RINGD_LIMITS_REQUESTS", "4").await;
+    let mut redis = cluster.redis(0).await;
+    redis.call("SET k v").await;
+    assert_eq!(
+        redis.call("DEL a b c d e f g h i j k").await,
+        Resp::Integer(1)
+    );
+}

@@ -57,7 +57,7 @@ impl Environment {
 fn check_limit(used: usize, limit: usize, what: &str) -> Result<()> {
     if used > limit {
         return Err(Error::unsupported(format!(
-            "ringd does not support scripts with more than {limit} {what}"
+            "ringd does not support more than {limit} {what} in a script or transaction"
         )));
     }
     Ok(())

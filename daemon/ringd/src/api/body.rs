@@ -112,14 +112,31 @@ impl BodyBudget {
         }
     }
 
-    /// Lets a share cover so many bytes; returns whether there is room.
+    /// Lets a share cover so many bytes. Without room, it returns `false` and changes nothing.
     pub fn resize(&self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> bool {
-        *share = None;
-        if bytes > 0 {
-            let kibibytes = bytes.div_ceil(1024) as u32;
-            *share = self.budget.clone().try_acquire_many_owned(kibibytes).ok();
+        let (held, wanted) = (
+            share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits),
+            bytes.div_ceil(1024),
+        );
+        if wanted <= held {
+            *share = share
+                .take()
+                .filter(|_| wanted > 0)
+                .and_then(|mut all| all.split(wanted));
+            return true;
         }
-        bytes == 0 || share.is_some()
+        let Ok(mut all) = self
+            .budget
+            .clone()
+            .try_acquire_many_owned((wanted - held) as u32)
+        else {
+            return false;
+        };
+        if let Some(earlier) = share.take() {
+            all.merge(earlier);
+        }
+        *share = Some(all);
+        true
     }
 
     /// Refuses a write before its body takes memory, if its length is known and there is no room for it.

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ringd_base::time;
+use ringd_base::{large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
 use ringd_replication::coordinator::{
     Condition, Coordinator, ListRequest, Listing, ReadOutcome, ReadResult, ReplicationError,
@@ -115,14 +115,26 @@ impl<'a> DataService<'a> {
         bytes: usize,
     ) -> ApiResult<Updated> {
         let (slot, began) = (self.enter(bytes)?, Instant::now());
+        let outcome = self.update_admitted(key, update).await;
+        match &outcome {
+            // its chain is slow on an idle node too
+            Ok(done) if done.found.as_ref().map_or(0, Value::len) > bytes.max(LARGE_BYTES) => {}
+            Ok(done) => slot.ended(began.elapsed().saturating_sub(done.waited)),
+            Err(error) if error.code() == ErrorCode::DeadlineExceeded => {
+                slot.ended(began.elapsed())
+            }
+            Err(_) => {}
+        }
+        outcome
+    }
+
+    /// For one of several keys that share an admission slot.
+    pub async fn update_admitted(&self, key: &Key, update: Arc<dyn Update>) -> ApiResult<Updated> {
+        let began = Instant::now();
         let outcome = self
             .coordinator()
             .update(key.clone(), update, self.timeout())
             .await;
-        if tells_load(&outcome) {
-            let waited = outcome.as_ref().map_or(Duration::ZERO, |done| done.waited);
-            slot.ended(began.elapsed().saturating_sub(waited));
-        }
         self.count(Kind::Put, began, outcome.as_ref().err());
         Ok(outcome?)
     }

@@ -108,6 +108,7 @@ impl<'a> Connection<'a> {
         }
         self.credentials.refresh();
         let (name, action) = self.session.handle(&words, &mut self.credentials);
+        drop(words);
         self.take_slot()?;
         let work = match action {
             Action::Quit => return Err(Reply::OK.into()),
@@ -125,7 +126,7 @@ impl<'a> Connection<'a> {
         let (result, _memory) = self.with_memory(result, &work);
         let client = recording::client(&self.credentials, &self.session);
         recording::record(node, client, name, &work, &result, began.elapsed());
-        drop(in_flight);
+        drop((in_flight, work));
         if result.as_ref().is_err_and(ApiError::is_overloaded) {
             sleep(node.admission.refusal_wait()).await;
         }
@@ -243,9 +244,15 @@ impl<'a> Connection<'a> {
         let mut bytes = Vec::with_capacity(reply.size());
         reply.encode(self.session.protocol(), &mut bytes);
         drop(reply);
+        let held = self.decoder.held_bytes() + self.session.held_bytes();
+        let (bodies, is_logged_in) = (
+            &self.api.state.shared.bodies,
+            self.credentials.is_logged_in(),
+        );
+        let has_room = |input| is_logged_in && bodies.resize(&mut self.memory, held + input);
         tokio::select! {
             biased;
-            sent = self.transport.send(&bytes) => sent.map_err(|_| End(None)),
+            sent = self.transport.send(&bytes, has_room) => sent.map_err(|_| End(None)),
             () = self.slot.dropped() => Err(End(None)),
         }
     }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::{TryFutureExt, future::join_all};
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Access, Job, Program, REPLY_BYTES_MAX, Reply, Scan};
 use ringd_replication::coordinator::{
@@ -81,7 +81,7 @@ impl Work {
                 let reply = job.program.combine(vec![answer.reply]);
                 return Ok(Answer { reply, ..answer });
             }
-            _ if self.is_write() => Box::pin(write_each(&service, job)).await?,
+            _ if self.is_write() => Box::pin(delete_each(&service, job)).await?,
             _ => Box::pin(read_each(&service, job)).await?,
         };
         Ok(job.program.combine(replies).into())
@@ -125,9 +125,7 @@ async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<An
         Access::Overwrite if has_anchors() => overwrite(service, &job.program, key).await,
         Access::Overwrite | Access::Delete | Access::Update => {
             let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
-            let updated = service
-                .update(key, update, job.bytes / job.keys.len())
-                .await;
+            let updated = service.update(key, update, job.bytes).await;
             updated.map(|updated| Answer {
                 waited: updated.waited,
                 ..job
@@ -137,10 +135,13 @@ async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<An
             })
         }
     };
-    written.map_err(|error| {
-        let has_failed_midway = error.code() == ErrorCode::StorageUnavailable;
-        error.with_unknown_outcome_if(has_failed_midway)
-    })
+    written.map_err(failed_write)
+}
+
+/// Storage can fail after other replicas have stored the write.
+fn failed_write(error: ApiError) -> ApiError {
+    let is_of_storage = error.code() == ErrorCode::StorageUnavailable;
+    error.with_unknown_outcome_if(is_of_storage)
 }
 
 fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutcome) -> Answer {
@@ -175,19 +176,29 @@ async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> A
     })
 }
 
-async fn write_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
-    let mut replies = Vec::new();
+/// It is admitted once, so that an overload does not stop it halfway.
+async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
+    let _slot = service
+        .node()
+        .admission
+        .enter_batch(job.keys.len().min(BATCH_MAX), 0)?;
+    let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
+    let (mut replies, mut may_have_deleted) = (Vec::new(), false);
     for keys in job.keys.chunks(SINGLES_AT_ONCE) {
-        let results = join_all(keys.iter().map(|key| on_key(service, job, key))).await;
-        let may_have_written =
-            |result: &ApiResult<_>| result.as_ref().err().is_none_or(ApiError::may_have_written);
-        let is_partial = !replies.is_empty() || results.iter().any(may_have_written);
+        let delete = |key| {
+            service
+                .update_admitted(key, update.clone())
+                .map_err(failed_write)
+        };
+        let results = join_all(keys.iter().map(delete)).await;
+        may_have_deleted |= results.iter().any(|result| match result {
+            Ok(updated) => updated.found.is_some(),
+            Err(error) => error.may_have_written(),
+        });
         for result in results {
-            replies.push(
-                result
-                    .map_err(|error| error.with_unknown_outcome_if(is_partial))?
-                    .reply,
-            );
+            let updated =
+                result.map_err(|error| error.with_unknown_outcome_if(may_have_deleted))?;
+            replies.push(job.program.reply(updated.found.as_ref(), updated.now));
         }
     }
     Ok(replies)

@@ -1,8 +1,8 @@
 //! The byte stream of a connection, with or without TLS.
 
-use std::{io, time::Duration};
+use std::{io, pin::pin, time::Duration};
 
-use bytes::BytesMut;
+use bytes::{BufMut, BytesMut};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink},
     time::timeout,
@@ -11,6 +11,8 @@ use tokio::{
 const READ_BYTES: usize = 4 << 10;
 /// A larger buffer is freed when it is no longer needed.
 const KEPT_BYTES_MAX: usize = 64 << 10;
+/// Of commands that wait while the client reads no reply.
+const PIPELINE_BYTES_MAX: usize = 32 << 20;
 /// For the runtime to report what the kernel has already received.
 const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
 const LINGER: Duration = Duration::from_millis(250);
@@ -58,9 +60,34 @@ impl Transport {
         false
     }
 
-    pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.writes.write_all(bytes).await?;
-        self.writes.flush().await
+    /// Some clients read no reply until they have sent their whole pipeline. So this receives while it is blocked, as
+    /// long as `has_room` accepts the next size of the input.
+    pub async fn send(
+        &mut self,
+        bytes: &[u8],
+        mut has_room: impl FnMut(usize) -> bool,
+    ) -> io::Result<()> {
+        let mut sending = pin!(async {
+            self.writes.write_all(bytes).await?;
+            self.writes.flush().await
+        });
+        let receiving = async {
+            while self.input.len() < PIPELINE_BYTES_MAX
+                && has_room(self.input.len() + KEPT_BYTES_MAX)
+            {
+                self.has_grown = true;
+                self.input.reserve(KEPT_BYTES_MAX);
+                let mut room = (&mut self.input).limit(KEPT_BYTES_MAX);
+                if !matches!(self.reads.read_buf(&mut room).await, Ok(1..)) {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            sent = &mut sending => sent,
+            () = receiving => sending.await,
+        }
     }
 
     /// Unread input would reset the connection, and the client could lose its last replies.
