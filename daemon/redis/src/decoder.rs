@@ -151,7 +151,7 @@ fn inline_word(rest: &mut &[u8]) -> Option<Vec<u8>> {
                     .then_some(word);
             }
             (Some(open), b'\\') if open == b'"' || rest.first() == Some(&open) => {
-                word.push(escaped(rest)?)
+                word.push(escaped(rest)?);
             }
             _ => word.push(byte),
         }

@@ -47,7 +47,7 @@ pub struct Updated {
 
 /// A queue exists while a task runs it.
 #[derive(Default)]
-pub struct UpdateQueues(Mutex<HashMap<QueueId, VecDeque<Queued>>>);
+pub struct UpdateQueues(Mutex<HashMap<QueueId, VecDeque<Caller>>>);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct QueueId {
@@ -56,7 +56,7 @@ struct QueueId {
     only_deletes: bool,
 }
 
-struct Queued {
+struct Caller {
     update: Arc<dyn Update>,
     began: Instant,
     timeout: Duration,
@@ -77,32 +77,32 @@ impl Coordinator {
         self.check_deadlines_accepted()?;
         let only_deletes = update.only_deletes();
         let (answer, result) = oneshot::channel();
-        let queued = Queued {
+        let caller = Caller {
             update,
             began: Instant::now(),
             timeout,
             answer,
             _slot: slot,
         };
-        enqueue(&self.inner, QueueId { key, only_deletes }, queued);
+        enqueue(&self.inner, QueueId { key, only_deletes }, caller);
         result.await.unwrap_or_else(|_| Err(interrupted()))
     }
 }
 
-fn enqueue(inner: &Arc<Inner>, id: QueueId, queued: Queued) {
+fn enqueue(inner: &Arc<Inner>, id: QueueId, caller: Caller) {
     let mut queues = inner.waiting.updates.0.lock();
     let queue = queues.entry(id).or_insert_with_key(|id| {
         tokio::spawn(run_queue(Arc::clone(inner), id.clone()));
         VecDeque::new()
     });
-    queue.push_back(queued);
+    queue.push_back(caller);
 }
 
 impl UpdateQueues {
     /// That of the first update. Removes an empty queue.
     fn next_deadline(&self, id: &QueueId) -> Option<Instant> {
         let mut queues = self.0.lock();
-        let deadline = queues.get(id)?.front().map(|q| q.began + q.timeout);
+        let deadline = queues.get(id)?.front().map(|c| c.began + c.timeout);
         if deadline.is_none() {
             queues.remove(id);
         }
@@ -110,12 +110,12 @@ impl UpdateQueues {
     }
 
     /// The first updates that lose little of their timeout if they end by this deadline.
-    fn take_chain(&self, id: &QueueId, deadline: Instant) -> Vec<Queued> {
+    fn take_chain(&self, id: &QueueId, deadline: Instant) -> Vec<Caller> {
         let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(id) else {
             return Vec::new();
         };
-        let fits = |q: &&Queued| q.began + q.timeout <= deadline + q.timeout / TIMEOUT_PARTS;
+        let fits = |c: &&Caller| c.began + c.timeout <= deadline + c.timeout / TIMEOUT_PARTS;
         let count = queue.iter().take(CHAIN_MAX).take_while(fits).count();
         queue.drain(..count).collect()
     }
@@ -125,19 +125,19 @@ async fn run_queue(inner: Arc<Inner>, id: QueueId) {
     let queues = &inner.waiting.updates;
     while let Some(deadline) = queues.next_deadline(&id) {
         let lock = lock_until(&inner, &id.key, deadline).await;
-        let (queued, started) = (queues.take_chain(&id, deadline), Instant::now());
-        let updates = queued.iter().map(|q| Arc::clone(&q.update)).collect();
+        let (callers, started) = (queues.take_chain(&id, deadline), Instant::now());
+        let updates = callers.iter().map(|c| Arc::clone(&c.update)).collect();
         let result = match lock {
             Ok(lock) => run_chain(&inner, &id.key, updates, lock, deadline).await,
             Err(error) => Err(error),
         };
-        for (at, queued) in queued.into_iter().enumerate() {
-            let updated = result.clone().map(|chain| Updated {
+        for (at, caller) in callers.into_iter().enumerate() {
+            let answer = result.clone().map(|chain| Updated {
                 found: chain.values[at].clone(),
                 now: chain.now,
-                waited: started - queued.began + chain.waited,
+                waited: started - caller.began + chain.waited,
             });
-            let _ = queued.answer.send(updated);
+            let _ = caller.answer.send(answer);
         }
     }
 }

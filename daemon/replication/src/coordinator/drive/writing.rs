@@ -68,6 +68,7 @@ impl Locked {
 }
 
 /// How a driver is done with a key.
+#[expect(clippy::large_enum_variant, reason = "nearly all are `Ended`")]
 pub enum Ending {
     Ended(WriteResult),
     /// Of [`Purpose::Finish`].

@@ -326,7 +326,7 @@ impl Turn<'_> {
                 (request.condition, requires) = (Condition::Absent, Requires::Absent);
             }
             Op::Apply(function) => {
-                request.condition = Condition::ChangedBy(chain_of(function, self.id()))
+                request.condition = Condition::ChangedBy(chain_of(function, self.id()));
             }
             Op::Renew(When::Always, _) => request.condition = Condition::Present,
             Op::Put(when @ (When::Present | When::PresentAsSibling))

@@ -245,7 +245,7 @@ impl History {
                 match (function, order.value) {
                     (Function::Create, Some(_)) | (Function::Take, None) => {}
                     (Function::Take, Some(_)) => {
-                        (next.version, next.value, next.deadline) = (Some(id), None, None)
+                        (next.version, next.value, next.deadline) = (Some(id), None, None);
                     }
                     _ => (next.version, next.value) = (Some(id), Some(id)),
                 }

@@ -147,13 +147,13 @@ impl<'a> Connection<'a> {
         let (mut since, mut is_idle) = (Instant::now(), false);
         loop {
             let bytes_max = Session::request_bytes_max(&self.credentials);
-            let had_memory = self.memory.is_some();
+            let was_counted = self.memory.is_some();
             self.count_memory()?;
             if let Some(words) = self.decoder.decode(&mut self.transport.input, bytes_max)? {
                 return Ok(words);
             }
             let has_memory = self.memory.is_some();
-            if has_memory && !had_memory {
+            if has_memory && !was_counted {
                 since = Instant::now();
             }
             let patience = if has_memory {

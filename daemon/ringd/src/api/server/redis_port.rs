@@ -100,7 +100,7 @@ async fn reopen(addresses: &[SocketAddr]) -> Vec<TcpListener> {
         match addresses.iter().map(|at| bind::listen(*at)).collect() {
             Ok(listeners) => return listeners,
             Err(error) if !is_reported => {
-                tracing::error!("cannot open the Redis port again: {error}; retrying")
+                tracing::error!("cannot open the Redis port again: {error}; retrying");
             }
             Err(_) => {}
         }
