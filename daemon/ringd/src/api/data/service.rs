@@ -121,7 +121,7 @@ impl<'a> DataService<'a> {
             Ok(done) if done.found.as_ref().map_or(0, Value::len) > bytes.max(LARGE_BYTES) => {}
             Ok(done) => slot.ended(began.elapsed().saturating_sub(done.waited)),
             Err(error) if error.code() == ErrorCode::DeadlineExceeded => {
-                slot.ended(began.elapsed())
+                slot.ended(began.elapsed());
             }
             Err(_) => {}
         }
