@@ -114,11 +114,17 @@ fn has_listener(at: SocketAddr) -> bool {
 }
 
 pub fn listen(at: SocketAddr) -> io::Result<TcpListener> {
-    reserve(at)?.listen(BACKLOG)
+    bound(at)?.listen(BACKLOG)
 }
 
-/// A socket that has the port, and refuses connections.
+/// A socket that refuses connections, and keeps other programs from taking its port.
 pub fn reserve(at: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = bound(at)?;
+    socket.set_reuseaddr(false)?;
+    Ok(socket)
+}
+
+fn bound(at: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if at.is_ipv4() {
         TcpSocket::new_v4()?
     } else {

@@ -55,10 +55,10 @@ impl Acceptor {
                 _ = lifecycle.wait_for(|state| !is_open(state)) => {}
                 _ = join_all(accepting) => return,
             }
+            let reserved: Vec<_> = addresses.iter().map(|at| bind::reserve(*at)).collect();
             closing.cancel();
-            // so that no outgoing connection takes the port
-            let _reserved: Vec<_> = addresses.iter().map(|at| bind::reserve(*at)).collect();
             drop(lifecycle.wait_for(is_open).await);
+            drop(reserved);
             listeners = reopen(&addresses).await;
         }
     }
