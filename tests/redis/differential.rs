@@ -68,7 +68,7 @@ impl Pair {
         self.node.write(&bytes).await.expect("sent to the node");
         let mut result = Ok(());
         for Command { words, tolerance } in commands {
-            let words = format!("{:?}", Vec::from_iter(words.iter().map(Resp::bulk)));
+            let words = format!("{:?}", words.iter().map(Resp::bulk).collect::<Vec<_>>());
             let expected = self.redis.read().await.expect(&words);
             let seen = self.node.read().await.expect(&words);
             if result.is_ok() && !tolerance.allows(&expected, &seen) {

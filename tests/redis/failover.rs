@@ -46,7 +46,7 @@ async fn call_until(is_over: &Cell<bool>, address: &str, key: String, figures: &
                 *figures
                     .errors
                     .entry(format!("{}: {text}", command[0]))
-                    .or_default() += 1
+                    .or_default() += 1;
             }
             Ok(_) => {
                 figures.succeeded += 1;
