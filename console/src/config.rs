@@ -42,7 +42,7 @@ pub struct Settings {
     /// Shown when the dashboard opens.
     pub warnings: Vec<String>,
     /// Shown then if there is no warning.
-    pub notice: Option<String>,
+    pub suggested_command: Option<String>,
     pub clusters: Clusters,
     /// The name and colour of the cluster, if it was chosen by its name.
     pub name: Option<(String, NameColor)>,
@@ -83,7 +83,7 @@ impl Settings {
             warnings,
             clusters,
             name: None,
-            notice: None,
+            suggested_command: None,
             top: None,
             always_read_only: common.read_only,
         };

@@ -114,7 +114,7 @@ pub async fn run(common: &Common, args: DemoArgs) -> ExitCode {
         common.access = Access::default();
         common.cluster = None;
         let mut settings = Settings::new(&common, Vec::new());
-        settings.notice = redis;
+        settings.suggested_command = redis;
         Box::pin(runtime::run(settings)).await
     };
     to_stderr(format_args!("stopping the nodes ..."));

@@ -161,8 +161,8 @@ impl Loop {
         }
         if !settings.warnings.is_empty() {
             app.ctx.notify(Tone::Warning, settings.warnings.join("; "));
-        } else if let Some(notice) = &settings.notice {
-            app.ctx.notify(Tone::Info, notice.clone());
+        } else if let Some(command) = &settings.suggested_command {
+            app.ctx.suggest_command(command);
         }
         Ok(Self {
             settings,
@@ -305,7 +305,7 @@ impl Loop {
             Effect::Switch(name) => {
                 if let Some(mut settings) = self.settings.of(&name) {
                     settings.warnings.clear();
-                    settings.notice = None;
+                    settings.suggested_command = None;
                     match connect::client(&settings.endpoints, &settings.access) {
                         // ends the connections to the other cluster, and forgets its state
                         Ok(client) => *self = Self::new(settings, client, screen)?,

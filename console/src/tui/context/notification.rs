@@ -7,6 +7,7 @@ use super::{Context, Restriction};
 /// How long notifications stay.
 const TOAST_MS: u64 = 4_000;
 const TOAST_TROUBLE_MS: u64 = 8_000;
+const TOAST_COMMAND_MS: u64 = 30_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Tone {
@@ -51,6 +52,14 @@ impl Context {
 
     pub fn notify_while(&mut self, cause: Cause, tone: Tone, text: impl Into<String>) {
         self.show(Some(cause), tone, text.into());
+    }
+
+    /// Stays long enough to type the command in another terminal.
+    pub fn suggest_command(&mut self, text: impl Into<String>) {
+        self.notify(Tone::Info, text);
+        if let Some(toast) = &mut self.toast {
+            toast.until_ms = self.now_ms + TOAST_COMMAND_MS;
+        }
     }
 
     /// Shows why an action was refused.
