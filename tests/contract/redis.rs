@@ -10,7 +10,10 @@ use test_support::{
     redis::{Redis, Resp, encode},
     wait::{GENEROUS, eventually, holds, same},
 };
-use tokio::{io::AsyncWriteExt, net::TcpStream};
+use tokio::{
+    io::AsyncWriteExt,
+    net::{TcpListener, TcpStream},
+};
 
 async fn cluster_with(nodes: usize, variable: &str, value: &str) -> Cluster {
     let mut cluster = Cluster::empty().with_redis();
@@ -101,6 +104,10 @@ async fn without_a_quorum_nothing_is_stored_and_the_connection_stays() {
         let reply = redis.call(command).await;
         assert!(reply.is_error("TRYAGAIN"), "{command}: {reply:?}");
     }
+    redis.write(&b"INCR k\r\n".repeat(3)).await.expect("sent");
+    for _ in 0..3 {
+        assert!(redis.read().await.expect("a reply").is_error("TRYAGAIN"));
+    }
     cluster.run(1, &[]).await;
     eventually("the quorum is back", GENEROUS, async || {
         same("value", &redis.call("GET k").await, &Resp::bulk("1"))
@@ -109,7 +116,7 @@ async fn without_a_quorum_nothing_is_stored_and_the_connection_stays() {
 }
 
 #[tokio::test]
-async fn a_drain_answers_the_running_command_and_closes_the_port_until_it_ends() {
+async fn a_drain_answers_the_running_commands_and_closes_the_port_until_it_ends() {
     let mut cluster = cluster_with(2, "RINGD_LIMITS_REQUEST_TIMEOUT", "60s").await;
     let (api, mut busy, mut idle) = (
         cluster.api(0),
@@ -117,7 +124,8 @@ async fn a_drain_answers_the_running_command_and_closes_the_port_until_it_ends()
         cluster.redis(0).await,
     );
     cluster.nodes[1].pause();
-    busy.write(b"INCR k\r\nINCR k\r\n").await.expect("sent");
+    let pipeline = b"INCR k\r\nINCR k\r\nINCR later\r\n";
+    busy.write(pipeline).await.expect("sent");
     eventually("the command runs", GENEROUS, async || {
         same(
             "running",
@@ -130,10 +138,17 @@ async fn a_drain_answers_the_running_command_and_closes_the_port_until_it_ends()
     assert!(idle.closes().await);
     cluster.nodes[1].resume();
     assert!(api.redis().await.is_err());
-    assert_eq!(busy.read().await.expect("a reply"), Resp::Integer(1));
+    let taken = TcpListener::bind(cluster.nodes[0].redis_address()).await;
+    assert!(taken.is_err(), "another program could take the port");
+    for count in [1, 2] {
+        assert_eq!(busy.read().await.expect("a reply"), Resp::Integer(count));
+    }
     assert!(busy.closes().await);
     api.order("resume", Lifecycle::Serving).await;
-    assert_eq!(cluster.redis(0).await.call("GET k").await, Resp::bulk("1"));
+    assert_eq!(
+        cluster.redis(0).await.call("MGET k later").await,
+        Resp::Array(vec![Resp::bulk("2"), Resp::Nil])
+    );
     api.restart().await;
     assert_eq!(
         cluster.redis(0).await.call("PING").await.text(),
@@ -286,4 +301,24 @@ async fn a_delete_of_many_keys_is_admitted_once() {
         redis.call("DEL a b c d e f g h i j k").await,
         Resp::Integer(1)
     );
+}
+
+#[tokio::test]
+async fn pipelines_through_all_nodes_count_each_increment_once_and_in_order() {
+    let cluster = cluster_with(3, "RINGD_LIMITS_REQUEST_TIMEOUT", "20s").await;
+    let client = async |at| {
+        let (mut redis, mut counts) = (cluster.redis(at).await, Vec::new());
+        redis.write(&b"INCR k\r\n".repeat(200)).await.expect("sent");
+        for _ in 0..200 {
+            match redis.read().await.expect("a reply") {
+                Resp::Integer(count) => counts.push(count),
+                other => panic!("{other:?}"),
+            }
+        }
+        assert!(counts.is_sorted(), "{counts:?}");
+        counts
+    };
+    let mut counts = join_all((0..3).map(client)).await.concat();
+    counts.sort_unstable();
+    assert!(counts.into_iter().eq(1..=600));
 }

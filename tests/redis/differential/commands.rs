@@ -63,8 +63,13 @@ impl Generator {
     /// Ends with reads that show the state of its last key.
     pub fn pipeline(&mut self) -> Vec<Command> {
         let mut commands = Vec::new();
+        // the node runs consecutive updates of one key together
+        let has_one_key = self.random.random_bool(0.5);
+        self.key = self.any_key();
         for _ in 0..self.random.random_range(1..6) {
-            self.key = self.any_key();
+            if !has_one_key {
+                self.key = self.any_key();
+            }
             match self.random.random_range(0..12) {
                 0 => commands.extend(self.transaction()),
                 1 => commands.push(self.command(OTHER)),

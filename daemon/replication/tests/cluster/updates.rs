@@ -1,21 +1,23 @@
 //! Updates with the real driver and real stores.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use futures_util::future::join_all;
+use ringd_rpc::frames::Request;
 use ringmaster_shared::version::Value;
 
 use crate::{
     coordinator::{ReplicationError, Update},
     testing::{
         head, key,
-        lab::{PATIENCE, TestCluster, settled},
+        lab::{PATIENCE, TestCluster, Wire, settled, until},
         number,
     },
 };
 
 const THREE: [&str; 3] = ["a", "b", "c"];
 
+/// As many commands that each add one.
 #[derive(Debug)]
 struct Add(u64);
 
@@ -35,6 +37,10 @@ impl Update for Add {
 
     fn may_set_deadline(&self) -> bool {
         false
+    }
+
+    fn commands(&self) -> usize {
+        self.0 as usize
     }
 }
 
@@ -61,6 +67,14 @@ async fn updates_that_wait_together_share_an_election() {
 }
 
 #[tokio::test]
+async fn a_chain_is_limited_by_its_commands() {
+    let lab = three().await;
+    let found = join_all((0..10).map(|_| add(&lab, "a", 300))).await;
+    assert!(found.into_iter().flatten().eq((0..3000).step_by(300)));
+    assert!(lab.carried() >= 10, "{} messages", lab.carried());
+}
+
+#[tokio::test]
 async fn competing_coordinators_count_each_update_once() {
     let lab = three().await;
     let client = async |at| {
@@ -74,6 +88,30 @@ async fn competing_coordinators_count_each_update_once() {
     let mut found = join_all(clients).await.concat();
     found.sort_unstable();
     assert!(found.into_iter().eq(0..120));
+}
+
+/// Admission control would take that time for load, and one busy key would lower the limit for all.
+#[tokio::test]
+async fn an_outbid_update_reports_the_time_that_it_lost_as_waiting() {
+    let lab = three().await;
+    lab.wire("c", Wire::Cut);
+    lab.hold(|to, request| to == "b" && matches!(request, Request::Prepare { .. }));
+    let coordinator = &lab.node("a").coordinator;
+    let outbid = coordinator.update(key("k"), Arc::new(Add(1)), PATIENCE);
+    let overtake = async {
+        until("a has sent its ballot", || lab.held() > 0).await;
+        let began = Instant::now();
+        for _ in 0..3 {
+            add(&lab, "b", 1).await.expect("counted");
+        }
+        let lost = began.elapsed();
+        lab.hold(|_, _| false);
+        lost
+    };
+    let (updated, lost) = tokio::join!(outbid, overtake);
+    let updated = updated.expect("counted");
+    assert_eq!(count(updated.found.as_ref()), 3);
+    assert!(updated.waited >= lost, "{updated:?}, {lost:?}");
 }
 
 #[tokio::test]

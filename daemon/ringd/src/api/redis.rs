@@ -6,6 +6,7 @@ mod credentials;
 mod execute;
 mod recording;
 mod transport;
+mod updates;
 
 use std::sync::Arc;
 

@@ -2,6 +2,7 @@
 //! and errors.
 
 use std::{
+    iter::repeat_n,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -130,12 +131,12 @@ impl<'a> DataService<'a> {
 
     /// For one of several keys that share an admission slot.
     pub async fn update_admitted(&self, key: &Key, update: Arc<dyn Update>) -> ApiResult<Updated> {
-        let began = Instant::now();
+        let (began, commands) = (Instant::now(), update.commands());
         let outcome = self
             .coordinator()
             .update(key.clone(), update, self.timeout())
             .await;
-        self.count(Kind::Put, began, outcome.as_ref().err());
+        self.count_all(Kind::Put, began, repeat_n(outcome.as_ref().err(), commands));
         Ok(outcome?)
     }
 

@@ -1,5 +1,6 @@
-//! Answers the commands of one connection, one after the other.
+//! Answers the commands of one connection, which take effect in the order in which they were sent.
 //!
+//! - A command starts when the previous one has ended. Only consecutive updates of one key run together.
 //! - A command that has begun always gets its reply, also during a drain. An error of the cluster leaves the
 //!   connection open, because clients resend after a disconnect.
 //! - Requests and replies count against the node's memory for bodies, and hold it for a limited time.
@@ -7,7 +8,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use ringd_redis::{Action, Decoder, Login, Reply, Session};
+use ringd_node::status::metrics::GaugeGuard;
+use ringd_redis::{Action, Decoder, Job, Login, Reply, Session};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use tokio::{
@@ -21,7 +23,7 @@ use super::{
     credentials::Credentials,
     error_reply,
     execute::{Answer, Work},
-    recording,
+    recording, updates,
 };
 use crate::api::{
     body::busy,
@@ -122,11 +124,57 @@ impl<'a> Connection<'a> {
             }
         };
         self.await_turn(&work).await?;
-        let result = work.run(node, self.credentials.permit.as_ref()).await;
+        let next = match &work {
+            Work::Job(job) => self.session.take_updates(job, &mut self.transport.input),
+            Work::Scan(_) => Vec::new(),
+        };
+        match work {
+            Work::Job(job) if !next.is_empty() => {
+                let jobs = [(name, job)].into_iter().chain(next).collect();
+                Box::pin(self.run_together(jobs, began, in_flight)).await
+            }
+            work => {
+                let result = work.run(node, self.credentials.permit.as_ref()).await;
+                drop(in_flight);
+                self.answer(name, work, result, began.elapsed()).await
+            }
+        }
+    }
+
+    /// Computes each reply after it has sent the previous one, so that only one is in memory.
+    async fn run_together(
+        &mut self,
+        jobs: Vec<(&'static str, Job)>,
+        began: Instant,
+        in_flight: GaugeGuard,
+    ) -> Result<(), End> {
+        let all: Vec<_> = jobs.iter().map(|(_, job)| job).collect();
+        let mut result =
+            updates::run(self.api.node(), self.credentials.permit.as_ref(), &all).await;
+        let took = began.elapsed();
+        drop(in_flight);
+        for (name, job) in jobs {
+            let answer = match &mut result {
+                Ok(updated) => Ok(updates::replay(&job.program, updated)),
+                Err(error) => Err(error.clone()),
+            };
+            self.answer(name, Work::Job(job), answer, took).await?;
+        }
+        Ok(())
+    }
+
+    async fn answer(
+        &mut self,
+        name: &'static str,
+        work: Work,
+        result: ApiResult<Answer>,
+        took: Duration,
+    ) -> Result<(), End> {
+        let node = self.api.node();
         let (result, _memory) = self.with_memory(result, &work);
         let client = recording::client(&self.credentials, &self.session);
-        recording::record(node, client, name, &work, &result, began.elapsed());
-        drop((in_flight, work));
+        recording::record(node, client, name, &work, &result, took);
+        drop(work);
         if result.as_ref().is_err_and(ApiError::is_overloaded) {
             sleep(node.admission.refusal_wait()).await;
         }
