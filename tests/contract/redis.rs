@@ -322,3 +322,22 @@ async fn pipelines_through_all_nodes_count_each_increment_once_and_in_order() {
     counts.sort_unstable();
     assert!(counts.into_iter().eq(1..=600));
 }
+
+#[tokio::test]
+async fn a_pipeline_continues_after_a_command_that_is_too_large_to_share_an_election() {
+    let cluster = Cluster::start_with_redis(1).await;
+    let (mut redis, large) = (cluster.redis(0).await, "x".repeat(20_000));
+    redis.call(&format!("SET k {large}")).await;
+    let pipeline = b"EXPIRE k 900\r\nSET k 1 XX GET\r\nINCR k\r\nINCR k\r\nGET k\r\n";
+    redis.write(pipeline).await.expect("sent");
+    let count = Resp::Integer;
+    for expected in [
+        count(1),
+        Resp::bulk(&large),
+        count(2),
+        count(3),
+        Resp::bulk("3"),
+    ] {
+        assert!(redis.read().await.expect("a reply") == expected);
+    }
+}

@@ -10,6 +10,7 @@ mod decoder;
 mod entry;
 mod error;
 mod handshake;
+mod pipeline;
 mod program;
 mod reply;
 mod scan;
@@ -23,6 +24,7 @@ mod tests;
 pub use self::{
     decoder::Decoder,
     handshake::Identity,
+    pipeline::{Following, Pipeline},
     program::{Access, Job, Program},
     reply::{Protocol, REPLY_BYTES_MAX, Reply},
     scan::Scan,

@@ -51,6 +51,13 @@ pub enum Access {
     Update,
 }
 
+pub struct Outcome {
+    pub value: Option<Value>,
+    pub reply: Reply,
+    /// About the bytes that the program has handled. Its time and memory grow with them.
+    pub cost: usize,
+}
+
 impl Program {
     pub fn access(&self) -> Access {
         match &self.body {
@@ -81,16 +88,27 @@ impl Program {
 
     /// What the key holds afterwards. `now` is in Unix milliseconds.
     pub fn value_after(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        match self.run(held, now) {
-            Ok((entry, _)) => entry.map(|entry| entry.into_value(self.value_bytes_max)),
-            Err(_) => held.cloned(),
-        }
+        self.outcome(held, now).value
     }
 
     /// The reply for one key.
     pub fn reply(&self, held: Option<&Value>, now: u64) -> Reply {
-        self.run(held, now)
-            .map_or_else(Reply::from, |(_, reply)| reply)
+        self.run(&mut self.environment(held, now))
+            .unwrap_or_else(Reply::from)
+    }
+
+    pub(crate) fn outcome(&self, held: Option<&Value>, now: u64) -> Outcome {
+        let mut environment = self.environment(held, now);
+        let result = self.run(&mut environment);
+        let of_scripts = environment.cost();
+        let stored = |entry: Entry| entry.into_value(self.value_bytes_max);
+        let (value, reply) = match result {
+            Ok(reply) => (environment.entry.map(stored), reply),
+            Err(error) => (held.cloned(), error.into()),
+        };
+        let of_values = held.into_iter().chain(&value).map(Value::len).max();
+        let cost = of_scripts + of_values.unwrap_or(0) + reply.size();
+        Outcome { value, reply, cost }
     }
 
     /// The reply of a job, from those for its keys.
@@ -101,16 +119,19 @@ impl Program {
         }
     }
 
-    /// An error discards all effects.
-    fn run(&self, held: Option<&Value>, now: u64) -> Result<(Option<Entry>, Reply)> {
-        let mut environment = Environment::new(held.map(Entry::of), now, self.value_bytes_max);
+    fn environment(&self, held: Option<&Value>, now: u64) -> Environment {
+        Environment::new(held.map(Entry::of), now, self.value_bytes_max)
+    }
+
+    /// After an error, the caller discards all effects.
+    fn run(&self, environment: &mut Environment) -> Result<Reply> {
         let reply = match &self.body {
             Body::Single(Step::Command(command, _)) => {
-                command.apply(&mut environment.entry, now)?
+                command.apply(&mut environment.entry, environment.now)?
             }
-            Body::Single(step) => step.run(&mut environment)?,
+            Body::Single(step) => step.run(environment)?,
             Body::Transaction(steps) => {
-                let replies = steps.iter().map(|step| step.run(&mut environment));
+                let replies = steps.iter().map(|step| step.run(environment));
                 Reply::Array(replies.collect::<Result<_>>()?)
             }
         };
@@ -119,7 +140,7 @@ impl Program {
                 "ringd does not support a reply of more than {REPLY_BYTES_MAX} bytes"
             )));
         }
-        Ok((environment.entry, reply))
+        Ok(reply)
     }
 }
 

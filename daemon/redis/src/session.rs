@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use ringmaster_shared::key::Key;
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     decoder::{Decoder, size_of_request},
     error::{Error, Result},
     handshake::{self, Handshake, Identity},
-    program::{Access, Body, Job, Program, Step},
+    program::{Body, Job, Program, Step},
     reply::{Protocol, Reply},
     scan::Scan,
     script::Scripts,
@@ -23,9 +23,6 @@ use crate::{
 const REQUEST_BYTES_MAX: usize = 16 << 20;
 const BYTES_BEFORE_LOGIN_MAX: usize = 4 << 10;
 const QUEUED_MAX: usize = 256;
-/// Of the updates that run together with an earlier one. Other clients of the key wait behind them.
-const FOLLOWING_MAX: usize = 31;
-const FOLLOWING_BYTES_MAX: usize = 16 << 10;
 
 /// What the sessions of a node share.
 pub struct Port {
@@ -123,31 +120,6 @@ impl<'a> Session<'a> {
         )
     }
 
-    /// Takes the requests from the start of `input` that update the same key as `first`, the job of the last request.
-    ///
-    /// One election can run them all in their order. It cannot order commands of different keys, and a client may rely
-    /// on that order: it writes a value, and then releases a lock.
-    pub fn take_updates(&self, first: &Job, input: &mut BytesMut) -> Vec<(&'static str, Job)> {
-        let is_update = |job: &Job| job.program.access() == Access::Update;
-        let mut jobs = Vec::new();
-        if input.is_empty() || !is_update(first) {
-            return jobs;
-        }
-        // a copy, because any other request must stay in the input
-        let mut ahead = BytesMut::from(&input[..input.len().min(FOLLOWING_BYTES_MAX)]);
-        while jobs.len() < FOLLOWING_MAX {
-            let before = ahead.len();
-            match self.port.next_job(&mut ahead) {
-                Some((name, job)) if job.keys == first.keys && is_update(&job) => {
-                    jobs.push((name, job));
-                }
-                _ => break,
-            }
-            input.advance(before - ahead.len());
-        }
-        jobs
-    }
-
     fn dispatch(
         &mut self,
         name: &str,
@@ -197,7 +169,7 @@ impl<'a> Session<'a> {
 
 impl Port {
     /// `None` unless the next request is complete, valid, and a command or script with keys.
-    fn next_job(&self, input: &mut BytesMut) -> Option<(&'static str, Job)> {
+    pub(crate) fn next_job(&self, input: &mut BytesMut) -> Option<(&'static str, Job)> {
         let words = Decoder::default().decode(input, REQUEST_BYTES_MAX).ok()??;
         let (name, arguments) = table::look_up(&words).ok()?;
         let (step, keys) = self

@@ -18,6 +18,7 @@ use crate::{
 /// Statements, expressions, runs of a loop, and returned values.
 const STEPS_MAX: usize = 1000;
 const STRING_BYTES_MAX: usize = 4 << 20;
+const BYTES_OF_A_STEP: usize = 4;
 
 /// What the commands and scripts of one program share, the limits included.
 pub struct Environment {
@@ -37,6 +38,11 @@ impl Environment {
             steps: 0,
             string_bytes: 0,
         }
+    }
+
+    /// The work of its scripts so far, in bytes of strings.
+    pub fn cost(&self) -> usize {
+        self.string_bytes + self.steps * BYTES_OF_A_STEP
     }
 
     fn count_step(&mut self) -> Result<()> {

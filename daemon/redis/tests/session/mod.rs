@@ -1,6 +1,7 @@
 //! Sessions on a map of values. The workspace's `tests/redis/` compares the replies with those of a real Redis.
 
 mod fuzz;
+mod pipelines;
 mod scripts;
 
 use std::collections::BTreeMap;
@@ -244,42 +245,5 @@ fn a_bad_request_is_refused_before_the_rest_arrives() {
     ] {
         let decoded = Decoder::default().decode(&mut input.into(), 4096);
         assert!(decoded.is_err(), "{input}");
-    }
-}
-
-#[test]
-fn only_the_next_updates_of_the_same_key_leave_the_input() {
-    let port = port();
-    let many = "INCR k;".repeat(40);
-    for (first, lines, taken) in [
-        ("INCR k", "PEXPIRE k 5;EVAL 'return 1' 1 k;SET k 1 NX;", 3),
-        ("INCR k", "INCR k;INCR j;INCR k;", 1),
-        ("INCR k", "INCR k;INCR k", 1),
-        ("INCR k", &many, 31),
-        // a full disk would refuse these with the update
-        ("INCR k", "GET k;INCR k;", 0),
-        ("INCR k", "DEL k;INCR k;", 0),
-        ("DEL k", "INCR k;", 0),
-        // these change the session, or get their own error
-        ("INCR k", "MULTI;INCR k;", 0),
-        ("INCR k", "AUTH k;INCR k;", 0),
-        ("INCR k", "INCRBY k x;INCR k;", 0),
-        ("INCR k", "EVALSHA 00 1 k;INCR k;", 0),
-        ("INCR k", "INCR 'k;INCR k;", 0),
-    ] {
-        let mut session = Session::new(&port);
-        let words: Vec<_> = first.split(' ').map(Bytes::from).collect();
-        let Action::Run(job) = session.handle(&words, &mut true).1 else {
-            panic!("{first}")
-        };
-        let sent = lines.replace(';', "\n");
-        let mut input = BytesMut::from(sent.as_str());
-        assert_eq!(
-            session.take_updates(&job, &mut input).len(),
-            taken,
-            "{lines}"
-        );
-        let rest: String = sent.split_inclusive('\n').skip(taken).collect();
-        assert_eq!(input, rest, "{lines}");
     }
 }

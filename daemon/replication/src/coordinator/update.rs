@@ -21,11 +21,6 @@ pub trait Update: fmt::Debug + Send + Sync {
 
     /// Whether a deadline may count from `now`, which then needs fresh readings of the clocks.
     fn may_set_deadline(&self) -> bool;
-
-    /// How many of a client's commands it runs. They count against the length of a chain.
-    fn commands(&self) -> usize {
-        1
-    }
 }
 
 /// What an update finds in a record: the value of its winner.

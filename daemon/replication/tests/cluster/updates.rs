@@ -17,7 +17,6 @@ use crate::{
 
 const THREE: [&str; 3] = ["a", "b", "c"];
 
-/// As many commands that each add one.
 #[derive(Debug)]
 struct Add(u64);
 
@@ -37,10 +36,6 @@ impl Update for Add {
 
     fn may_set_deadline(&self) -> bool {
         false
-    }
-
-    fn commands(&self) -> usize {
-        self.0 as usize
     }
 }
 
@@ -64,14 +59,6 @@ async fn updates_that_wait_together_share_an_election() {
     assert!(found.into_iter().flatten().eq(0..600));
     assert!(lab.carried() < 100, "{} messages", lab.carried());
     assert_eq!(head(&lab.get("b", "k").await.expect("read").record), 600);
-}
-
-#[tokio::test]
-async fn a_chain_is_limited_by_its_commands() {
-    let lab = three().await;
-    let found = join_all((0..10).map(|_| add(&lab, "a", 300))).await;
-    assert!(found.into_iter().flatten().eq((0..3000).step_by(300)));
-    assert!(lab.carried() >= 10, "{} messages", lab.carried());
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ use crate::{
     key_locks::KeyGuard,
 };
 
-/// Of commands. Bounds the time for which a chain computes, and the values that it holds.
+/// Bounds the time for which a chain computes, and the values that it holds.
 const CHAIN_MAX: usize = 256;
 
 /// The arguments with which an update has taken effect.
@@ -116,13 +116,7 @@ impl UpdateQueues {
             return Vec::new();
         };
         let fits = |c: &&Caller| c.began + c.timeout <= deadline + c.timeout / TIMEOUT_PARTS;
-        let mut commands = 0;
-        let has_room = |c: &&Caller| {
-            let is_first = commands == 0;
-            commands += c.update.commands();
-            is_first || commands <= CHAIN_MAX
-        };
-        let count = queue.iter().take_while(fits).take_while(has_room).count();
+        let count = queue.iter().take(CHAIN_MAX).take_while(fits).count();
         queue.drain(..count).collect()
     }
 }

@@ -131,13 +131,18 @@ impl<'a> DataService<'a> {
 
     /// For one of several keys that share an admission slot.
     pub async fn update_admitted(&self, key: &Key, update: Arc<dyn Update>) -> ApiResult<Updated> {
-        let (began, commands) = (Instant::now(), update.commands());
+        let began = Instant::now();
         let outcome = self
             .coordinator()
             .update(key.clone(), update, self.timeout())
             .await;
-        self.count_all(Kind::Put, began, repeat_n(outcome.as_ref().err(), commands));
+        self.count(Kind::Put, began, outcome.as_ref().err());
         Ok(outcome?)
+    }
+
+    /// For the commands of a client that have shared an update with its first.
+    pub fn count_further_writes(&self, began: Instant, writes: usize) {
+        self.count_all(Kind::Put, began, repeat_n(None, writes));
     }
 
     pub async fn list(&self, request: &ListRequest) -> ApiResult<Listing> {

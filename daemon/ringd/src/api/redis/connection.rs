@@ -7,9 +7,8 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use ringd_node::status::metrics::GaugeGuard;
-use ringd_redis::{Action, Decoder, Job, Login, Reply, Session};
+use bytes::{Buf, Bytes};
+use ringd_redis::{Action, Decoder, Following, Login, Reply, Session};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use tokio::{
@@ -124,41 +123,40 @@ impl<'a> Connection<'a> {
             }
         };
         self.await_turn(&work).await?;
-        let next = match &work {
-            Work::Job(job) => self.session.take_updates(job, &mut self.transport.input),
-            Work::Scan(_) => Vec::new(),
-        };
-        match work {
-            Work::Job(job) if !next.is_empty() => {
-                let jobs = [(name, job)].into_iter().chain(next).collect();
-                Box::pin(self.run_together(jobs, began, in_flight)).await
-            }
-            work => {
-                let result = work.run(node, self.credentials.permit.as_ref()).await;
-                drop(in_flight);
-                self.answer(name, work, result, began.elapsed()).await
-            }
+        let permit = self.credentials.permit.as_ref();
+        if let Work::Job(job) = &work
+            && let following = self.api.port.following_updates(job, &self.transport.input)
+            && !following.is_empty()
+        {
+            let result = Box::pin(updates::run(node, permit, job, &following)).await;
+            drop(in_flight);
+            let answering = self.answer_all((name, work), following, result, began.elapsed());
+            return Box::pin(answering).await;
         }
+        let result = work.run(node, permit).await;
+        drop(in_flight);
+        self.answer(name, work, result, began.elapsed()).await
     }
 
-    /// Computes each reply after it has sent the previous one, so that only one is in memory.
-    async fn run_together(
+    /// The following requests that have no answer stay in the input.
+    async fn answer_all(
         &mut self,
-        jobs: Vec<(&'static str, Job)>,
-        began: Instant,
-        in_flight: GaugeGuard,
+        first: (&'static str, Work),
+        mut following: Vec<Following>,
+        result: ApiResult<Vec<Answer>>,
+        took: Duration,
     ) -> Result<(), End> {
-        let all: Vec<_> = jobs.iter().map(|(_, job)| job).collect();
-        let mut result =
-            updates::run(self.api.node(), self.credentials.permit.as_ref(), &all).await;
-        let took = began.elapsed();
-        drop(in_flight);
-        for (name, job) in jobs {
-            let answer = match &mut result {
-                Ok(updated) => Ok(updates::replay(&job.program, updated)),
-                Err(error) => Err(error.clone()),
-            };
-            self.answer(name, Work::Job(job), answer, took).await?;
+        let results: Vec<_> = match result {
+            Ok(answers) => answers.into_iter().map(Ok).collect(),
+            Err(error) => (0..=following.len()).map(|_| Err(error.clone())).collect(),
+        };
+        following.truncate(results.len() - 1);
+        self.transport
+            .input
+            .advance(following.iter().map(|f| f.length).sum());
+        let following = following.into_iter().map(|f| (f.name, Work::Job(f.job)));
+        for ((name, work), result) in [first].into_iter().chain(following).zip(results) {
+            self.answer(name, work, result, took).await?;
         }
         Ok(())
     }

@@ -6,16 +6,16 @@ use futures_util::{TryFutureExt, future::join_all};
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Access, Job, Program, REPLY_BYTES_MAX, Reply, Scan};
 use ringd_replication::coordinator::{
-    Condition, ListRequest, ReadOutcome, SINGLES_AT_ONCE, WriteRequest, value_of,
+    Condition, ListRequest, ReadOutcome, SINGLES_AT_ONCE, Update, WriteRequest, value_of,
 };
 use ringmaster_shared::{
     api::data::{BATCH_MAX, Consistency::Quorum},
     error::ErrorCode,
     id::NodeId,
     key::Key,
+    version::Value,
 };
 
-use super::updates::{self, Programs};
 use crate::api::{
     data::service::DataService,
     error::{ApiError, ApiResult, not_serving},
@@ -88,6 +88,23 @@ impl Work {
     }
 }
 
+#[derive(Debug)]
+struct AsUpdate(Arc<Program>);
+
+impl Update for AsUpdate {
+    fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value> {
+        self.0.value_after(held, now)
+    }
+
+    fn only_deletes(&self) -> bool {
+        self.0.access() == Access::Delete
+    }
+
+    fn may_set_deadline(&self) -> bool {
+        self.0.may_set_deadline()
+    }
+}
+
 async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<Answer> {
     // without anchors, plain writes and elections have no common order
     let has_anchors = || {
@@ -107,9 +124,15 @@ async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<An
         }
         Access::Overwrite if has_anchors() => overwrite(service, &job.program, key).await,
         Access::Overwrite | Access::Delete | Access::Update => {
-            let update = Arc::new(Programs(vec![Arc::clone(&job.program)]));
+            let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
             let updated = service.update(key, update, job.bytes).await;
-            updated.map(|updated| updates::answer(&job.program, &updated))
+            updated.map(|updated| Answer {
+                waited: updated.waited,
+                ..job
+                    .program
+                    .reply(updated.found.as_ref(), updated.now)
+                    .into()
+            })
         }
     };
     written.map_err(failed_write)
@@ -159,7 +182,7 @@ async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Repl
         .node()
         .admission
         .enter_batch(job.keys.len().min(BATCH_MAX), 0)?;
-    let update = Arc::new(Programs(vec![Arc::clone(&job.program)]));
+    let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
     let (mut replies, mut may_have_deleted) = (Vec::new(), false);
     for keys in job.keys.chunks(SINGLES_AT_ONCE) {
         let delete = |key| {

@@ -1,10 +1,10 @@
-//! Runs programs of one key as one update, and computes their replies from the value that it found.
+//! Runs consecutive updates of one key as one, and computes their replies from the value that it found.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use ringd_node::{Node, access::tokens::Need};
-use ringd_redis::{Access, Job, Program};
-use ringd_replication::coordinator::{Update, Updated};
+use ringd_redis::{Following, Job, Pipeline};
+use ringd_replication::coordinator::Update;
 use ringmaster_shared::version::Value;
 
 use super::execute::{Answer, failed_write};
@@ -14,50 +14,42 @@ use crate::api::{
     login::{self, Permit},
 };
 
-/// They take effect directly after each other.
 #[derive(Debug)]
-pub struct Programs(pub Vec<Arc<Program>>);
+struct AsUpdate(Pipeline);
 
-impl Update for Programs {
+impl Update for AsUpdate {
     fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        let next =
-            |value: Option<Value>, program: &Arc<Program>| program.value_after(value.as_ref(), now);
-        self.0.iter().fold(held.cloned(), next)
+        self.0.run(held, now).0
     }
 
     fn only_deletes(&self) -> bool {
-        self.0.iter().all(|p| p.access() == Access::Delete)
+        false
     }
 
     fn may_set_deadline(&self) -> bool {
-        self.0.iter().any(|p| p.may_set_deadline())
-    }
-
-    fn commands(&self) -> usize {
-        self.0.len()
+        self.0.0.iter().any(|program| program.may_set_deadline())
     }
 }
 
-/// All jobs have the same single key. They are admitted once, and are all stored or all fail.
-pub async fn run(node: &Node, permit: Option<&Permit>, jobs: &[&Job]) -> ApiResult<Updated> {
-    let (service, key) = (DataService::open(node)?, &jobs[0].keys[0]);
+/// Returns the answers of those that have run, which include `first`. An error applies to all.
+pub async fn run(
+    node: &Node,
+    permit: Option<&Permit>,
+    first: &Job,
+    following: &[Following],
+) -> ApiResult<Vec<Answer>> {
+    let (service, key, began) = (DataService::open(node)?, &first.keys[0], Instant::now());
     login::check(permit, Need::Write(key.as_str()))?;
-    let programs = Programs(jobs.iter().map(|job| Arc::clone(&job.program)).collect());
-    let bytes = jobs.iter().map(|job| job.bytes).sum();
-    let updating = service.update(key, Arc::new(programs), bytes);
-    updating.await.map_err(failed_write)
-}
-
-pub fn answer(program: &Program, updated: &Updated) -> Answer {
-    Answer {
+    let jobs = [first].into_iter().chain(following.iter().map(|f| &f.job));
+    let programs = jobs.map(|job| Arc::clone(&job.program)).collect();
+    let update = Arc::new(AsUpdate(Pipeline(programs)));
+    let updating = service.update(key, update.clone(), first.bytes);
+    let updated = updating.await.map_err(failed_write)?;
+    let (_, replies) = update.0.run(updated.found.as_ref(), updated.now);
+    service.count_further_writes(began, replies.len() - 1);
+    let answer = |reply| Answer {
         waited: updated.waited,
-        ..program.reply(updated.found.as_ref(), updated.now).into()
-    }
-}
-
-/// Also leaves in `updated` what the next program has found.
-pub fn replay(program: &Program, updated: &mut Updated) -> Answer {
-    let answer = answer(program, updated);
-    updated.found = program.value_after(updated.found.as_ref(), updated.now);
-    answer
+        ..Answer::from(reply)
+    };
+    Ok(replies.into_iter().map(answer).collect())
 }
