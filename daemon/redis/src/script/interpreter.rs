@@ -18,6 +18,7 @@ use crate::{
 /// Statements, expressions, runs of a loop, and returned values.
 const STEPS_MAX: usize = 1000;
 const STRING_BYTES_MAX: usize = 4 << 20;
+/// For [`Environment::cost`].
 const BYTES_OF_A_STEP: usize = 4;
 
 /// What the commands and scripts of one program share, the limits included.
