@@ -328,8 +328,10 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
     });
     node.enter(Stage::Running(running.clone()));
     first_quorum::spawn(node, &running);
-    // the lifecycle may have changed since gossip started
-    running.gossip.set_lifecycle(node.lifecycle.get());
+    node.spawn_worker(
+        "lifecycle_announcement",
+        announce::lifecycle_in_gossip(node.clone(), running.clone()),
+    );
     node.spawn_worker(
         "ring_announcement",
         announce::ring(node.clone(), running.clone()),

@@ -18,16 +18,9 @@ const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// reports the lost quorum.
 pub async fn lifecycle(node: SharedNode) {
     let mut states = node.lifecycle.watch();
-    let mut gossiped: Option<Lifecycle> = None;
     let mut logged: Option<Lifecycle> = None;
     loop {
         let state = states.borrow_and_update().clone();
-        if gossiped != Some(state.lifecycle) {
-            if let Some(running) = node.running() {
-                running.gossip.set_lifecycle(state.lifecycle);
-            }
-            gossiped = Some(state.lifecycle);
-        }
         let changed = logged != Some(state.lifecycle);
         let is_early = changed
             && state.lifecycle == Lifecycle::Serving
@@ -45,6 +38,18 @@ pub async fn lifecycle(node: SharedNode) {
         tokio::select! {
             () = sleep(QUORUM_POLL_INTERVAL), if is_early => {}
             changed = states.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// No other task may set the lifecycle in gossip: a delayed one would replace a later state for good.
+pub async fn lifecycle_in_gossip(node: SharedNode, running: Arc<Running>) {
+    let mut states = node.lifecycle.watch();
+    loop {
+        let lifecycle = states.borrow_and_update().lifecycle;
+        running.gossip.set_lifecycle(lifecycle);
+        if states.changed().await.is_err() {
+            return;
         }
     }
 }
