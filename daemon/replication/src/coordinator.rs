@@ -4,41 +4,24 @@
 //! - An acknowledged write is synced on a write quorum.
 //! - An error says whether anything may have been stored.
 //!
-//! `operation`, `election`, `write`, `update`, `read`, `round`, `batch`, `groups` and `shared_round` decide without I/O;
-//! `drive` runs them; `listing` lists keys and `records` reads whole partitions, both through `gather`.
-//! `expiry` and `sweep` remove values that are due, by the time of `cluster_time`.
+//! Each folder has one role, and calls only those below it:
+//!
+//! - [`jobs`] runs in the background.
+//! - [`combining`] queues the writes of a key, and combines writes that wait together.
+//! - [`driver`] sends the messages, and keeps the time.
+//! - [`protocol`] decides, without I/O.
 
-mod batch;
-mod batch_parts;
-mod calls;
-mod cluster_time;
-mod drive;
-mod election;
+mod combining;
+mod driver;
 mod error;
 mod expiry;
-mod finishing;
-mod gather;
-mod groups;
-mod in_place;
-mod latency;
+mod jobs;
 mod listing;
-mod operation;
-mod read;
+pub mod protocol;
 mod records;
-mod replica_selector;
-pub mod round;
-mod shared_round;
-
 #[cfg(test)]
 #[path = "../tests/coordinator_simulation/mod.rs"]
 mod simulation;
-#[cfg(test)]
-mod steps;
-mod sweep;
-mod unresolved;
-mod update;
-mod wire;
-mod write;
 
 use std::{
     collections::BTreeMap,
@@ -66,8 +49,10 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    cluster_time::ClusterTime, drive::WaitingWrites, expiry::ExpiryCounters,
-    replica_selector::ReplicaSelector, unresolved::UnresolvedWrites, write::SIBLINGS_WARN,
+    combining::key_queue::{self, WaitingWrites},
+    driver::{cluster_time::ClusterTime, reading, replica_selector::ReplicaSelector},
+    expiry::ExpiryCounters,
+    protocol::{request::SIBLINGS_WARN, unresolved::UnresolvedWrites},
 };
 use super::{
     anti_entropy::AntiEntropy,
@@ -90,19 +75,17 @@ use super::{
     watched_keys::WatchedKeys,
 };
 
-pub use self::batch_parts::batch_parts;
-pub use self::drive::Updated;
-pub use self::error::ReplicationError;
 pub(crate) use self::error::{interrupted, names_with_reasons};
-pub use self::expiry::ExpiryStats;
-pub use self::listing::{ListRequest, Listing, end_of_folder};
-pub use self::records::RecordPage;
-pub use self::update::{Update, value_of};
-pub use self::write::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX};
-#[cfg(test)]
-pub(crate) use self::{
-    read::{ReadDone, ReadMachine},
-    write::Needs,
+pub use self::{
+    combining::{batch_parts::batch_parts, chains::Updated},
+    error::ReplicationError,
+    expiry::ExpiryStats,
+    listing::{ListRequest, Listing, end_of_folder},
+    protocol::{
+        request::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, WriteRequest},
+        update::{Update, value_of},
+    },
+    records::RecordPage,
 };
 
 /// Concurrent client operations; more are refused.
@@ -112,22 +95,6 @@ pub const SINGLES_AT_ONCE: usize = 16;
 /// KiB of records held in memory by background tasks that complete replicas after the client was
 /// answered.
 const TAIL_KIB_MAX: usize = 256 * 1024;
-
-#[derive(Debug, Clone)]
-pub struct WriteRequest {
-    pub key: Key,
-    /// `None` deletes.
-    pub value: Option<Value>,
-    /// The versions that the client has read; `None` supersedes all existing ones.
-    pub context: Option<VersionVector>,
-    pub condition: Condition,
-    /// The value takes the deadline of the one that it replaces.
-    pub keeps_deadline: bool,
-    pub consistency: Consistency,
-    pub timeout: Duration,
-    /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
-    pub time: Option<u64>,
-}
 
 #[derive(Debug, Clone)]
 pub struct WriteOutcome {
@@ -289,8 +256,7 @@ impl Coordinator {
             tails: Arc::new(Semaphore::new(TAIL_KIB_MAX)),
         };
         let inner = Arc::new(inner);
-        finishing::start(&inner);
-        sweep::start(&inner);
+        jobs::start(&inner);
         Self {
             inner,
             repair,
@@ -319,7 +285,7 @@ impl Coordinator {
             drop(slot);
             ended(outcome);
         });
-        let result = drive::write(&self.inner, request, ended).await;
+        let result = key_queue::write(&self.inner, request, ended).await;
         self.inner.note_written(&result);
         result
     }
@@ -333,7 +299,7 @@ impl Coordinator {
     ) -> Result<Vec<WriteResult>, ReplicationError> {
         let (slot, inner) = (self.inner.admit()?, self.inner.clone());
         let writing = tokio::spawn(async move {
-            let results = drive::write_batch(&inner, requests).await;
+            let results = key_queue::write_batch(&inner, requests).await;
             drop(slot);
             ended(&results);
             results
@@ -347,7 +313,7 @@ impl Coordinator {
 
     pub async fn read(&self, key: Key, consistency: Consistency, timeout: Duration) -> ReadResult {
         let slot = self.inner.admit()?;
-        let result = drive::read(self.inner.clone(), key, consistency, timeout).await;
+        let result = reading::read(self.inner.clone(), key, consistency, timeout).await;
         drop(slot);
         self.inner.note_read(&result);
         result
@@ -365,7 +331,7 @@ impl Coordinator {
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
         let _slot = self.inner.admit()?;
         let results =
-            drive::read_batch(self.inner.clone(), keys, consistency, None, timeout).await?;
+            reading::read_batch(self.inner.clone(), keys, consistency, None, timeout).await?;
         for result in results.iter().flatten() {
             self.inner.note_read(result);
         }
@@ -381,7 +347,7 @@ impl Coordinator {
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
         let inner = self.inner.clone();
-        drive::read_batch(inner, keys, Consistency::Quorum, Some(replica), timeout).await
+        reading::read_batch(inner, keys, Consistency::Quorum, Some(replica), timeout).await
     }
 
     /// As [`Self::read_including`], but the records keep their due values.
@@ -391,7 +357,7 @@ impl Coordinator {
         keys: Vec<Key>,
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        drive::read_without_expiry(self.inner.clone(), keys, Some(replica), timeout).await
+        reading::read_without_expiry(self.inner.clone(), keys, Some(replica), timeout).await
     }
 
     pub(crate) fn context(&self) -> &ReplicationContext {

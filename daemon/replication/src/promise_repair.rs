@@ -21,7 +21,8 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    context::ReplicationContext, coordinator::round::FailureKind, replica_client::AskError, rounds,
+    context::ReplicationContext, coordinator::protocol::round::FailureKind,
+    replica_client::AskError, rounds,
 };
 
 const EVERY: Duration = Duration::from_secs(1);

@@ -26,7 +26,7 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use super::{
-    coordinator::round::{FailureKind, ReplicaFailure},
+    coordinator::protocol::round::{FailureKind, ReplicaFailure},
     network::{Call, Network},
     replica::LocalReplica,
     traffic::{RepairTraffic, Traffic, wire_bytes},

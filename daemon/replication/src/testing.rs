@@ -12,7 +12,7 @@ use ringmaster_shared::{
 
 use super::coordinator::{
     ListRequest,
-    round::{FailureKind, Reach, ReplicaFailure},
+    protocol::round::{FailureKind, Reach, ReplicaFailure},
 };
 
 pub use ringd_base::testing::id;

@@ -9,7 +9,7 @@ use ringmaster_shared::{
 };
 use thiserror::Error;
 
-use super::{SIBLING_BYTES_MAX, SIBLINGS_MAX};
+use super::protocol::request::{SIBLING_BYTES_MAX, SIBLINGS_MAX};
 
 #[derive(Debug, Clone, Error)]
 pub enum ReplicationError {

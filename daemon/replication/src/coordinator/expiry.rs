@@ -16,13 +16,15 @@ use ringmaster_shared::{api::data::Consistency, key::Key, version::Record};
 use tokio::time::Instant;
 
 use super::{
-    Condition, Coordinator, Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE, WriteRequest,
-    WriteResult,
-    batch::Source,
-    drive,
-    in_place::{AfterRead, InPlace},
-    operation::without_client,
-    write::AGAIN_MAX,
+    Coordinator, Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE, WriteResult,
+    combining::key_queue,
+    driver::batch::Source,
+    protocol::{
+        in_place::{AfterRead, InPlace},
+        operation::without_client,
+        request::{Condition, WriteRequest},
+        write::AGAIN_MAX,
+    },
 };
 
 /// Since the start of this process, for the elections that this node has coordinated.
@@ -96,7 +98,7 @@ impl Coordinator {
                 ..without_client(key.clone())
             };
             let renewal = InPlace::Renewal { deadline };
-            drive::change_in_place(inner, request, renewal, Source::SingleRequests, until)
+            key_queue::change_in_place(inner, request, renewal, Source::SingleRequests, until)
         };
         let first = attempt(inner.remembered_time()).await;
         let result = inner.repeat_while_due(&key, first, until, attempt).await;
@@ -126,7 +128,7 @@ impl Coordinator {
 }
 
 impl Inner {
-    pub(super) async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
+    pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
         let time = self.ask_time(until).await?;
         time.for_deadlines().map_err(|difference| {
             ReplicationError::NoTime(format!(
@@ -137,7 +139,7 @@ impl Inner {
     }
 
     /// Expires what is due at `now`, which two clocks have confirmed. Returns the record, as a quorum read would.
-    pub(super) async fn expire(
+    pub async fn expire(
         self: &Arc<Self>,
         key: Key,
         now: u64,
@@ -149,7 +151,7 @@ impl Inner {
             Source::Background => &self.expiries.by_sweep,
             Source::SingleRequests | Source::Batch => &self.expiries.by_request,
         };
-        match drive::change_in_place(self, without_client(key), expiry, source, until).await {
+        match key_queue::change_in_place(self, without_client(key), expiry, source, until).await {
             Ok(outcome) => {
                 counter.fetch_add(outcome.fence.is_some().into(), Relaxed);
                 Ok(outcome.record)
@@ -169,7 +171,7 @@ impl Inner {
 
     /// While the condition of a request meets a value that may be due: expires that if it is, and attempts the request
     /// again with the time.
-    pub(super) async fn repeat_while_due<F: Future<Output = WriteResult>>(
+    pub async fn repeat_while_due<F: Future<Output = WriteResult>>(
         self: &Arc<Self>,
         key: &Key,
         mut result: WriteResult,
@@ -191,7 +193,7 @@ impl Inner {
     }
 
     /// Takes the values that are due out of the results of reads.
-    pub(super) async fn remove_due(
+    pub async fn remove_due(
         self: &Arc<Self>,
         keys: Vec<Key>,
         results: &mut [Option<ReadResult>],

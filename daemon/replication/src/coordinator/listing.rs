@@ -31,7 +31,10 @@ use ringmaster_shared::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Inner, ReplicationError, drive, gather::WithoutQuorum::AwaitAll, interrupted, round::Round,
+    Inner, ReplicationError,
+    driver::{gather::WithoutQuorum::AwaitAll, reading},
+    interrupted,
+    protocol::round::Round,
 };
 use crate::reach;
 pub use walk::{ListRequest, Listing, end_of_folder};
@@ -217,7 +220,7 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Presence, ReplicationError> {
         let left = deadline.saturating_duration_since(Instant::now());
-        match drive::read(self.clone(), key.clone(), Consistency::Quorum, left).await {
+        match reading::read(self.clone(), key.clone(), Consistency::Quorum, left).await {
             Ok(outcome) => Ok(outcome.record.presence()),
             Err(ReplicationError::ReadOnly { .. }) => {
                 // rare, so boxed: its state would enlarge the future of every check
@@ -236,7 +239,7 @@ impl Inner {
         // first, so that the read finds every renewal that was acknowledged by this time
         let now = self.ask_time(deadline).await?.earlier;
         let left = deadline.saturating_duration_since(Instant::now());
-        let mut results = drive::read_without_expiry(self.clone(), [key], None, left).await?;
+        let mut results = reading::read_without_expiry(self.clone(), [key], None, left).await?;
         let outcome = results.pop().flatten().ok_or_else(interrupted)??;
         Ok(match outcome.record.presence() {
             Presence::Until(at) if at <= now => Presence::Absent,

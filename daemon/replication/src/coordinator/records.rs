@@ -21,7 +21,9 @@ use ringmaster_shared::{
 };
 use tokio::time::Instant;
 
-use super::{Inner, ReplicationError, gather::WithoutQuorum::FailFast, round::Round};
+use super::{
+    Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast, protocol::round::Round,
+};
 
 /// Attempts, each after a change of the topology.
 const ATTEMPTS: usize = 8;

@@ -13,7 +13,7 @@ use ringmaster_shared::{
 
 use super::replica::{Refusal, Replica, end_of};
 use crate::{
-    coordinator::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
     replica::LocalReplica,
     testing::{
         dot, key,

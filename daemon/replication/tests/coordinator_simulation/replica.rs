@@ -12,9 +12,9 @@ use ringmaster_shared::{
 };
 
 use crate::{
-    coordinator::{
+    coordinator::protocol::{
+        request::Needs,
         round::{FailureKind, Promise, ReplicaFailure, ReplicaRequest, ReplicaResponse},
-        write::Needs,
     },
     promises::{PromiseTable, Vote},
     replica::rules::{self, KeyFacts},

@@ -15,11 +15,11 @@ use super::{
     world::request_for,
 };
 use crate::{
-    coordinator::{
+    coordinator::protocol::{
         election::{Ballot, Decision, Election},
         operation::Replicas,
+        request::Condition,
         round::{FailureKind, Reach, ReplicaRequest, ReplicaResponse, RoundStep},
-        write::Condition,
     },
     testing::{dot, fails, found, id, sibling},
 };

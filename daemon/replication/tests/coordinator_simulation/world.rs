@@ -19,16 +19,16 @@ use ringmaster_shared::{
 };
 
 use self::shared_rounds::Waiting;
-use super::{
-    super::{
+use super::replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id};
+use crate::coordinator::{
+    combining::shared_round::OpenRounds,
+    protocol::{
         operation::WriteOperation,
         read::{ReadDone, ReadMachine},
+        request::Condition,
         round::{FailureKind, Reach, ReplicaRequest, RoundStep},
-        shared_round::OpenRounds,
         unresolved::UnresolvedDots,
-        write::Condition,
     },
-    replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id},
 };
 use crate::{
     clock::first_of_process,

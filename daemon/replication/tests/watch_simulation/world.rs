@@ -21,8 +21,9 @@ use super::{
     watcher::{Client, Connection},
 };
 use crate::{
-    coordinator::{
-        Needs, ReadDone, ReadMachine,
+    coordinator::protocol::{
+        read::{ReadDone, ReadMachine},
+        request::Needs,
         round::{Reach, ReplicaRequest, ReplicaResponse, RoundStep},
     },
     testing::id,

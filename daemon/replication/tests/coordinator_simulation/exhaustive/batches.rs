@@ -26,8 +26,8 @@ use super::{
 };
 use crate::{
     coordinator::{
-        batch::{Input, Message},
-        round::{FailureKind, ReplicaRequest, ReplicaResponse},
+        driver::batch::{Input, Message},
+        protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
     },
     testing::{fails, record},
 };

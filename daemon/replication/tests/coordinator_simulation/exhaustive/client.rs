@@ -16,13 +16,15 @@ use super::{
 use crate::{
     coordinator::{
         WriteRequest,
-        in_place::{AfterRead, InPlace},
-        operation::{Replicas, Requests, Step, WriteOperation, without_client},
-        read::{ReadDone, ReadMachine},
-        round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
-        shared_round::earlier_context,
-        unresolved::UnresolvedDots,
-        write::Condition,
+        combining::shared_round::earlier_context,
+        protocol::{
+            in_place::{AfterRead, InPlace},
+            operation::{Replicas, Requests, Step, WriteOperation, without_client},
+            read::{ReadDone, ReadMachine},
+            request::Condition,
+            round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+            unresolved::UnresolvedDots,
+        },
     },
     testing::{dot_of, key, number},
 };

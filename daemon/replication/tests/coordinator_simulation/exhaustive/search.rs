@@ -30,7 +30,7 @@ use super::{
     verdict::{History, Outcome, WriteId},
 };
 use crate::{
-    coordinator::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
     replica::rules::KeyFacts,
     testing::fails,
 };

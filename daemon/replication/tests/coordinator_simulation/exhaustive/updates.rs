@@ -21,7 +21,7 @@ use super::{
     },
 };
 use crate::{
-    coordinator::update::{Chain, Update},
+    coordinator::protocol::update::{Chain, Update},
     testing::number,
 };
 

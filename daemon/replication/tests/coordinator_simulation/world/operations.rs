@@ -1,7 +1,7 @@
 //! The steps of an operation: its start and its end, and what the driver does with a read.
 
 use super::*;
-use crate::coordinator::operation::Step;
+use crate::coordinator::protocol::operation::Step;
 
 impl Simulation {
     pub(super) fn begin(&mut self, client: usize) {

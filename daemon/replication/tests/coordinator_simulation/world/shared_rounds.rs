@@ -5,7 +5,7 @@ use std::time::Duration;
 use ringd_base::failpoints::broken;
 
 use super::*;
-use crate::coordinator::shared_round::{Role, earlier_context};
+use crate::coordinator::combining::shared_round::{Role, earlier_context};
 
 #[derive(Debug)]
 pub struct Waiting(OpId, WriteRequest);

@@ -5,7 +5,7 @@ use ringmaster_shared::proposal::WriteBallot;
 use super::*;
 use crate::{
     clock::bound_to_store,
-    coordinator::{
+    coordinator::protocol::{
         operation::{Replicas, Step},
         round::OperationFailure,
         write::Written,

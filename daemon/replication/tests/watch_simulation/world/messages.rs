@@ -7,7 +7,7 @@ use ringmaster_shared::id::NodeId;
 
 use super::{Body, Message, World};
 use crate::{
-    coordinator::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
     testing::fails,
 };
 

@@ -13,11 +13,13 @@ use super::super::{
 use crate::{
     coordinator::{
         Condition, WriteRequest,
-        batch::{Batch, Input},
-        in_place::InPlace,
-        operation::{Step, WriteOperation, without_client},
-        read::{ReadDone, ReadMachine},
-        round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+        driver::batch::{Batch, Input},
+        protocol::{
+            in_place::InPlace,
+            operation::{Step, WriteOperation, without_client},
+            read::{ReadDone, ReadMachine},
+            round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+        },
     },
     testing::{dot_of, key},
 };

@@ -1,0 +1,170 @@
+//! The time for deadlines: that of this node and of up to two other members, so that one wrong clock does no harm.
+//!
+//! [`Readings`] decides, and is pure. Each reading is taken after the question was asked and before it is answered.
+
+mod readings;
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use ringd_rpc::{
+    expect_response,
+    frames::{Request, Response},
+    peers::Class,
+};
+use ringmaster_shared::{event::EventCode, id::NodeId};
+use tokio::time::{Instant, sleep_until};
+
+pub use self::readings::{Readings, Time};
+use crate::coordinator::{Inner, ReplicationError, names_with_reasons};
+
+/// For so long the last answer tells whether a value may be due.
+const REMEMBERED_FOR: Duration = Duration::from_secs(1);
+/// How long two clocks that disagree wait for a third.
+const THIRD_CLOCK_WAIT: Duration = Duration::from_secs(1);
+/// A clock that is further from two others is reported, in milliseconds.
+const SKEW_REPORTED: u64 = 1000;
+
+#[derive(Default)]
+pub struct ClusterTime(Mutex<Option<Answer>>);
+
+#[derive(Clone, Copy)]
+struct Answer {
+    time: Time,
+    asked_at: Instant,
+    /// This node's wall clock at that moment.
+    own: u64,
+}
+
+impl Answer {
+    fn age_ms(&self) -> u64 {
+        u64::try_from(self.asked_at.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+}
+
+impl ClusterTime {
+    fn last(&self) -> Option<Answer> {
+        *self.0.lock()
+    }
+
+    /// How far this node's clock was ahead at the last question, in milliseconds.
+    pub fn offset_ms(&self) -> i64 {
+        self.last().map_or(0, |last| last.time.offset_of(last.own))
+    }
+}
+
+impl Inner {
+    /// About the time now, if this node has asked lately. It may be too late, so nothing expires by it.
+    pub fn remembered_time(&self) -> Option<u64> {
+        let last = self.time.last()?;
+        let age = last.age_ms();
+        // the monotonic clock stands still while the machine is suspended
+        let by_wall_clock = self.ctx.replica.clock.wall_ms().abs_diff(last.own);
+        let is_recent = u128::from(age.max(by_wall_clock)) < REMEMBERED_FOR.as_millis();
+        is_recent.then_some(last.time.earlier + age)
+    }
+
+    /// The time by which to report what is left of a value's life. It needs no other node, and errs on the late side.
+    pub fn time_to_show(&self) -> u64 {
+        let last = self.time.last();
+        last.map_or_else(
+            || self.ctx.replica.clock.wall_ms(),
+            |last| last.time.later + last.age_ms(),
+        )
+    }
+
+    /// A time by which values may be due: the remembered one if there is one.
+    pub async fn estimate_time(&self, until: Instant) -> Result<u64, ReplicationError> {
+        match self.remembered_time() {
+            Some(now) => Ok(now),
+            None => Ok(self.ask_time(until).await?.earlier),
+        }
+    }
+
+    /// Asks the fastest other member, and further ones if it is late or disagrees.
+    pub async fn ask_time(&self, until: Instant) -> Result<Time, ReplicationError> {
+        let (ctx, topology) = (&self.ctx, self.topology()?);
+        let others = topology.members.iter().map(|member| member.id.clone());
+        let others: Vec<NodeId> = others.filter(|id| id != ctx.me()).collect();
+        let is_alone = others.is_empty();
+        let me = (ctx.me(), ctx.replica.lifecycle.get());
+        let reach = self
+            .selector
+            .reach(&ctx.client.network.members(), me, others);
+        let mut missing = reach.unreachable.clone();
+        let mut reserve = reach
+            .order
+            .iter()
+            .filter(|id| !reach.unreachable.contains_key(*id));
+        let ask = |id: NodeId| async move {
+            let answer = ctx
+                .client
+                .ask_without_timer(&id, Class::Data, 0, Request::Clock, until)
+                .await;
+            (
+                id,
+                expect_response!(answer, Response::Clock { unix_ms } => unix_ms),
+            )
+        };
+        let (asked_at, own) = (Instant::now(), ctx.replica.clock.wall_ms());
+        let (mut readings, mut calls) = (
+            Readings::new(ctx.me().clone(), own),
+            FuturesUnordered::new(),
+        );
+        let mut until = until;
+        while !readings.are_enough() && Instant::now() < until {
+            let next = reserve.next();
+            let patience = next.map(|id| self.selector.hedge_delay(std::slice::from_ref(id)));
+            calls.extend(next.cloned().map(ask));
+            let hedge_at = patience.map_or(until, |patience| until.min(Instant::now() + patience));
+            tokio::select! {
+                biased;
+                answer = calls.next() => match answer {
+                    Some((id, Ok(unix_ms))) => {
+                        readings.add(id, unix_ms);
+                        until = until.min(Instant::now() + THIRD_CLOCK_WAIT);
+                    }
+                    Some((id, Err(error))) => drop(missing.insert(id, error.why())),
+                    None => break,
+                },
+                () = sleep_until(hedge_at) => {
+                    if let Some(id) = next {
+                        self.selector.late(id);
+                        missing.insert(id.clone(), "no answer in time".to_owned());
+                    }
+                }
+            }
+        }
+        let time = readings.time(is_alone).ok_or_else(|| {
+            let missing = names_with_reasons(&missing);
+            ReplicationError::NoTime(format!(
+                "no other member reports its clock; missing: {missing}"
+            ))
+        })?;
+        let answer = Answer {
+            time,
+            asked_at,
+            own,
+        };
+        *self.time.0.lock() = Some(answer);
+        if let Some((id, offset)) = readings.outlier(SKEW_REPORTED + answer.age_ms()) {
+            self.report_skew(id, offset);
+        }
+        Ok(time)
+    }
+
+    fn report_skew(&self, id: &NodeId, offset_ms: i64) {
+        if !self.ctx.should_report(EventCode::ClockSkew, Some(id)) {
+            return;
+        }
+        let side = if offset_ms > 0 { "ahead of" } else { "behind" };
+        let seconds = Duration::from_millis(offset_ms.unsigned_abs()).as_secs_f64();
+        let message = format!(
+            "the clock of {id} is {seconds:.1} s {side} those of two other members; correct it: with a second wrong clock, values may expire early"
+        );
+        self.ctx
+            .events
+            .warn(EventCode::ClockSkew, Some(id), message);
+    }
+}

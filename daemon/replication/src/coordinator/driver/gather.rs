@@ -1,0 +1,84 @@
+//! Runs one quorum round of bulk reads, for listings and backups: replaces replicas that fail, hedges once, and
+//! adopts a later topology. It ends by the deadline.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use ringd_rpc::{
+    frames::{Request, Response},
+    peers::Class,
+};
+use ringmaster_shared::id::{Epoch, NodeId};
+use tokio::time::{Instant, sleep_until};
+
+use crate::{
+    coordinator::{Inner, ReplicationError, protocol::round::Round},
+    replica_client::AskError,
+};
+
+/// A replica that is silent for so long is not waited for, if another one can take its place.
+const HEDGE_AFTER: Duration = Duration::from_secs(1);
+
+/// When a round ends that cannot reach its quorum.
+#[derive(PartialEq, Eq)]
+pub enum WithoutQuorum {
+    FailFast,
+    /// The error can then give the reason of each replica.
+    AwaitAll,
+}
+
+impl Inner {
+    /// The responses of the replicas that `round` asks; `round` then says whether they are a quorum. `None` if the
+    /// topology has changed.
+    pub async fn gather<T>(
+        &self,
+        round: &mut Round,
+        without_quorum: WithoutQuorum,
+        epoch: Epoch,
+        deadline: Instant,
+        request: impl Fn(&NodeId) -> Request,
+        content: impl Fn(Result<Response, AskError>) -> Result<T, AskError>,
+    ) -> Result<Option<Vec<(NodeId, T)>>, ReplicationError> {
+        let client = &self.ctx.client;
+        let ask = |id: NodeId| {
+            let request = request(&id);
+            async move {
+                let answer = client.ask(&id, Class::Bulk, epoch, request, deadline).await;
+                (id, answer)
+            }
+        };
+        let mut calls: FuturesUnordered<_> = round.waiting().iter().cloned().map(ask).collect();
+        let (mut responses, mut hedge_at) = (Vec::new(), Instant::now() + HEDGE_AFTER);
+        let awaits_all = without_quorum == WithoutQuorum::AwaitAll;
+        while !round.is_met() && !calls.is_empty() && (awaits_all || round.can_be_met()) {
+            let more = tokio::select! {
+                biased;
+                Some((id, answer)) = calls.next() => {
+                    match content(answer) {
+                        Ok(response) => {
+                            round.answered(&id);
+                            responses.push((id, response));
+                        }
+                        Err(AskError::Failed(failure)) => round.failed(&id, failure.why),
+                        Err(AskError::Newer { topology, .. }) => {
+                            // a pending request to the local replica holds its epoch, and adopting waits for that
+                            drop(calls);
+                            let adopted = client.adopt(*topology, deadline).await;
+                            return adopted.map(|()| None).map_err(ReplicationError::Storage);
+                        }
+                    }
+                    round.ask_for_failed()
+                }
+                () = sleep_until(hedge_at.min(deadline)) => {
+                    if Instant::now() >= deadline {
+                        break;
+                    }
+                    hedge_at = deadline;
+                    round.ask_for_late()
+                }
+            };
+            calls.extend(more.into_iter().map(ask));
+        }
+        Ok(Some(responses))
+    }
+}

@@ -1,0 +1,269 @@
+//! Runs reads, including the read repair that their results need. Then, for at most `TAIL`, it
+//! repairs other replicas that turn out to be behind.
+//!
+//! A read stores nothing new, so it can restart at any time.
+
+use std::{sync::Arc, time::Duration};
+
+use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
+use tokio::time::Instant;
+
+use super::{
+    Drive, TAIL,
+    batch::{Input, Source},
+};
+use crate::coordinator::{
+    Inner, ReadOutcome, ReadResult, ReplicationError, interrupted,
+    protocol::{
+        read::{ReadDone, ReadMachine},
+        request::Needs,
+        round::{FailureKind, RoundStep},
+        write::AGAIN_MAX,
+    },
+};
+
+/// The read of one key.
+struct Read {
+    machine: ReadMachine,
+    again_left: u32,
+    has_ended: bool,
+}
+
+struct Reads {
+    drive: Drive,
+    consistency: Consistency,
+    /// A replica that must be among those that answer.
+    including: Option<NodeId>,
+    keys: Vec<Read>,
+    /// `None` while a key is running, and if it was skipped.
+    results: Vec<Option<ReadResult>>,
+    running: usize,
+}
+
+/// Runs one read in the caller's task; remaining read repair continues in the background.
+pub async fn read(
+    inner: Arc<Inner>,
+    key: Key,
+    consistency: Consistency,
+    timeout: Duration,
+) -> ReadResult {
+    let mut results = read_batch(inner, [key], consistency, None, timeout).await?;
+    // only a key in a batch is ever skipped
+    results.pop().flatten().ok_or_else(interrupted)?
+}
+
+/// As [`read`], for each key. `None` for a key that has to be read alone.
+pub fn read_batch(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    consistency: Consistency,
+    including: Option<NodeId>,
+    timeout: Duration,
+) -> impl Future<Output = Result<Vec<Option<ReadResult>>, ReplicationError>> {
+    run(
+        inner,
+        keys,
+        consistency,
+        including,
+        timeout,
+        DueValues::Remove,
+    )
+}
+
+/// As [`read_batch`] with a quorum, but the records keep their due values, so no replica has to store an expiry.
+pub async fn read_without_expiry(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    including: Option<NodeId>,
+    timeout: Duration,
+) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+    run(
+        inner,
+        keys,
+        Consistency::Quorum,
+        including,
+        timeout,
+        DueValues::Keep,
+    )
+    .await
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DueValues {
+    Remove,
+    Keep,
+}
+
+async fn run(
+    inner: Arc<Inner>,
+    keys: impl IntoIterator<Item = Key>,
+    consistency: Consistency,
+    including: Option<NodeId>,
+    timeout: Duration,
+    due: DueValues,
+) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+    let mut drive = Drive::new(inner, keys, Source::Batch, Instant::now() + timeout)?;
+    if let Some(replica) = &including {
+        // so it is one of the quorum, and not asked besides
+        drive.reach.order.insert(0, replica.clone());
+    }
+    let mut reads = Reads::start(drive, consistency, including);
+    while reads.running > 0 {
+        let can_hedge = |read: &Read| !read.has_ended && read.machine.can_hedge();
+        let can_hedge = reads.keys.iter().any(can_hedge);
+        reads.drive.exchange(can_hedge).await;
+        reads.take_inputs();
+    }
+    let mut results = std::mem::take(&mut reads.results);
+    let drive = &mut reads.drive;
+    drive.cancel_dropped();
+    let has_deadline =
+        |done: &ReadOutcome| done.record.earliest_deadline().is_some() && due == DueValues::Remove;
+    let expiring = results
+        .iter()
+        .flatten()
+        .flatten()
+        .any(has_deadline)
+        .then(|| {
+            let keys: Vec<Key> = drive.batch.keys().cloned().collect();
+            (Arc::clone(&drive.inner), keys, drive.deadline)
+        });
+    if !reads.drive.calls.is_empty() || reads.drive.batch.has_messages() {
+        tokio::spawn(reads.tail());
+    }
+    if let Some((inner, keys, deadline)) = expiring {
+        // boxed: its state would enlarge the future of every read
+        Box::pin(inner.remove_due(keys, &mut results, consistency, deadline)).await;
+    }
+    Ok(results)
+}
+
+impl Reads {
+    fn start(drive: Drive, consistency: Consistency, including: Option<NodeId>) -> Self {
+        let count = drive.batch.keys().len();
+        let mut all = Self {
+            drive,
+            consistency,
+            including,
+            keys: Vec::with_capacity(count),
+            results: vec![None; count],
+            running: count,
+        };
+        for at in 0..count {
+            let (machine, step) = all.machine(at);
+            all.keys.push(Read {
+                machine,
+                again_left: AGAIN_MAX,
+                has_ended: false,
+            });
+            all.step(at, step);
+        }
+        all
+    }
+
+    fn needs(&self, at: usize) -> Needs {
+        let needs = self.drive.needs(at);
+        self.including.iter().fold(needs, Needs::including)
+    }
+
+    fn machine(&self, at: usize) -> (ReadMachine, RoundStep<ReadDone>) {
+        ReadMachine::start(self.consistency, self.needs(at), &self.drive.reach)
+    }
+
+    fn restart(&mut self, at: usize, (machine, step): (ReadMachine, RoundStep<ReadDone>)) {
+        self.drive.begin_again(at);
+        self.keys[at].machine = machine;
+        self.step(at, step);
+    }
+
+    fn take_inputs(&mut self) {
+        while let Some((at, input)) = self.drive.batch.next_input() {
+            let read = &mut self.keys[at];
+            if read.has_ended {
+                if let Input::Response(replica, response) = input
+                    && let RoundStep::Ask(repairs) = read.machine.on_response(&replica, response)
+                {
+                    self.drive.batch.ask(at, repairs);
+                }
+                continue;
+            }
+            let step = match input {
+                Input::Response(replica, response) => read.machine.on_response(&replica, response),
+                // the record to write back may have been deleted since it was read
+                Input::Failed(_, failure)
+                    if failure.kind == FailureKind::Stale && read.again_left > 0 =>
+                {
+                    read.again_left -= 1;
+                    self.restart(at, self.machine(at));
+                    continue;
+                }
+                Input::Failed(replica, failure) => read.machine.on_failure(&replica, failure),
+                // a read has no state to keep
+                Input::TopologyChanged(_) => {
+                    self.restart(at, self.machine(at));
+                    continue;
+                }
+                Input::Skipped => {
+                    self.end(at, None);
+                    continue;
+                }
+                Input::Late => read.machine.on_late(),
+                Input::Deadline => RoundStep::Failed(read.machine.on_deadline()),
+            };
+            self.step(at, step);
+        }
+    }
+
+    fn step(&mut self, at: usize, step: RoundStep<ReadDone>) {
+        let (drive, machine) = (&mut self.drive, &mut self.keys[at].machine);
+        match step {
+            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
+            RoundStep::Ask(asks) => drive.batch.ask(at, asks),
+            RoundStep::Done(done) => {
+                drive.batch.ask(at, machine.leftovers());
+                let partition = drive.partition(at);
+                let outcome = ReadOutcome {
+                    partition,
+                    replicas: drive.quorums.topology.replicas(partition),
+                    responded: done.responded,
+                    repaired: done.repaired,
+                    quorum_achieved: done.quorum_achieved,
+                    record: done.record,
+                };
+                self.end(at, Some(Ok(outcome)));
+            }
+            RoundStep::Failed(unmet) => {
+                let (drive, machine) = (&self.drive, &self.keys[at].machine);
+                if let Some(second) = machine.among_read_only(self.needs(at), &drive.reach) {
+                    return self.restart(at, second);
+                }
+                let mut error = drive.error(at, unmet);
+                if let ReplicationError::ReadOnly { is_read, .. } = &mut error {
+                    *is_read = true;
+                }
+                self.end(at, Some(Err(error)));
+            }
+        }
+    }
+
+    fn end(&mut self, at: usize, result: Option<ReadResult>) {
+        if !matches!(result, Some(Ok(_))) {
+            self.drive.batch.drop_pending(at);
+        }
+        self.keys[at].has_ended = true;
+        self.results[at] = result;
+        self.running -= 1;
+    }
+
+    /// Repairs replicas that are behind, also those that answer late, for at most `TAIL`.
+    async fn tail(mut self) {
+        let records = self.keys.iter().map(|read| read.machine.record());
+        let Some(_room) = self.drive.inner.tail_room(records) else {
+            return;
+        };
+        let until = Instant::now() + TAIL;
+        while self.drive.exchange_in_tail(until).await {
+            self.take_inputs();
+        }
+    }
+}

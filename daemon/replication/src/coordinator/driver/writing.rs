@@ -1,0 +1,490 @@
+//! Runs writes until their clients have the answers. Then, for at most `TAIL`, it waits for the
+//! remaining replicas and stores hints for those that do not confirm a record.
+//!
+//! A key's lock is held from the first request until its write is acknowledged or has failed.
+//! No key waits for another: one that has to pause, or that a replica skips, continues in a driver of its own.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use rand::Rng;
+use ringd_base::{backoff::Backoff, identity::IdentityError};
+use ringmaster_shared::{
+    clock::Hlc,
+    proposal::WriteBallot,
+    version::{Dot, Record, VersionVector},
+};
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::{
+    Drive, TAIL,
+    batch::{Input, Source},
+};
+use crate::{
+    coordinator::{
+        Inner, ReplicationError, WriteOutcome, WriteResult,
+        combining::key_queue::lock_until,
+        protocol::{
+            in_place::InPlace,
+            operation::{Replicas, Step, WriteOperation},
+            request::WriteRequest,
+            round::{FailureKind, ReplicaFailure},
+            unresolved::ActorChangeError,
+            write::Written,
+        },
+    },
+    key_locks::KeyGuard,
+    rounds,
+};
+
+/// The longest pause after a ballot was outbid.
+const BACKOFF: Backoff = Backoff::from_millis(8, 250);
+
+#[derive(Clone, Copy)]
+pub enum Purpose {
+    /// It takes one dot for itself, and one for each earlier write that shares its round.
+    Write { dots: u64 },
+    /// The request has only a condition.
+    Change(InPlace),
+    /// Finishes the open proposal. The request has only a key.
+    Finish,
+}
+
+/// A write that has the lock of its key.
+pub struct Locked {
+    pub request: WriteRequest,
+    pub purpose: Purpose,
+    pub lock: KeyGuard,
+}
+
+impl Locked {
+    /// Whether it stores no value of its own.
+    pub fn is_delete(&self) -> bool {
+        let is_renewal = matches!(self.purpose, Purpose::Change(InPlace::Renewal { .. }));
+        !self.request.may_store_value() && !is_renewal
+    }
+
+    /// Whether it makes a new record that depends on the key's value.
+    pub fn depends_on_value(&self) -> bool {
+        matches!(self.purpose, Purpose::Write { .. }) && self.request.depends_on_value()
+    }
+}
+
+/// How a driver is done with a key.
+#[expect(clippy::large_enum_variant, reason = "nearly all are `Ended`")]
+pub enum Ending {
+    Ended(WriteResult),
+    /// Of [`Purpose::Finish`].
+    Finished,
+    /// The write continues when this driver runs. Only one of several keys ends so.
+    Alone(Box<Writes>),
+}
+
+/// The write of one key.
+struct Write {
+    operation: WriteOperation,
+    context: Option<VersionVector>,
+    dots: u64,
+    /// `None` once it has ended, or continues alone.
+    lock: Option<KeyGuard>,
+}
+
+/// The writes of one driver. Several are either all deletes or all values.
+pub struct Writes {
+    drive: Drive,
+    keys: Vec<Write>,
+    /// Those that were not reported yet.
+    endings: Vec<(usize, Ending)>,
+    running: usize,
+    /// The first step of a write that continues alone.
+    resumes_with: Option<Step>,
+    backoffs: u32,
+    began: Instant,
+    attempt_began: Instant,
+}
+
+impl Writes {
+    pub fn new(
+        inner: Arc<Inner>,
+        locked: Vec<Locked>,
+        source: Source,
+        deadline: Instant,
+    ) -> Result<Self, ReplicationError> {
+        let keys = locked.iter().map(|write| write.request.key.clone());
+        let mut drive = Drive::new(inner, keys, source, deadline)?;
+        if locked.iter().any(Locked::depends_on_value) {
+            drive.end_before_tombstone_gc();
+        }
+        if locked.iter().any(|w| w.request.may_store_value()) {
+            drive.avoid_read_only();
+        }
+        let write = |(at, locked): (usize, Locked)| {
+            let (request, replicas) = (locked.request, drive.replicas(at));
+            let (context, me) = (request.context.clone(), drive.inner.ctx.me().clone());
+            let (operation, dots) = match locked.purpose {
+                Purpose::Write { dots } => (WriteOperation::new(request, replicas, me), dots),
+                Purpose::Change(change) => {
+                    (WriteOperation::in_place(request, change, replicas, me), 0)
+                }
+                Purpose::Finish => (WriteOperation::finishing(request.key, replicas, me), 0),
+            };
+            Write {
+                operation,
+                context,
+                dots,
+                lock: Some(locked.lock),
+            }
+        };
+        let writes = locked.into_iter().enumerate().map(write).collect();
+        Ok(Self::of(drive, writes))
+    }
+
+    fn of(drive: Drive, writes: Vec<Write>) -> Self {
+        let began = Instant::now();
+        Self {
+            drive,
+            endings: Vec::with_capacity(writes.len()),
+            running: writes.len(),
+            keys: writes,
+            resumes_with: None,
+            backoffs: 0,
+            began,
+            attempt_began: began,
+        }
+    }
+
+    /// Runs until it is done with all keys, and reports each one by its index as soon as it is.
+    pub async fn run(&mut self, mut report: impl FnMut(usize, Ending)) {
+        let least = self.drive.least_ballot();
+        for at in 0..self.keys.len() {
+            let resumed = self.resumes_with.take();
+            let step = resumed.unwrap_or_else(|| self.keys[at].operation.attempt(least));
+            self.advance(at, step).await;
+        }
+        loop {
+            for (at, ending) in self.endings.drain(..) {
+                report(at, ending);
+            }
+            if self.running == 0 {
+                return;
+            }
+            let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
+            let can_hedge = self.keys.iter().any(can_hedge);
+            self.drive.exchange(can_hedge).await;
+            while let Some((at, input)) = self.drive.batch.next_input() {
+                let is_skipped = matches!(input, Input::Skipped);
+                match self.take(at, input) {
+                    Step::Wait => {}
+                    step if is_skipped => self.continue_alone(at, step),
+                    step => self.advance(at, step).await,
+                }
+            }
+        }
+    }
+
+    /// The result of each key. `None` for a finished proposal, and for a write that would continue alone: that is
+    /// dropped, so several keys must hold no elections.
+    pub async fn run_to_results(&mut self) -> Vec<Option<WriteResult>> {
+        let mut results = vec![None; self.keys.len()];
+        let report = |at: usize, ending| {
+            if let Ending::Ended(result) = ending {
+                results[at] = Some(result);
+            }
+        };
+        self.run(report).await;
+        results
+    }
+
+    /// Releases the lock of a single key until `turn` is ready. Only for an expiry, which has no dot.
+    pub async fn wait_unlocked<T>(
+        &mut self,
+        turn: impl Future<Output = T>,
+    ) -> Result<T, ReplicationError> {
+        self.keys[0].lock = None;
+        let turn = turn.await;
+        let drive = &self.drive;
+        let locking = lock_until(&drive.inner, drive.batch.key(0), drive.deadline);
+        self.keys[0].lock = Some(locking.await?);
+        Ok(turn)
+    }
+
+    /// `step` must need no answer to an earlier request.
+    fn continue_alone(&mut self, at: usize, step: Step) {
+        self.drive.batch.drop_pending(at);
+        let write = &mut self.keys[at];
+        let write = Write {
+            operation: write.operation.clone(),
+            context: write.context.take(),
+            dots: write.dots,
+            lock: write.lock.take(),
+        };
+        let alone = Self {
+            resumes_with: Some(step),
+            began: self.began,
+            ..Self::of(self.drive.split_off(at), vec![write])
+        };
+        self.endings.push((at, Ending::Alone(Box::new(alone))));
+        self.running -= 1;
+    }
+
+    fn take(&mut self, at: usize, input: Input) -> Step {
+        let write = &mut self.keys[at];
+        if write.lock.is_none() {
+            write.take_after_end(input);
+            return Step::Wait;
+        }
+        let operation = &mut write.operation;
+        match input {
+            Input::Response(replica, response) => operation.on_response(&replica, response),
+            Input::Failed(replica, failure) => operation.on_failure(&replica, failure),
+            Input::Skipped => operation.on_skipped(),
+            Input::TopologyChanged(refuser) => {
+                if !operation.is_delete() {
+                    self.drive.avoid_read_only();
+                }
+                operation.on_topology_change(refuser.as_ref(), self.drive.replicas(at))
+            }
+            Input::Late => operation.on_late(),
+            Input::Deadline => Step::Failed(operation.on_deadline()),
+        }
+    }
+
+    /// Does what the state machine of a key says, until it waits for replicas or ends.
+    async fn advance(&mut self, at: usize, mut step: Step) {
+        loop {
+            let (drive, write) = (&mut self.drive, &mut self.keys[at]);
+            step = match step {
+                Step::Wait => return,
+                Step::Ask(requests) => return drive.batch.ask(at, requests),
+                Step::Begin(requests) => {
+                    drive.batch.drop_pending(at);
+                    Step::Ask(requests)
+                }
+                Step::Publish { round, requests } => {
+                    if rounds::is_paced(round, drive.inner.ctx.replica.clock.wall_ms()) {
+                        if !drive.is_single() {
+                            return self.continue_alone(at, Step::Publish { round, requests });
+                        }
+                        drive.pause(at, self.attempt_began + rounds::PACE).await;
+                    }
+                    Step::Begin(requests)
+                }
+                Step::Stamp { seen } => {
+                    drive.batch.drop_pending(at);
+                    match drive.issue(at, write, seen).await {
+                        Ok((dot, hlc)) => write.operation.stamp(dot, hlc),
+                        Err(error) => return self.end(at, Ending::Ended(Err(error))),
+                    }
+                }
+                Step::BackOff if !drive.is_single() => return self.continue_alone(at, step),
+                Step::BackOff => {
+                    let pause = if write.operation.is_update() {
+                        let election_ms = drive.inner.election_ms.load(Relaxed);
+                        // it grows slowly, because a whole chain waits
+                        rounds::update_backoff(election_ms).jittered(self.backoffs / 2)
+                    } else {
+                        rand::rng().random_range(rounds::PACE..BACKOFF.delay(self.backoffs))
+                    };
+                    self.backoffs += 1;
+                    let until = (Instant::now() + pause).min(drive.deadline);
+                    drive.pause(at, until).await;
+                    Step::Attempt
+                }
+                Step::Attempt => {
+                    drive.begin_again(at);
+                    self.attempt_began = Instant::now();
+                    if self.attempt_began >= drive.deadline {
+                        Step::Failed(write.operation.on_deadline())
+                    } else {
+                        if !write.operation.is_delete() {
+                            drive.avoid_read_only();
+                        }
+                        write.operation.avoid(&drive.reach);
+                        write.operation.attempt(drive.least_ballot())
+                    }
+                }
+                Step::Done(Some(written)) => {
+                    let mut outcome = drive.outcome(at, write, written);
+                    if write.operation.is_update() {
+                        // the earlier attempts have lost against other writes of the key
+                        outcome.waited = self.attempt_began - self.began;
+                        if outcome.fence.is_some() {
+                            let took_ms = self.attempt_began.elapsed().as_millis() as u64;
+                            drive.inner.election_ms.store(took_ms + 1, Relaxed);
+                        }
+                    }
+                    return self.end(at, Ending::Ended(Ok(outcome)));
+                }
+                Step::Done(None) => return self.end(at, Ending::Finished),
+                Step::Failed(failure) => {
+                    let error = drive.error(at, failure);
+                    return self.end(at, Ending::Ended(Err(error)));
+                }
+            };
+        }
+    }
+
+    fn end(&mut self, at: usize, ending: Ending) {
+        let write = &mut self.keys[at];
+        self.drive.note_outcome(at, &write.operation);
+        // acknowledged or failed: the next write of the key may issue its dot
+        write.lock = None;
+        if write.confirmed_record().is_none() {
+            self.drive.batch.drop_pending(at);
+        }
+        self.endings.push((at, ending));
+        self.running -= 1;
+    }
+
+    /// Waits for the remaining replicas, then stores hints for those that did not confirm a record.
+    pub async fn tail(mut self) {
+        let records = self.keys.iter_mut().filter_map(Write::confirmed_record);
+        let room = self.drive.inner.tail_room(records);
+        let until = Instant::now() + TAIL;
+        while room.is_some() && self.drive.exchange_in_tail(until).await {
+            while let Some((at, input)) = self.drive.batch.next_input() {
+                self.keys[at].take_after_end(input);
+            }
+        }
+        // a pending request to the local replica holds its epoch
+        self.drive.calls.clear();
+        let (drive, hints) = (&self.drive, &self.drive.inner.hints);
+        let mut storing = Vec::new();
+        for (at, write) in self.keys.iter_mut().enumerate() {
+            let machine = write.operation.storing();
+            let Some((record, behind)) = machine.and_then(|m| m.replicas_without_record()) else {
+                continue;
+            };
+            // late confirmations may have completed a quorum
+            drive.note_outcome(at, &write.operation);
+            let key = drive.batch.key(at);
+            for target in behind {
+                if room.is_some() {
+                    let record = Arc::clone(&record);
+                    storing.push(async move { hints.store(&target, key, &record).await });
+                } else {
+                    // this does not wait for the store; anti-entropy repairs the replica
+                    hints.mark_dirty(&target, drive.partition(at), key);
+                }
+            }
+        }
+        join_all(storing).await;
+        // the records were in memory until here
+        drop(room);
+    }
+}
+
+impl Write {
+    /// The record, if any replica has confirmed it. Otherwise the others miss nothing.
+    fn confirmed_record(&mut self) -> Option<&Record> {
+        let machine = self.operation.storing()?;
+        machine.record().filter(|_| machine.is_confirmed())
+    }
+
+    /// Notes which of the remaining replicas have the record.
+    fn take_after_end(&mut self, input: Input) {
+        match (self.operation.storing(), input) {
+            (Some(machine), Input::Response(replica, response)) => {
+                machine.on_response(&replica, response);
+            }
+            (Some(machine), Input::Failed(replica, ReplicaFailure { why, .. })) => {
+                let kind = FailureKind::Unknown;
+                machine.on_failure(&replica, ReplicaFailure { kind, why });
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Drive {
+    fn replicas(&self, at: usize) -> Replicas {
+        Replicas {
+            needs: self.needs(at),
+            reach: self.reach.clone(),
+            hold_elections: self.quorums.topology.holds_elections(),
+            accepts_anchors: self.quorums.topology.accepts_anchors,
+        }
+    }
+
+    /// Tombstone GC waits for the writes of members only. A conditional write through another node must end
+    /// before a tombstone that covers it can be removed, which takes a whole grace period.
+    fn end_before_tombstone_gc(&mut self) {
+        if !self.quorums.topology.contains(self.inner.ctx.me()) {
+            let longest = Duration::from_millis(self.inner.ctx.replica.grace_ms / 2);
+            self.deadline = self.deadline.min(Instant::now() + longest);
+        }
+    }
+
+    /// Drops the pending requests of an election, and waits.
+    async fn pause(&mut self, at: usize, until: Instant) {
+        self.batch.drop_pending(at);
+        self.cancel_dropped();
+        self.issued = None;
+        sleep_until(until).await;
+    }
+
+    fn least_ballot(&self) -> WriteBallot {
+        let now_ms = self.inner.ctx.replica.clock.wall_ms();
+        WriteBallot {
+            round: rounds::least(now_ms, self.inner.ended_round()),
+            tie: rand::rng().random_range(..u64::MAX),
+        }
+    }
+
+    /// A dot and a timestamp above `seen`, for a new record. The dot covers no write that the operation has
+    /// neither seen nor superseded.
+    async fn issue(
+        &mut self,
+        at: usize,
+        write: &Write,
+        seen: Hlc,
+    ) -> Result<(Dot, Hlc), ReplicationError> {
+        if self.is_single() {
+            self.cancel_dropped();
+        }
+        let (identity, operation) = (&self.inner.ctx.replica.identity, &write.operation);
+        if operation.must_keep_unseen() {
+            let is_needed = |actor: &_, earlier: &_| operation.needs_new_actor(actor, earlier);
+            let protecting = self.inner.unresolved.change_actor_if(identity, is_needed);
+            let Ok(protected) = timeout_at(self.deadline, protecting).await else {
+                return Err(self.error(at, operation.on_deadline()));
+            };
+            protected.map_err(|why| match why {
+                ActorChangeError::TooOften => ReplicationError::TooManyUnknownOutcomes,
+                ActorChangeError::Storage(why) => ReplicationError::Storage(why),
+            })?;
+        }
+        let failed = |error: IdentityError| ReplicationError::Storage(error.to_string());
+        let dot = identity.next_dots(write.dots).map_err(failed)?;
+        let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
+        Ok((dot, hlc))
+    }
+
+    /// See [`unresolved`](crate::coordinator::unresolved).
+    fn note_outcome(&self, at: usize, operation: &WriteOperation) {
+        if let Some(state) = operation.dot_state() {
+            let key = self.batch.key(at);
+            self.inner.unresolved.dots().record(key, &state);
+        }
+    }
+
+    fn outcome(&self, at: usize, write: &Write, written: Written) -> WriteOutcome {
+        let partition = self.partition(at);
+        WriteOutcome {
+            partition,
+            replicas: self.quorums.topology.replicas(partition),
+            successful: written.successful,
+            slowest: written.slowest,
+            failed: written.failed,
+            quorum_achieved: written.quorum_achieved,
+            context: written.record.context_for_writer(write.context.as_ref()),
+            record: written.record,
+            waited: Duration::ZERO,
+            fence: written.fence,
+            found: written.found,
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! Finishes conditional writes whose coordinator is gone, so that they take effect soon or never.
+//!
+//! Every replica does this for the proposals that it has accepted.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use ringd_base::jobs::Job;
+use ringmaster_shared::key::Key;
+use tokio::time::sleep;
+
+use crate::coordinator::{Inner, combining::key_queue};
+
+/// A coordinator decides sooner, unless it is gone or keeps being outbid.
+const OLD: Duration = Duration::from_secs(5);
+const EVERY: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(5);
+const AT_ONCE: usize = 8;
+const A_ROUND: usize = 256;
+
+pub fn start(inner: &Arc<Inner>) {
+    let own = inner.clone();
+    inner.ctx.spawn_job(Job::OpenProposals, async move {
+        loop {
+            sleep(EVERY).await;
+            round(&own).await;
+        }
+    });
+}
+
+async fn round(inner: &Arc<Inner>) {
+    let is_due = |_, _: &Key, since: std::time::Instant| since.elapsed() >= OLD;
+    let open = inner.ctx.replica.store.open_proposals(A_ROUND, is_due);
+    if open.is_empty() {
+        return;
+    }
+    let jobs = inner.ctx.jobs();
+    jobs.advance(Job::OpenProposals, 0, None);
+    let finishing = open.into_iter().map(|key| async {
+        let _step = jobs.step(Job::OpenProposals).await;
+        jobs.advance(Job::OpenProposals, 1, None);
+        if let Err(why) = key_queue::finish_proposal(inner.clone(), key, TIMEOUT).await {
+            tracing::debug!("a conditional write is still open: {why}");
+        }
+    });
+    stream::iter(finishing)
+        .buffer_unordered(AT_ONCE)
+        .collect::<()>()
+        .await;
+    jobs.finish(Job::OpenProposals, None);
+}

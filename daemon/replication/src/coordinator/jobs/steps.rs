@@ -1,0 +1,45 @@
+//! One round of each background job, for tests that run no timers.
+
+use ringd_base::time::unix_ms;
+use ringmaster_shared::key::Key;
+use tokio::time::Instant;
+
+use super::sweep::Sweep;
+use crate::{
+    anti_entropy,
+    coordinator::{Coordinator, ReplicationError, driver::batch::Source},
+    testing::lab::PATIENCE,
+    transfer,
+};
+
+impl Coordinator {
+    /// `false`: a replay has stopped before its end.
+    pub(crate) async fn replay_hints_once(&self) -> bool {
+        self.inner.hints.replay_once().await
+    }
+
+    pub(crate) async fn repair_once(&self) {
+        anti_entropy::run_once(&self.inner.ctx).await;
+    }
+
+    pub(crate) async fn transfer_once(&self) -> Result<(), String> {
+        transfer::run_once(&self.inner.ctx, &self.recovery, &self.scans).await
+    }
+
+    /// One expiry of the sweep, without its short timeout.
+    pub(crate) async fn sweep_key(&self, key: Key) -> Result<(), ReplicationError> {
+        let until = Instant::now() + PATIENCE;
+        let expiring = self.inner.expire(key, unix_ms(), until, Source::Background);
+        expiring.await.map(drop)
+    }
+
+    /// Passes of one sweep, as long as more is due.
+    pub(crate) async fn sweep_passes(&self, most: usize) {
+        let mut sweep = Sweep::new(&self.inner);
+        for _ in 0..most {
+            if !sweep.pass().await.expect("a time") {
+                return;
+            }
+        }
+    }
+}

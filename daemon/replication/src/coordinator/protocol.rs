@@ -1,0 +1,13 @@
+//! The state machines of reads and writes. They take time and randomness as inputs, and never await.
+//!
+//! Begin with [`read`] and [`mod@write`]. [`operation`] puts an [`election`] before a conditional write.
+
+pub mod election;
+pub mod in_place;
+pub mod operation;
+pub mod read;
+pub mod request;
+pub mod round;
+pub mod unresolved;
+pub mod update;
+pub mod write;

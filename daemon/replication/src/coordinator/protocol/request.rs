@@ -1,0 +1,118 @@
+//! What a write asks for: the record that it makes, and how many replicas must answer.
+
+mod condition;
+
+use std::time::Duration;
+
+use ringd_base::failpoints::broken;
+use ringmaster_shared::{
+    api::data::Consistency,
+    clock::Hlc,
+    id::NodeId,
+    key::Key,
+    quorum::{QuorumRequirement, ReplicaGroup},
+    version::{Dot, Record, Sibling, Value, VersionVector},
+};
+
+pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
+
+#[derive(Debug, Clone)]
+pub struct WriteRequest {
+    pub key: Key,
+    /// `None` deletes.
+    pub value: Option<Value>,
+    /// The versions that the client has read; `None` supersedes all existing ones.
+    pub context: Option<VersionVector>,
+    pub condition: Condition,
+    /// The value takes the deadline of the one that it replaces.
+    pub keeps_deadline: bool,
+    pub consistency: Consistency,
+    pub timeout: Duration,
+    /// The cluster's time, if the coordinator knows it. The condition holds or fails only for a value that is not due.
+    pub time: Option<u64>,
+}
+
+/// The requirements of the current topology.
+#[derive(Debug, Clone)]
+pub struct Needs {
+    pub read: QuorumRequirement,
+    pub write: QuorumRequirement,
+}
+
+impl Needs {
+    /// A read must hear this replica as well.
+    #[must_use]
+    pub fn including(mut self, replica: &NodeId) -> Self {
+        let alone = ReplicaGroup::majority_of(vec![replica.clone()]);
+        if !broken("watch-reporter") {
+            self.read = self.read.groups.iter().cloned().chain([alone]).collect();
+        }
+        self
+    }
+}
+
+impl WriteRequest {
+    pub fn is_update(&self) -> bool {
+        matches!(self.condition, Condition::ChangedBy(_))
+    }
+
+    pub fn may_store_value(&self) -> bool {
+        match &self.condition {
+            Condition::ChangedBy(chain) => !chain.only_deletes(),
+            _ => self.value.is_some(),
+        }
+    }
+
+    /// The sibling that this write adds to a key that holds `base`.
+    pub fn sibling(&self, base: &Record, dot: Dot, hlc: Hlc) -> Sibling {
+        let mut value = match &self.condition {
+            Condition::ChangedBy(chain) => chain.value_after(base),
+            _ => self.value.clone(),
+        };
+        if self.keeps_deadline
+            && let Some(deadline) = base.presence().deadline()
+        {
+            value = value.map(|value| value.until(deadline));
+        }
+        Sibling::new(dot, hlc, value)
+    }
+
+    /// The record after this write.
+    pub fn over(&self, base: &Record, write: Sibling) -> Record {
+        let covered = match &self.context {
+            Some(context) if !broken("ignore-context") => context.limited_to(&base.clock),
+            None if broken("keep-superseded") => VersionVector::default(),
+            _ => base.clock.clone(),
+        };
+        Record::after_write(base, &covered, write)
+    }
+
+    /// Whether this write must keep versions that it has not seen, because it has a context or depends on the value.
+    /// Such a write queries whole records.
+    pub fn must_keep_unseen(&self) -> bool {
+        self.context.is_some() || self.depends_on_value()
+    }
+}
+
+pub fn needs_at(request: &WriteRequest, needs: Needs) -> Needs {
+    match request.consistency {
+        Consistency::Quorum if broken("early-ack") => Needs {
+            write: needs.write.one(),
+            ..needs
+        },
+        // its dot covers all earlier ones of the actor, so it must see those that were acknowledged, or take a new actor
+        Consistency::One if request.must_keep_unseen() && !broken("quorum-query") => Needs {
+            write: needs.write.one(),
+            ..needs
+        },
+        Consistency::One => Needs {
+            read: needs.read.one(),
+            write: needs.write.one(),
+        },
+        Consistency::Quorum => needs,
+        Consistency::All => Needs {
+            read: needs.read,
+            write: needs.write.all(),
+        },
+    }
+}

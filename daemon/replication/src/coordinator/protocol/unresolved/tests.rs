@@ -1,0 +1,243 @@
+use ringmaster_shared::{
+    api::data::Consistency,
+    clock::Hlc,
+    version::{Record, VersionVector},
+};
+
+use super::*;
+use crate::{
+    coordinator::protocol::{
+        read::ReadMachine,
+        request::{Condition, Needs, WriteRequest},
+        round::{OperationFailure, ReplicaRequest, ReplicaResponse, RoundStep},
+        write::{WriteMachine, Written},
+    },
+    testing::{alone, dot_of, id, key, majorities, number, off, record, sibling},
+};
+
+fn at_risk(unresolved: &UnresolvedWrites, epoch: u64, k: &str, seen: &VersionVector) -> bool {
+    let actor = dot_of("me", epoch, 1).actor;
+    unresolved
+        .dots()
+        .is_at_risk(&actor, &key(k), |dot| !seen.covers(dot))
+}
+
+#[test]
+fn only_unresolved_and_unseen_dots_are_at_risk() {
+    let unresolved = UnresolvedWrites::default();
+    let nothing = VersionVector::default();
+    let clock = |counter| alone(sibling(dot_of("me", 5, counter), 1, 1)).clock;
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 7));
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 9));
+    unresolved.dots().note(&key("k"), &dot_of("me", 5, 8));
+    let cases = [
+        (5, "k", nothing.clone(), true),
+        (5, "k", clock(8), true),
+        (5, "k", clock(9), false),
+        (5, "other", nothing.clone(), false),
+        // a new actor
+        (6, "k", nothing.clone(), false),
+    ];
+    for (epoch, k, seen, wants) in cases {
+        assert_eq!(at_risk(&unresolved, epoch, k, &seen), wants, "{epoch} {k}");
+    }
+    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 8));
+    assert!(
+        at_risk(&unresolved, 5, "k", &nothing),
+        "9 is still unresolved"
+    );
+    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 9));
+    assert!(!at_risk(&unresolved, 5, "k", &nothing));
+}
+
+#[test]
+fn a_new_actor_has_no_unresolved_writes() {
+    let unresolved = UnresolvedWrites::default();
+    let nothing = VersionVector::default();
+    unresolved.dots().note(&key("a"), &dot_of("me", 5, 7));
+    unresolved.dots().note(&key("b"), &dot_of("me", 6, 1));
+    // took its dot before the change and ended after it
+    unresolved.dots().note(&key("c"), &dot_of("me", 5, 8));
+    let risks = ["a", "b", "c"].map(|k| at_risk(&unresolved, 6, k, &nothing));
+    assert_eq!(risks, [false, true, false]);
+    unresolved.dots().settle(&key("b"), &dot_of("me", 5, 9));
+    assert!(at_risk(&unresolved, 6, "b", &nothing));
+}
+
+#[test]
+fn with_too_many_unresolved_writes_every_key_is_at_risk() {
+    let unresolved = UnresolvedWrites::default();
+    let clock = alone(sibling(dot_of("me", 5, u64::MAX), 1, 1)).clock;
+    for n in 0..KEYS_MAX as u64 {
+        unresolved
+            .dots()
+            .note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
+    }
+    assert!(!at_risk(&unresolved, 5, "more", &VersionVector::default()));
+    unresolved
+        .dots()
+        .note(&key("more"), &dot_of("me", 5, 1 << 40));
+    for k in ["more", "7", "never"] {
+        assert!(at_risk(&unresolved, 5, k, &clock), "{k}");
+    }
+    unresolved.dots().note(&key("k"), &dot_of("me", 6, 1));
+    assert!(!at_risk(&unresolved, 6, "7", &VersionVector::default()));
+}
+
+/// Each actor adds a permanent entry to the version vectors of its keys.
+#[test]
+fn actor_changes_are_rate_limited() {
+    let begin = Instant::now();
+    let mut changes = Changes::default();
+    let taken = (0..100).filter(|_| changes.take(begin)).count();
+    assert_eq!(taken, CHANGES_MAX as usize, "in a row");
+    let mut later = 0;
+    // asked every second for an hour
+    for second in 1..=3600 {
+        later += u32::from(changes.take(begin + Duration::from_secs(second)));
+    }
+    assert_eq!(later, 30, "one every two minutes");
+    let days = begin + Duration::from_secs(3 * 24 * 3600);
+    let taken = (0..100).filter(|_| changes.take(days)).count();
+    assert_eq!(taken, CHANGES_MAX as usize, "the burst does not grow");
+}
+
+/// Writes of other keys continue.
+#[tokio::test(start_paused = true)]
+async fn a_write_that_needs_too_many_actor_changes_is_refused() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let identity = IdentityStore::open(dir.path(), &id("me")).expect("opens");
+    let unresolved = UnresolvedWrites::default();
+    for n in 0..=CHANGES_MAX {
+        let dot = identity.next_dots(1).expect("given");
+        unresolved.dots().note(&key("k"), &dot);
+        let spared = unresolved
+            .change_actor_if(&identity, |actor, dots| {
+                dots.is_at_risk(actor, &key("k"), |_| true)
+            })
+            .await;
+        let wanted = if n < CHANGES_MAX {
+            Ok(())
+        } else {
+            Err(ActorChangeError::TooOften)
+        };
+        assert_eq!(spared, wanted, "{n}");
+    }
+    let other = unresolved
+        .change_actor_if(&identity, |actor, dots| {
+            dots.is_at_risk(actor, &key("other"), |_| true)
+        })
+        .await;
+    assert_eq!(other, Ok(()), "a key without unresolved writes");
+}
+
+fn needs() -> Needs {
+    Needs {
+        read: majorities(&[&["a", "b", "c"]]),
+        write: majorities(&[&["a", "b", "c"]]),
+    }
+}
+
+fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
+    let intent = WriteRequest {
+        value: Some(number(1)),
+        context,
+        condition,
+        consistency: Consistency::Quorum,
+        key: crate::testing::key("k"),
+        timeout: std::time::Duration::ZERO,
+        time: None,
+        keeps_deadline: false,
+    };
+    // its query asks b and c
+    let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));
+    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 2));
+    machine
+}
+
+fn stored(step: &RoundStep<Written>) -> Record {
+    let RoundStep::Ask(asks) = step else {
+        panic!("it is stored: {step:?}");
+    };
+    let ReplicaRequest::Store(record) = &asks[0].1 else {
+        panic!("it is stored: {asks:?}");
+    };
+    (**record).clone()
+}
+
+/// A write with an unknown outcome is stored on `a` only. The client retries it through the same
+/// coordinator, which asks `b` and `c`. Before the retry is stored, a reader finds the first write
+/// on `a` and writes it back to `b`. Returns what `b` then holds, and how the retry ends.
+///
+/// `new_actor`: whether the retry takes its dot from a new actor.
+fn retried(
+    new_actor: bool,
+    condition: Condition,
+    context: Option<&VersionVector>,
+) -> (Record, RoundStep<Written>) {
+    let before = record("z", 4, 70);
+    let lost = dot_of("me", 5, 1);
+    let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
+    let unresolved = UnresolvedWrites::default();
+    unresolved.dots().note(&key("k"), &lost);
+
+    let mut second = begin(condition, context.cloned());
+    for who in ["b", "c"] {
+        second.on_response(&id(who), ReplicaResponse::Record(Some(before.clone())));
+    }
+    let at_risk = unresolved
+        .dots()
+        .is_at_risk(&lost.actor, &key("k"), |dot| !second.has_seen(dot));
+    assert!(at_risk);
+    let own = if new_actor {
+        dot_of("me", 6, 1)
+    } else {
+        dot_of("me", 5, 2)
+    };
+    let step = second.stamp(own, Hlc(72), &off(&[]));
+    let second_record = stored(&step);
+
+    let (mut reader, _) = ReadMachine::start(Consistency::Quorum, needs(), &off(&["c"]));
+    reader.on_response(&id("a"), ReplicaResponse::Record(Some(first.clone())));
+    let step = reader.on_response(&id("b"), ReplicaResponse::Record(Some(before.clone())));
+    assert!(
+        matches!(step, RoundStep::Ask(_)),
+        "it is written back to b: {step:?}"
+    );
+    let step = reader.on_response(&id("b"), ReplicaResponse::Stored);
+    assert!(matches!(step, RoundStep::Done(done) if done.record.siblings[0].dot == lost));
+
+    let at_b = before.merge(&first).merge(&second_record);
+    let at_c = before.merge(&second_record);
+    second.on_response(&id("b"), ReplicaResponse::Stored);
+    let mut step = second.on_response(&id("c"), ReplicaResponse::Stored);
+    if matches!(step, RoundStep::Ask(_)) {
+        second.on_response(&id("c"), ReplicaResponse::Version(Some(at_c.version())));
+        step = second.on_response(&id("b"), ReplicaResponse::Version(Some(at_b.version())));
+    }
+    (at_b, step)
+}
+
+#[test]
+fn a_retry_does_not_supersede_an_unseen_write_that_was_read() {
+    let before = record("z", 4, 70).clock;
+    let lost = dot_of("me", 5, 1);
+    let holds = |at: &Record| at.siblings.iter().any(|s| s.dot == lost);
+
+    let exactly = Condition::Exactly(before.clone());
+    let (at_b, step) = retried(true, exactly.clone(), None);
+    assert!(
+        matches!(step, RoundStep::Failed(OperationFailure::NotAlone { .. })),
+        "{step:?}"
+    );
+    assert!(holds(&at_b));
+    let (at_b, step) = retried(true, Condition::Always, Some(&before));
+    assert!(matches!(step, RoundStep::Done(_)), "{step:?}");
+    assert!(holds(&at_b), "it stays as a sibling");
+
+    // with the same actor the retry would succeed and drop what a client has read
+    let (at_b, step) = retried(false, exactly, None);
+    assert!(matches!(step, RoundStep::Done(_)) && !holds(&at_b));
+    let (at_b, _) = retried(false, Condition::Always, Some(&before));
+    assert!(!holds(&at_b));
+}
