@@ -118,10 +118,10 @@ mod active {
         "read-only-quorum",
         // a read-only store refuses the open renewal that an expiry has to finish
         "read-only-renewal",
-        // writes that share a round all get the context of the last one
+        // coalesced writes all get the context of the last one
         "shared-context",
         // a key of a batch gets the answers to requests that it has dropped
-        "batch-rounds",
+        "batch-serials",
         // the answer about the first key of a batch counts for all of them
         "batch-answers",
         // a write begins again alone if a replica skips its final query

@@ -3,11 +3,11 @@
 //!
 //! - Traffic is proportional to the difference: roots, branches, leaves, versions and records are
 //!   each exchanged only where the level above differs. It is counted.
-//! - One round runs at a time, with bounded messages. Returned members and dirty partitions come
+//! - There is one run at a time, with bounded messages. Returned members and dirty partitions come
 //!   first.
 //! - A node to which hints are being replayed is compared afterwards (`incoming_hints`).
 //! - Moving partitions are left to `transfer`, except for their damaged records (`record_repair`).
-//! - Both sides only merge, so concurrent or interrupted rounds are harmless.
+//! - Both sides only merge, so concurrent or interrupted runs are harmless.
 
 mod compare;
 #[cfg(test)]
@@ -47,21 +47,21 @@ use self::{
 };
 use super::context::ReplicationContext;
 
-/// Interval between rounds; up to a quarter is added at random.
+/// Interval between runs; up to a quarter is added at random.
 const EVERY: Duration = Duration::from_secs(60);
-/// The interval while local data does not change and the last round found no difference. A node
+/// The interval while local data does not change and the last run found no difference. A node
 /// whose data changes starts its own comparisons.
 const EVERY_WHEN_QUIET: Duration = Duration::from_secs(600);
-/// Delay of a round after this node starts, a member returns, a ring change ends or a damaged record
+/// Delay of a run after this node starts, a member returns, a ring change ends or a damaged record
 /// is found.
 const SOON_MS: std::ops::Range<u64> = 1_000..3_000;
 
-/// The last round, if it found no difference with any peer.
+/// The last run, if it found no difference with any peer.
 #[derive(Debug, Clone, Copy)]
 struct Clean {
     at: Instant,
     epoch: Epoch,
-    /// The store's count of digest changes when the round began.
+    /// The store's count of digest changes when the run began.
     changes: u64,
 }
 
@@ -101,12 +101,14 @@ impl AntiEntropy {
             wake: Arc::default(),
             jobs: ctx.jobs().clone(),
         };
-        ctx.clone()
-            .spawn_job(Job::AntiEntropy, handle.clone().run(ctx, record_repair));
+        ctx.clone().spawn_job(
+            Job::AntiEntropy,
+            handle.clone().run_forever(ctx, record_repair),
+        );
         handle
     }
 
-    /// Starts a round now, and returns the number of its run. `None` if one is running or queued.
+    /// Starts a run now, and returns its number. `None` if one is running or queued.
     pub fn now(&self) -> Option<u64> {
         let mut state = self.lock();
         (state.phase == Phase::Idle).then(|| {
@@ -116,7 +118,7 @@ impl AntiEntropy {
         })
     }
 
-    /// Schedules a round that starts with this member, which is known to be behind.
+    /// Schedules a run that starts with this member, which is known to be behind.
     pub fn soon(&self, member: &NodeId) {
         self.lock().urgent.insert(member.clone());
         self.wake.notify_one();
@@ -126,7 +128,7 @@ impl AntiEntropy {
         self.state.lock()
     }
 
-    async fn run(self, ctx: Arc<ReplicationContext>, mut record_repair: RecordRepair) {
+    async fn run_forever(self, ctx: Arc<ReplicationContext>, mut record_repair: RecordRepair) {
         let mut members = ctx.client.network.watch();
         let mut topologies = ctx.replica.topology.watch();
         let mut answering = replicating(&ctx.client.network.members());
@@ -187,9 +189,9 @@ impl AntiEntropy {
                 std::mem::take(&mut state.urgent)
             };
             self.jobs.advance(Job::AntiEntropy, 0, None);
-            let ended = round(&ctx, &urgent, &mut record_repair).await;
+            let ended = run(&ctx, &urgent, &mut record_repair).await;
             {
-                // together, so that a new round can be requested as soon as this one is reported
+                // together, so that a new run can be requested as soon as this one is reported
                 let mut state = self.lock();
                 self.jobs.finish(Job::AntiEntropy, ended.incomplete);
                 state.phase = Phase::Idle;
@@ -202,7 +204,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Whether to skip a scheduled round because nothing changed since the last one.
+    /// Whether to skip a scheduled run because nothing changed since the last one.
     fn may_skip(&self, ctx: &ReplicationContext, clean: Option<Clean>) -> bool {
         let epoch = ctx.replica.topology.current().map(|t| t.epoch);
         let changes = ctx.replica.store.digest_changes();
@@ -250,7 +252,7 @@ type Marks = BTreeMap<NodeId, BTreeMap<PartitionId, u64>>;
 struct ComparisonOutcome {
     /// Set if all peers responded and nothing differed.
     clean: Option<Clean>,
-    /// Damaged records were repaired and more remain: the next round starts at once.
+    /// Damaged records were repaired and more remain: the next run starts at once.
     more_damaged: bool,
     /// Why some partitions were not compared with all their replicas, or are still damaged.
     incomplete: Option<String>,
@@ -267,11 +269,11 @@ impl ComparisonOutcome {
 
 #[cfg(test)]
 pub(crate) async fn run_once(ctx: &ReplicationContext) {
-    round(ctx, &BTreeSet::new(), &mut RecordRepair::default()).await;
+    run(ctx, &BTreeSet::new(), &mut RecordRepair::default()).await;
 }
 
 /// Repairs damaged local records, then compares with each reachable node that shares partitions.
-async fn round(
+async fn run(
     ctx: &ReplicationContext,
     urgent: &BTreeSet<NodeId>,
     record_repair: &mut RecordRepair,
@@ -283,7 +285,7 @@ async fn round(
         return ComparisonOutcome::skipped("this node does not replicate");
     }
     ctx.report_damaged();
-    let more_damaged = record_repair.round(ctx, &topology).await;
+    let more_damaged = record_repair.run(ctx, &topology).await;
     let mut gaps = Vec::new();
     let clean = compare_all(ctx, &topology, urgent, &mut gaps).await;
     if topology.transition.is_some() {
@@ -294,7 +296,7 @@ async fn round(
         damaged => gaps.push(format!("{} still damaged", plural(damaged, "record"))),
     }
     ComparisonOutcome {
-        // a clean result would delay the next round
+        // a clean result would delay the next run
         clean: clean.filter(|_| !more_damaged),
         more_damaged,
         incomplete: (!gaps.is_empty()).then(|| gaps.join("; ")),
@@ -399,7 +401,7 @@ async fn clear_uncompared(
     }
 }
 
-/// Clears the marks seen when the round began; later ones stay.
+/// Clears the marks seen when the run began; later ones stay.
 async fn clear(
     ctx: &ReplicationContext,
     marks: &Marks,
@@ -527,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_round_holds_until_something_changes() {
+    fn a_clean_run_holds_until_something_changes() {
         let at = Instant::now();
         let clean = Some(Clean {
             at,
@@ -549,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_is_queued_only_once() {
+    fn a_run_is_queued_only_once() {
         let handle = AntiEntropy {
             state: Arc::default(),
             wake: Arc::default(),

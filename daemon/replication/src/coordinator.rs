@@ -290,7 +290,7 @@ impl Coordinator {
         result
     }
 
-    /// As [`Self::write_then`] for each of these writes, with one message for each replica and round. Their keys
+    /// As [`Self::write_then`] for each of these writes, with one message for each replica and phase. Their keys
     /// differ, their timeouts are equal, and they are at most `BATCH_MAX`. They count as one operation.
     pub async fn write_batch_then(
         &self,
@@ -393,7 +393,7 @@ impl Coordinator {
         self.inner.replicas(key, timeout).await
     }
 
-    /// Starts a round of anti-entropy, and returns the number of its run. `None` when one is running or about to start.
+    /// Starts a run of anti-entropy, and returns its number. `None` when one is running or about to start.
     pub fn repair_now(&self) -> Option<u64> {
         self.repair.now()
     }

@@ -1,7 +1,7 @@
 //! Whether other nodes replay hints to this one.
 //!
 //! Anti-entropy would transfer the same records at the same time. So while hints arrive, this node neither compares
-//! nor is compared; its own round follows at once. It is postponed for a limited time, because anti-entropy also
+//! nor is compared; its own run follows at once. It is postponed for a limited time, because anti-entropy also
 //! repairs what no hint covers.
 
 use std::{sync::Arc, time::Duration};

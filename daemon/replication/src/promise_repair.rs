@@ -21,7 +21,7 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    context::ReplicationContext, coordinator::protocol::round::FailureKind,
+    context::ReplicationContext, coordinator::protocol::messages::FailureKind,
     replica_client::AskError, rounds,
 };
 

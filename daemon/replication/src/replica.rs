@@ -575,7 +575,7 @@ pub fn weight(record: &Record) -> usize {
     values + 64 * record.clock.0.len()
 }
 
-/// Keeps the lowest keys that fit. Later rounds find the others, once the keys before them are equal.
+/// Keeps the lowest keys that fit. Later runs find the others, once the keys before them are equal.
 fn within_bytes(mut versions: Vec<(Key, u64)>) -> Vec<(Key, u64)> {
     versions.sort_by(|a, b| a.0.cmp(&b.0));
     let mut bytes = 0;

@@ -25,8 +25,8 @@ use ringmaster_shared::{
 };
 use tokio::time::Instant;
 
-use super::{
-    coordinator::protocol::round::{FailureKind, ReplicaFailure},
+use crate::{
+    coordinator::protocol::messages::{FailureKind, ReplicaFailure},
     network::{Call, Network},
     replica::LocalReplica,
     traffic::{RepairTraffic, Traffic, wire_bytes},

@@ -10,9 +10,12 @@ use ringmaster_shared::{
     version::{Actor, Dot, Record, Sibling, Value, VersionVector},
 };
 
-use super::coordinator::{
+use crate::coordinator::{
     ListRequest,
-    protocol::round::{FailureKind, Reach, ReplicaFailure},
+    protocol::{
+        messages::{FailureKind, ReplicaFailure},
+        quorum::Reach,
+    },
 };
 
 pub use ringd_base::testing::id;

@@ -47,7 +47,7 @@ use self::{
 };
 use super::{anti_entropy::AntiEntropy, context::ReplicationContext, traffic::Traffic};
 
-/// Maximum time between rounds; a short grace period shortens it.
+/// Maximum time between runs; a short grace period shortens it.
 const TICK_MAX: Duration = Duration::from_secs(5);
 /// Maximum timeout of a check.
 const CHECK_MAX: Duration = Duration::from_secs(10);
@@ -62,12 +62,12 @@ const NUDGE_EVERY: Duration = Duration::from_secs(5);
 #[derive(Clone, Default)]
 pub struct Collector {
     waiting: Arc<Mutex<(Vec<NodeId>, u64)>>,
-    rounds: Arc<Mutex<Rounds>>,
+    runs: Arc<Mutex<Runs>>,
     grace: Duration,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Rounds {
+struct Runs {
     /// When the current one began.
     running: Option<Instant>,
     /// When the last one ended that took longer than a grace period.
@@ -80,27 +80,27 @@ impl Collector {
         self.waiting.lock().clone()
     }
 
-    /// Whether a round through its partitions has lately taken longer than a grace period.
+    /// Whether a run through its partitions has lately taken longer than a grace period.
     pub fn is_behind(&self) -> bool {
-        let Rounds { running, late } = *self.rounds.lock();
-        // rounds are short for a grace period between the two passes of a cycle
+        let Runs { running, late } = *self.runs.lock();
+        // runs are short for a grace period between the two passes of a cycle
         let memory = self.grace.saturating_mul(2);
         running.is_some_and(|at| at.elapsed() > self.grace)
             || late.is_some_and(|at| at.elapsed() < memory)
     }
 
-    fn begin_round(&self) {
-        self.rounds.lock().running = Some(Instant::now());
+    fn begin_run(&self) {
+        self.runs.lock().running = Some(Instant::now());
     }
 
-    fn end_round(&self) {
-        let mut rounds = self.rounds.lock();
-        if rounds
+    fn end_run(&self) {
+        let mut runs = self.runs.lock();
+        if runs
             .running
             .take()
             .is_some_and(|at| at.elapsed() > self.grace)
         {
-            rounds.late = Some(Instant::now());
+            runs.late = Some(Instant::now());
         }
     }
 
@@ -125,7 +125,7 @@ pub fn start(ctx: &Arc<ReplicationContext>, repair: AntiEntropy) -> Collector {
         repair,
         ctx: ctx.clone(),
     };
-    ctx.spawn_job(Job::TombstoneGc, async move { worker.run().await });
+    ctx.spawn_job(Job::TombstoneGc, async move { worker.run_forever().await });
     collector
 }
 
@@ -142,30 +142,30 @@ struct Worker {
     shown: Collector,
     spell: BlockedPeriod,
     nudged: Option<Instant>,
-    /// The partition up to which the progress of this round is reported.
+    /// The partition up to which the progress of this run is reported.
     reported: PartitionId,
     without_acks: bool,
 }
 
 impl Worker {
-    async fn run(&mut self) {
+    async fn run_forever(&mut self) {
         let tick = (self.ctx.settings.tombstone_grace / 4).min(TICK_MAX);
         loop {
             let jitter = rand::rng().random_range(0.8..1.2);
             tokio::time::sleep(tick.mul_f64(jitter)).await;
-            self.shown.begin_round();
-            self.round().await;
-            self.shown.end_round();
+            self.shown.begin_run();
+            self.run().await;
+            self.shown.end_run();
             self.ctx.jobs().finish(Job::TombstoneGc, None);
             self.show();
         }
     }
 
     /// Runs the passes that are due in the partitions whose first replica is this node.
-    async fn round(&mut self) {
+    async fn run(&mut self) {
         self.reported = 0;
         for partition in 0.. {
-            // anew for each partition, because a round can take minutes
+            // anew for each partition, because a run can take minutes
             let Some(topology) = self.ctx.replica.topology.current() else {
                 return;
             };

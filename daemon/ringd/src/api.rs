@@ -30,11 +30,11 @@ mod query;
 mod recording;
 pub mod redis;
 mod ring;
-mod rounds;
 pub mod server;
 mod shortcut;
 mod state;
 mod status;
+mod survey_cache;
 mod usage;
 
 use std::sync::Arc;

@@ -26,10 +26,10 @@ use crate::{Node, SharedNode, stage::Running};
 /// For one member to answer.
 const ANSWER_TIME: Duration = Duration::from_millis(500);
 /// For all members together.
-const ROUND_TIME: Duration = Duration::from_millis(1500);
+const SURVEY_TIME: Duration = Duration::from_millis(1500);
 const AT_ONCE: usize = 64;
 /// Members that are asked for one client, those asked longest ago first.
-const ROUND_MAX: usize = 256;
+const SURVEY_MAX: usize = 256;
 /// Between two requests of a busy node, and between those to one member.
 const TURN: Duration = Duration::from_secs(1);
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -104,10 +104,10 @@ async fn reports(node: &Node) -> BTreeMap<NodeId, Report> {
         let due = node
             .figures
             .lock()
-            .take_due(&members, own, Duration::ZERO, ROUND_MAX);
-        let round = stream::iter(due).for_each_concurrent(AT_ONCE, |id| ask(node, &running, id));
+            .take_due(&members, own, Duration::ZERO, SURVEY_MAX);
+        let survey = stream::iter(due).for_each_concurrent(AT_ONCE, |id| ask(node, &running, id));
         // the answers that came in time count
-        let _ = timeout(ROUND_TIME, round).await;
+        let _ = timeout(SURVEY_TIME, survey).await;
     }
     let mut reports = BTreeMap::from([(own.clone(), own_report(node))]);
     for (id, (report, at)) in &node.figures.lock().reports {

@@ -21,7 +21,7 @@ use crate::{Node, SharedNode, stage::Running};
 /// Longer than DNS caches of Kubernetes keep an address. Without a limit, one member with a broken resolver would keep
 /// every node that restarts from being ready.
 const WAIT_MAX: Duration = Duration::from_secs(120);
-const ROUND_PAUSE: Duration = Duration::from_millis(200);
+const SURVEY_PAUSE: Duration = Duration::from_millis(200);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Members asked at a time.
 const AT_ONCE: usize = 16;
@@ -74,7 +74,7 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
             if !node.lacks_all_quorums() && unconfirmed(&node, &running, &confirmed).is_empty() {
                 return;
             }
-            sleep(ROUND_PAUSE).await;
+            sleep(SURVEY_PAUSE).await;
         }
     };
     let is_late = timeout(WAIT_MAX, all_confirm).await.is_err();

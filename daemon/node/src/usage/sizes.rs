@@ -19,8 +19,8 @@ use super::{
 use crate::{SharedNode, stage::Running, status::figures};
 
 const ANSWER_TIME: Duration = TIME_MAX.saturating_add(Duration::from_secs(1));
-/// In each further round, other replicas stand in for those that have failed.
-const ROUNDS: usize = 3;
+/// In each further attempt, other replicas stand in for those that have failed.
+const ATTEMPTS: usize = 3;
 
 /// Fails with the missing members if none has reported.
 pub async fn of_cluster(
@@ -38,7 +38,7 @@ pub async fn of_cluster(
     // a replica with a full disk lacks the very keys that an operator looks for
     let keys = figures::keys_by_member(node).await;
     let keys_in = |id: &NodeId, partition| keys.get(id)?.get(usize::from(partition));
-    for _ in 0..ROUNDS {
+    for _ in 0..ATTEMPTS {
         let mut assigned: BTreeMap<NodeId, Vec<PartitionId>> = BTreeMap::new();
         for &partition in &open {
             let replicas = ring.replicas(partition).into_iter();

@@ -30,7 +30,7 @@ use crate::{
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Total time spent on failing partitions before the rest is left to the next round.
+/// Total time spent on failing partitions before the rest is left to the next run.
 const WASTED_MAX: Duration = Duration::from_secs(20);
 /// Records per request.
 const FETCH_KEYS: usize = 128;
@@ -53,7 +53,7 @@ pub(super) struct Comparison<'a> {
     epoch: Epoch,
     /// Renewed for each partition, so that GC watermarks do not overtake a long comparison.
     issued: Hlc,
-    /// Partitions that the round compares with other peers afterwards, for its progress.
+    /// Partitions that the run compares with other peers afterwards, for its progress.
     pub later: usize,
     pub tally: Tally,
     /// A record that could not be read or stored on either side; the others are still exchanged.

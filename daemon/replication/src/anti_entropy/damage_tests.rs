@@ -47,8 +47,8 @@ fn first_of(partition: u16) -> Key {
     keys.swap_remove(0)
 }
 
-async fn round(lab: &PassiveCluster, at: &str) {
-    super::round(lab.node(at), &BTreeSet::new(), &mut RecordRepair::default()).await;
+async fn run(lab: &PassiveCluster, at: &str) {
+    super::run(lab.node(at), &BTreeSet::new(), &mut RecordRepair::default()).await;
 }
 
 fn damage_reports(lab: &PassiveCluster, at: &str) -> usize {
@@ -124,7 +124,7 @@ async fn a_damaged_row_does_not_block_other_partitions() {
 
 /// The head is intact, so the digests do not show the damage.
 #[tokio::test]
-async fn a_record_with_a_lost_body_is_repaired_in_the_next_round() {
+async fn a_record_with_a_lost_body_is_repaired_in_the_next_run() {
     let large = |n: u64| {
         let mut record = record(n);
         let value = vec![b'x'; 200_000 + n as usize];
@@ -157,7 +157,7 @@ async fn a_record_with_a_lost_body_is_repaired_in_the_next_round() {
     assert_eq!(held.damaged(), 2);
     assert_ne!(roots("a"), roots("b"));
 
-    round(&lab, "a").await;
+    run(&lab, "a").await;
     assert_eq!(damage_reports(&lab, "a"), 1);
     assert_eq!(held.damaged(), 0);
     assert_eq!(roots("a"), roots("b"));
@@ -168,7 +168,7 @@ async fn a_record_with_a_lost_body_is_repaired_in_the_next_round() {
         held.get(&keys[2]).is_err(),
         "only a read detects the damage"
     );
-    round(&lab, "a").await;
+    run(&lab, "a").await;
     assert_eq!(held.get(&keys[2]), Ok(Some(large(1))));
 }
 
@@ -225,7 +225,7 @@ async fn a_damaged_record_is_repaired_from_a_newer_one() {
     store(&lab, "b", vec![(key("k"), both.clone())]).await;
     let store = &lab.node("a").replica.store;
     store.delete_body(&key("k"));
-    round(&lab, "a").await;
+    run(&lab, "a").await;
     assert_eq!(store.get(&key("k")), Ok(Some(both)));
     let partition = key("k").partition(PARTITIONS);
     let root = |at: &str| lab.node(at).replica.store.digest_root(partition);
@@ -242,7 +242,7 @@ async fn a_single_replica_promises_no_repair() {
     let held = &lab.node("a").replica.store;
     held.delete_body(&key("k"));
     assert!(held.get(&key("k")).is_err());
-    round(&lab, "a").await;
+    run(&lab, "a").await;
     let events = lab.node("a").events.newest(1000);
     let messages = events.iter().map(|event| event.message.as_str());
     let all = messages.collect::<Vec<_>>().join("\n");
@@ -277,7 +277,7 @@ async fn lose(lab: &PassiveCluster, at: &str, keys: &[Key], record: &Record) {
     }
 }
 
-/// Each round repairs two records, in key order.
+/// Each run repairs two records, in key order.
 #[tokio::test]
 async fn unrecoverable_records_do_not_block_the_repair_of_others() {
     let names = ["a", "b", "c", "d"];
@@ -300,7 +300,7 @@ async fn unrecoverable_records_do_not_block_the_repair_of_others() {
     let (ctx, mut record_repair) = (lab.node("a"), RecordRepair::of(2));
     let mut went = Vec::new();
     for _ in 0..6 {
-        let on = record_repair.round(ctx, &ring).await;
+        let on = record_repair.run(ctx, &ring).await;
         went.push((ctx.replica.store.damaged(), on));
     }
     // l l, l l, l m, m m, m m, then from the start again
@@ -323,7 +323,7 @@ async fn unrecoverable_records_do_not_block_the_repair_of_others() {
 
 /// Moving partitions are not compared, so nothing else repairs their records.
 #[tokio::test]
-async fn the_next_round_starts_at_once_while_records_are_repaired() {
+async fn the_next_run_starts_at_once_while_records_are_repaired() {
     let moving = joining(2, Step::Filling);
     let mut lab = PassiveCluster::start(&moving, &["a", "b"]);
     let gained = moving.partitions_gained_by(&id("d"));
@@ -371,7 +371,7 @@ async fn the_advice_depends_on_whether_a_replica_is_unreachable() {
         messages.filter(|m| m.contains(prefix)).collect::<Vec<_>>()
     };
     lose(&lab, "a", &[key_with(true), key_with(false)], &large("w")).await;
-    round(&lab, "a").await;
+    run(&lab, "a").await;
     let reports = messages("2 damaged records could not be repaired yet");
     assert_eq!(reports.len(), 1, "{reports:?}");
     assert!(

@@ -4,8 +4,8 @@
 //! partitions are not compared, and there a damaged record blocks scans of its node, and so the ring
 //! change.
 //!
-//! - Each round continues where the last one ended, so that unrecoverable records do not block others.
-//!   While records are being repaired, the next round starts at once.
+//! - Each run continues where the last one ended, so that unrecoverable records do not block others.
+//!   While records are being repaired, the next run starts at once.
 //! - No acknowledged write is dropped: the store replaces a damaged record only by an identical one, or
 //!   by one that has seen all its versions. A record that no replica can restore stays damaged, fails
 //!   its reads, and is reported.
@@ -28,14 +28,14 @@ use crate::{
 };
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Records per round.
+/// Records per run.
 const KEYS_MAX: usize = 1000;
 
-/// Progress across rounds.
+/// Progress across runs.
 pub(super) struct RecordRepair {
-    /// Records per round.
+    /// Records per run.
     limit: usize,
-    /// The next round starts after this key; `None`: at the first.
+    /// The next run starts after this key; `None`: at the first.
     after: Option<Key>,
 }
 
@@ -65,13 +65,13 @@ impl RecordRepair {
 
     /// Repairs damaged records of partitions that this node holds. Returns `true` if some were repaired
     /// and more remain.
-    pub async fn round(&mut self, ctx: &ReplicationContext, topology: &Topology) -> bool {
+    pub async fn run(&mut self, ctx: &ReplicationContext, topology: &Topology) -> bool {
         let store = &ctx.replica.store;
         let before = store.damaged();
         if before == 0 {
             return false;
         }
-        // nodes that failed once are skipped for the rest of the round
+        // nodes that failed once are skipped for the rest of the run
         let mut failed = BTreeSet::new();
         let mut left: Option<UnrepairedRecords> = None;
         let mut repaired = 0_usize;
@@ -98,7 +98,7 @@ impl RecordRepair {
         if let Some(left) = left {
             ctx.report_unrepaired(&left);
         }
-        // require progress: a noted record that does not exist any more would cause endless rounds
+        // require progress: a noted record that does not exist any more would cause endless runs
         repaired > 0 && (1..before).contains(&store.damaged())
     }
 

@@ -123,7 +123,7 @@ impl ReplicationContext {
     }
 }
 
-/// Damaged records that one repair round could not restore.
+/// Damaged records that one repair run could not restore.
 #[derive(Debug)]
 pub struct UnrepairedRecords {
     first: Key,

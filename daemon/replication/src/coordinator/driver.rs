@@ -1,15 +1,15 @@
 //! Runs the state machines of reads and writes: sends their requests, feeds back the responses and
-//! follows topology changes. One driver runs one key, or all keys of a [`Batch`].
+//! follows topology changes. One driver runs one key, or all keys of a [`Multiplexer`].
 //!
 //! Reads of the local store are answered at once. This file holds what both kinds of operation
 //! share; their own steps, and the work left after the client has its answer, are in [`writing`]
 //! and [`reading`]. Except for the locks of keys, no lock is held across an await.
 
-pub mod batch;
 mod calls;
 pub mod cluster_time;
 pub mod gather;
 mod latency;
+pub mod multiplexer;
 pub mod reading;
 pub mod replica_selector;
 mod sending;
@@ -32,16 +32,18 @@ use tokio::{
 };
 
 use self::{
-    batch::{Batch, Envelope, Input, Source},
     calls::{Answer, Calls},
     latency::HEDGE_MAX,
+    multiplexer::{Envelope, Input, Multiplexer, Source},
     replica_selector::Quorums,
 };
 use super::{
     Inner, ReplicationError,
     protocol::{
+        messages::{FailureKind, READ_ONLY, ReplicaFailure, ReplicaResponse},
+        quorum::Reach,
         request::Needs,
-        round::{FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaResponse},
+        step::OperationFailure,
     },
 };
 use crate::{replica::weight, replica_client::AskError};
@@ -51,9 +53,9 @@ const TAIL: Duration = Duration::from_secs(2);
 /// Topology changes that one operation follows before it fails.
 const TOPOLOGY_CHANGES_MAX: u32 = 16;
 
-struct Drive {
+struct Driver {
     inner: Arc<Inner>,
-    batch: Batch,
+    multiplexer: Multiplexer,
     source: Source,
     deadline: Instant,
     quorums: Arc<Quorums>,
@@ -72,7 +74,7 @@ struct Drive {
     issued: Option<Hlc>,
 }
 
-impl Drive {
+impl Driver {
     fn new(
         inner: Arc<Inner>,
         keys: impl IntoIterator<Item = Key>,
@@ -80,12 +82,12 @@ impl Drive {
         deadline: Instant,
     ) -> Result<Self, ReplicationError> {
         let topology = inner.topology()?;
-        let batch = Batch::new(keys, inner.ctx.issued());
+        let multiplexer = Multiplexer::new(keys, inner.ctx.issued());
         Ok(Self {
-            reach: inner.reach(&topology, &batch),
+            reach: inner.reach(&topology, &multiplexer),
             quorums: inner.selector.quorums(topology),
             inner,
-            batch,
+            multiplexer,
             source,
             deadline,
             calls: Calls::default(),
@@ -102,7 +104,7 @@ impl Drive {
     fn split_off(&self, at: usize) -> Self {
         Self {
             inner: Arc::clone(&self.inner),
-            batch: self.batch.only(at),
+            multiplexer: self.multiplexer.only(at),
             quorums: Arc::clone(&self.quorums),
             reach: self.reach.clone(),
             calls: Calls::default(),
@@ -116,22 +118,22 @@ impl Drive {
     }
 
     fn is_single(&self) -> bool {
-        self.batch.keys().len() == 1
+        self.multiplexer.keys().len() == 1
     }
 
     fn partition(&self, at: usize) -> PartitionId {
-        self.quorums.topology.partition_of(self.batch.key(at))
+        self.quorums.topology.partition_of(self.multiplexer.key(at))
     }
 
     fn needs(&self, at: usize) -> Needs {
         self.quorums.needs[usize::from(self.partition(at))].clone()
     }
 
-    /// Sends what the keys have asked for, and waits until the batch has further inputs.
+    /// Sends what the keys have asked for, and waits until the multiplexer has further inputs.
     async fn exchange(&mut self, can_hedge: bool) {
         self.issued = None;
         self.cancel_dropped();
-        if self.batch.has_messages() {
+        if self.multiplexer.has_messages() {
             (self.has_hedged, self.hedge_at) = (false, None);
         }
         let answer = if let Some(here) = self.send(self.deadline) {
@@ -175,7 +177,7 @@ impl Drive {
         };
         self.record_latency(&answer);
         match answer.outcome {
-            Ok(inputs) => self.batch.answered(&answer.envelope, inputs),
+            Ok(inputs) => self.multiplexer.answered(&answer.envelope, inputs),
             Err(error) => {
                 let (kind, why) = (FailureKind::Unknown, error.why());
                 self.failed(&answer.envelope, ReplicaFailure { kind, why });
@@ -186,7 +188,8 @@ impl Drive {
 
     /// A pending request to the local replica holds its epoch, and perhaps the key's promises.
     fn cancel_dropped(&mut self) {
-        self.calls.retain(|envelope| self.batch.awaits(envelope));
+        self.calls
+            .retain(|envelope| self.multiplexer.awaits(envelope));
     }
 
     /// Starts the hedge timer, unless it runs.
@@ -211,7 +214,7 @@ impl Drive {
         if inputs.iter().any(reports_full_disk) {
             self.note_read_only(&envelope.to);
         }
-        self.batch.answered(envelope, inputs);
+        self.multiplexer.answered(envelope, inputs);
     }
 
     fn failed(&mut self, envelope: &Envelope, failure: ReplicaFailure) {
@@ -219,14 +222,15 @@ impl Drive {
             self.note_read_only(&envelope.to);
         }
         let input = Input::Failed(envelope.to.clone(), failure);
-        self.batch.answered(envelope, std::iter::repeat(input));
+        self.multiplexer
+            .answered(envelope, std::iter::repeat(input));
     }
 
     /// Adopts the later topology of a replica, and continues under it.
     async fn follow(&mut self, later: Topology, refused: Option<&Envelope>) {
         self.topology_changes += 1;
         if self.topology_changes > TOPOLOGY_CHANGES_MAX {
-            return self.batch.notify_all(&Input::Deadline);
+            return self.multiplexer.notify_all(&Input::Deadline);
         }
         // Pending requests to the local replica hold its epoch, and adopting the next one
         // waits for them.
@@ -235,13 +239,13 @@ impl Drive {
         let adopted = self.inner.ctx.client.adopt(later, self.deadline).await;
         match adopted.and_then(|()| self.inner.topology().map_err(|e| e.to_string())) {
             Ok(topology) => {
-                self.reach = self.inner.reach(&topology, &self.batch);
+                self.reach = self.inner.reach(&topology, &self.multiplexer);
                 self.quorums = self.inner.selector.quorums(topology);
-                self.batch.change_topology(refused);
+                self.multiplexer.change_topology(refused);
             }
             Err(why) => {
                 tracing::warn!("operation failed: {why}");
-                self.batch.notify_all(&Input::Deadline);
+                self.multiplexer.notify_all(&Input::Deadline);
             }
         }
     }
@@ -260,7 +264,7 @@ impl Drive {
 
     fn time_is_up(&mut self, until: Instant) {
         if until >= self.deadline {
-            return self.batch.notify_all(&Input::Deadline);
+            return self.multiplexer.notify_all(&Input::Deadline);
         }
         self.hedge_at = None;
         for replica in self.calls.reads() {
@@ -268,13 +272,13 @@ impl Drive {
         }
         self.silent.extend(self.calls.replicas().cloned());
         self.has_hedged = true;
-        self.batch.notify_all(&Input::Late);
+        self.multiplexer.notify_all(&Input::Late);
     }
 
     /// Starts a new attempt of a key with a new `issued` timestamp, and drops its pending requests.
     fn begin_again(&mut self, at: usize) {
         let issued = self.issued.get_or_insert_with(|| self.inner.ctx.issued());
-        self.batch.begin_again(at, *issued);
+        self.multiplexer.begin_again(at, *issued);
     }
 
     fn note_read_only(&mut self, replica: &NodeId) {
@@ -358,8 +362,8 @@ impl OperationFailure {
 
 impl Inner {
     /// Which replicas of the keys can be asked, and in which order.
-    fn reach(&self, topology: &Topology, batch: &Batch) -> Reach {
-        let mut of_keys = batch
+    fn reach(&self, topology: &Topology, multiplexer: &Multiplexer) -> Reach {
+        let mut of_keys = multiplexer
             .keys()
             .map(|key| topology.all_replicas(topology.partition_of(key)));
         let mut replicas = of_keys.next().unwrap_or_default();

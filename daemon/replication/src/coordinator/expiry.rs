@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::{
     Coordinator, Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE, WriteResult,
     combining::key_queue,
-    driver::batch::Source,
+    driver::multiplexer::Source,
     protocol::{
         in_place::{AfterRead, InPlace},
         operation::without_client,

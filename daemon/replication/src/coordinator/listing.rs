@@ -34,7 +34,7 @@ use super::{
     Inner, ReplicationError,
     driver::{gather::WithoutQuorum::AwaitAll, reading},
     interrupted,
-    protocol::round::Round,
+    protocol::quorum::QuorumTracker,
 };
 use crate::reach;
 pub use walk::{ListRequest, Listing, end_of_folder};
@@ -180,8 +180,9 @@ impl Inner {
         }
         let replicas: Vec<NodeId> = partitions.keys().cloned().collect();
         let reach = self.unreachable_members(topology).into_iter().collect();
-        let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
-        require_quorums(topology, listed, round.waiting(), round.missing())?;
+        let mut responses =
+            QuorumTracker::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
+        require_quorums(topology, listed, responses.waiting(), responses.missing())?;
         let request = |id: &NodeId| Request::ListKeys {
             partitions: partitions[id].clone(),
             prefix: prefix.to_owned(),
@@ -199,7 +200,7 @@ impl Inner {
             Ok(Page { keys, full })
         };
         let pages = self.gather(
-            &mut round,
+            &mut responses,
             AwaitAll,
             topology.epoch,
             deadline,
@@ -209,7 +210,12 @@ impl Inner {
         let Some(pages) = pages.await? else {
             return Ok(None);
         };
-        require_quorums(topology, listed, round.responders(), round.missing())?;
+        require_quorums(
+            topology,
+            listed,
+            responses.responders(),
+            responses.missing(),
+        )?;
         Ok(Some(pages.into_iter().collect()))
     }
 
@@ -247,7 +253,7 @@ impl Inner {
         })
     }
 
-    /// The bytes of each key's newest value, in one round. A replica sends one page of records, so a size is unknown
+    /// The bytes of each key's newest value, in one query. A replica sends one page of records, so a size is unknown
     /// unless a read quorum has sent the key.
     async fn sizes(
         &self,
@@ -267,13 +273,14 @@ impl Inner {
         }
         let replicas: Vec<NodeId> = wanted.keys().cloned().collect();
         let reach = self.unreachable_members(&topology).into_iter().collect();
-        let mut round = Round::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
+        let mut responses =
+            QuorumTracker::open(QuorumRequirement::from_iter(groups), &replicas, &reach);
         let request = |id: &NodeId| Request::FetchRecords {
             keys: wanted[id].clone(),
         };
         let records = |answer| expect_response!(answer, Response::Records { entries } => entries);
         let answers = self.gather(
-            &mut round,
+            &mut responses,
             AwaitAll,
             topology.epoch,
             deadline,

@@ -4,10 +4,12 @@
 
 pub mod election;
 pub mod in_place;
+pub mod messages;
 pub mod operation;
+pub mod quorum;
 pub mod read;
 pub mod request;
-pub mod round;
+pub mod step;
 pub mod unresolved;
 pub mod update;
 pub mod write;

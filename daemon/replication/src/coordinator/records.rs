@@ -22,7 +22,8 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use super::{
-    Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast, protocol::round::Round,
+    Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast,
+    protocol::quorum::QuorumTracker,
 };
 
 /// Attempts, each after a change of the topology.
@@ -80,7 +81,7 @@ impl Inner {
         let me = (self.ctx.me(), self.ctx.replica.lifecycle.get());
         let members = self.ctx.client.network.members();
         let reach = self.selector.reach(&members, me, need.replicas());
-        let mut round = Round::choose(need, &reach);
+        let mut responses = QuorumTracker::choose(need, &reach);
         let request = |_: &NodeId| Request::Scan {
             partition,
             after: after.cloned(),
@@ -88,7 +89,7 @@ impl Inner {
         };
         let part = |answer| expect_response!(answer, Response::Page { entries: records, next, .. } => Part { records, next });
         let parts = self.gather(
-            &mut round,
+            &mut responses,
             FailFast,
             topology.epoch,
             deadline,
@@ -98,14 +99,14 @@ impl Inner {
         let Some(parts) = parts.await? else {
             return Ok(None);
         };
-        if round.is_met() {
+        if responses.is_met() {
             Ok(Some(merge(
                 parts.into_iter().map(|(_, part)| part).collect(),
             )))
-        } else if round.can_be_met() || Instant::now() >= deadline {
-            Err(round.unanswered(false).of(partition))
+        } else if responses.can_be_met() || Instant::now() >= deadline {
+            Err(responses.unanswered(false).of(partition))
         } else {
-            Err(round.quorum_unmet().of(partition))
+            Err(responses.quorum_unmet().of(partition))
         }
     }
 }

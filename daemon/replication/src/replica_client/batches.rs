@@ -10,7 +10,7 @@ use ringmaster_shared::id::{Epoch, NodeId};
 use tokio::time::Instant;
 
 use super::{AskError, ReplicaClient, may_arrive, reason_of, within};
-use crate::coordinator::protocol::round::FailureKind;
+use crate::coordinator::protocol::messages::FailureKind;
 
 /// For each key, in their order: what [`ReplicaClient::ask`] would return. `None` for a read or promise that must be
 /// repeated as a single request.

@@ -184,7 +184,7 @@ async fn only_the_keys_that_are_refused_as_stale_begin_again() {
 }
 
 #[tokio::test]
-async fn a_batch_follows_a_later_epoch_in_each_round() {
+async fn a_batch_follows_a_later_epoch_in_each_phase() {
     for held in [|_: &str, r: &_| is_read(r), |_: &str, r: &_| is_write(r)] {
         let (lab, keys) = (three(), names(30));
         lab.hold(held);

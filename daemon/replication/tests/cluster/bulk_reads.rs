@@ -1,4 +1,4 @@
-//! The quorum rounds of listings and backups, with replicas that fail, stall or are at a later epoch.
+//! The quorum reads of listings and backups, with replicas that fail, stall or are at a later epoch.
 
 use std::time::Duration;
 

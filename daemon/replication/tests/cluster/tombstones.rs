@@ -40,10 +40,10 @@ fn is_forgotten(lab: &TestCluster, k: &str) -> bool {
     lab.stored(k).values().all(|fingerprint| *fingerprint == 0)
 }
 
-/// Anti-entropy that runs during a drop can return a tombstone to some replicas. It then stays until the next round,
-/// so this starts rounds more often than once a minute.
+/// Anti-entropy that runs during a drop can return a tombstone to some replicas. It then stays until the next run,
+/// so this starts runs more often than once a minute.
 async fn until_collected(lab: &TestCluster, what: &str, condition: impl FnMut() -> bool) {
-    let rounds = async {
+    let runs = async {
         loop {
             tokio::time::sleep(Duration::from_secs(10)).await;
             for node in lab.nodes.values() {
@@ -53,7 +53,7 @@ async fn until_collected(lab: &TestCluster, what: &str, condition: impl FnMut() 
     };
     tokio::select! {
         () = until(what, condition) => {}
-        () = rounds => {}
+        () = runs => {}
     }
 }
 

@@ -13,7 +13,7 @@ use ringmaster_shared::{
 
 use super::replica::{Refusal, Replica, end_of};
 use crate::{
-    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
     replica::LocalReplica,
     testing::{
         dot, key,

@@ -13,8 +13,8 @@ use ringmaster_shared::{
 
 use crate::{
     coordinator::protocol::{
+        messages::{FailureKind, Promise, ReplicaFailure, ReplicaRequest, ReplicaResponse},
         request::Needs,
-        round::{FailureKind, Promise, ReplicaFailure, ReplicaRequest, ReplicaResponse},
     },
     promises::{PromiseTable, Vote},
     replica::rules::{self, KeyFacts},

@@ -17,9 +17,11 @@ use super::{
 use crate::{
     coordinator::protocol::{
         election::{Ballot, Decision, Election},
+        messages::{FailureKind, ReplicaRequest, ReplicaResponse},
         operation::Replicas,
+        quorum::Reach,
         request::Condition,
-        round::{FailureKind, Reach, ReplicaRequest, ReplicaResponse, RoundStep},
+        step::MachineStep,
     },
     testing::{dot, fails, found, id, sibling},
 };
@@ -140,25 +142,25 @@ impl Trio {
         }
     }
 
-    fn take(&mut self, attempt: &mut Attempt, step: RoundStep<Decision>) {
+    fn take(&mut self, attempt: &mut Attempt, step: MachineStep<Decision>) {
         match step {
-            RoundStep::Ask(asks) => {
+            MachineStep::Ask(asks) => {
                 attempt.requests = asks
                     .into_iter()
                     .map(|(id, ask)| (index_of(&id), ask))
                     .collect();
             }
-            RoundStep::Stamp { seen } => {
+            MachineStep::Stamp { seen } => {
                 self.now += 1;
                 let hlc = Hlc::from_parts(self.now, 0).max(Hlc(seen.0 + 1));
                 let ballot = attempt.ballot.as_mut().expect("begun");
                 let step = ballot.stamp(&mut attempt.election, dot(attempt.name, 1), hlc);
                 self.take(attempt, step);
             }
-            RoundStep::Done(decision) => attempt.decision = Some(decision),
-            RoundStep::Failed(_) => attempt.refused = true,
-            RoundStep::Again => attempt.begins_again = true,
-            RoundStep::Wait => {}
+            MachineStep::Done(decision) => attempt.decision = Some(decision),
+            MachineStep::Failed(_) => attempt.refused = true,
+            MachineStep::Again => attempt.begins_again = true,
+            MachineStep::Wait => {}
         }
     }
 
@@ -414,7 +416,7 @@ fn a_proposal_that_all_replicas_refuse_has_a_known_outcome() {
     assert!(
         matches!(
             steps,
-            [RoundStep::Wait, RoundStep::Wait, RoundStep::Failed(_)]
+            [MachineStep::Wait, MachineStep::Wait, MachineStep::Failed(_)]
         ),
         "{steps:?}"
     );

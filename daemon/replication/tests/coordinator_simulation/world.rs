@@ -23,10 +23,12 @@ use super::replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id};
 use crate::coordinator::{
     combining::shared_round::OpenRounds,
     protocol::{
+        messages::{FailureKind, ReplicaRequest},
         operation::WriteOperation,
+        quorum::Reach,
         read::{ReadDone, ReadMachine},
         request::Condition,
-        round::{FailureKind, Reach, ReplicaRequest, RoundStep},
+        step::MachineStep,
         unresolved::UnresolvedDots,
     },
 };
@@ -78,8 +80,8 @@ struct Op {
     acknowledged: bool,
     context: Option<VersionVector>,
     condition: Condition,
-    /// The current round of requests; responses to earlier ones are dropped.
-    round: u32,
+    /// Rises whenever the operation drops its pending requests.
+    serial: u32,
     /// When the current attempt started.
     issued: u64,
     sharing: Sharing,
@@ -104,7 +106,7 @@ enum Event {
     },
     Asked {
         op: OpId,
-        round: u32,
+        serial: u32,
         at: usize,
         ask: ReplicaRequest,
         issued: u64,
@@ -112,7 +114,7 @@ enum Event {
     },
     Replied {
         op: OpId,
-        round: u32,
+        serial: u32,
         from: usize,
         response: Answer,
     },
@@ -347,19 +349,19 @@ impl Simulation {
             Event::Begin { client } => self.begin(client),
             Event::Asked {
                 op,
-                round,
+                serial,
                 at,
                 ask,
                 issued,
                 epoch,
-            } => self.serve((op, round), at, ask, (issued, epoch)),
+            } => self.serve((op, serial), at, ask, (issued, epoch)),
             Event::Replied {
                 op,
-                round,
+                serial,
                 from,
                 response,
             } => {
-                if self.ops[op].round == round {
+                if self.ops[op].serial == serial {
                     self.reply(op, from, response);
                 }
             }

@@ -239,17 +239,17 @@ fn without_state_a_gap_gives_a_reset() {
     });
 }
 
-/// Each round, all replicas report a newer write than the running read returns.
+/// Each step, all replicas report a newer write than the running read returns.
 #[test]
 fn a_key_that_never_rests_does_not_starve_a_new_watcher() {
     let mut world = watching(true);
     world.add_watcher(Scope::Prefix(String::new()), true);
-    for round in 0..20 {
+    for step in 0..20 {
         world.deliver_all(|m| is_read(m) && is_request(m));
         world.write(true, ALL);
         world.run(Duration::from_millis(1), |m| !is_read(m));
         world.deliver_all(|m| is_read(m) && !is_request(m));
-        if round == 5 {
+        if step == 5 {
             world.connect(1, 0);
         }
     }
@@ -263,11 +263,11 @@ fn a_watcher_that_is_slower_than_the_writers_gets_every_key_and_synced() {
     let is_synced_again = || {
         let mut world = watching(true);
         let before = world.watchers[0].synced_up_to;
-        for round in 0..40 {
+        for step in 0..40 {
             for name in [
                 "hot".to_owned(),
-                format!("k{}", round % 4),
-                format!("l{}", round % 4),
+                format!("k{}", step % 4),
+                format!("l{}", step % 4),
             ] {
                 world.write_key(&name, true, ALL);
             }

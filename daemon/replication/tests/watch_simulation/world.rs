@@ -22,9 +22,11 @@ use super::{
 };
 use crate::{
     coordinator::protocol::{
+        messages::{ReplicaRequest, ReplicaResponse},
+        quorum::Reach,
         read::{ReadDone, ReadMachine},
         request::Needs,
-        round::{Reach, ReplicaRequest, ReplicaResponse, RoundStep},
+        step::MachineStep,
     },
     testing::id,
     watch::{
@@ -301,16 +303,16 @@ impl World {
         self.step_read(node, self.last_read, step);
     }
 
-    fn step_read(&mut self, node: usize, read: u64, step: RoundStep<ReadDone>) {
+    fn step_read(&mut self, node: usize, read: u64, step: MachineStep<ReadDone>) {
         let done = match step {
-            RoundStep::Ask(asks) => {
+            MachineStep::Ask(asks) => {
                 for (replica, request) in asks {
                     self.send(node, &replica, Body::Ask(read, request));
                 }
                 return;
             }
-            RoundStep::Done(done) => Ok(done),
-            RoundStep::Failed(failure) => Err(format!("{failure:?}")),
+            MachineStep::Done(done) => Ok(done),
+            MachineStep::Failed(failure) => Err(format!("{failure:?}")),
             _ => return,
         };
         let Read { ticket, .. } = self.reads.remove(&read).expect("running");

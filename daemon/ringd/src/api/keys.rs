@@ -1,6 +1,6 @@
 //! `/api/v1/gossip/keys`. `node::keys` decides what a change leads to.
 //!
-//! Concurrent requests share one round of queries to the members (`rounds.rs`), but none gets an answer
+//! Concurrent requests share one survey of the members (`survey_cache.rs`), but none gets an answer
 //! from before it came.
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
@@ -141,7 +141,7 @@ mod tests {
 
     /// Otherwise each of many concurrent requests would query all members again.
     #[tokio::test]
-    async fn a_request_during_a_round_of_queries_waits_for_it() {
+    async fn a_request_during_a_survey_waits_for_it() {
         let dir = tempfile::tempdir().expect("temp dir");
         let data = dir.path().display().to_string();
         let settings = [("node_id", "a"), ("data_dir", data.as_str())];

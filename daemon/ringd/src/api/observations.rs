@@ -1,7 +1,7 @@
 //! `GET /api/v1/observations`: asks the members how they see each other.
 //!
-//! However many clients ask, the members are queried at most once in half a second (see `rounds.rs`), at
-//! most [`OBSERVERS_MAX`] of them, and all within [`ROUND_TIME`]. A member that does not answer is
+//! However many clients ask, the members are queried at most once in half a second (see `survey_cache.rs`), at
+//! most [`OBSERVERS_MAX`] of them, and all within [`SURVEY_TIME`]. A member that does not answer is
 //! listed with the reason. `assemble.rs` (pure) builds the response.
 
 pub mod assemble;
@@ -31,15 +31,15 @@ use tokio::time::timeout_at;
 
 use super::query::Query;
 use crate::api::state::SharedApi;
-use assemble::{ObserverAnswer, Round, Shown, choose};
+use assemble::{ObserverAnswer, Shown, Survey, choose};
 
 /// For one member to answer.
 const OBSERVE_TIME: Duration = Duration::from_millis(500);
 /// For all members together.
-const ROUND_TIME: Duration = Duration::from_millis(1500);
+const SURVEY_TIME: Duration = Duration::from_millis(1500);
 /// Members asked at the same time.
 const OBSERVE_AT_ONCE: usize = 64;
-/// Members queried in one round, at most.
+/// Members queried in one survey, at most.
 const OBSERVERS_MAX: usize = 256;
 
 #[derive(Debug, Deserialize)]
@@ -68,15 +68,15 @@ pub async fn observations(
         Some(Only::Trouble) => Shown::Trouble,
         None => Shown::All,
     };
-    let round = api.observations.recent(ask_all(&node)).await;
-    Json(round.response(shown)).into_response()
+    let survey = api.observations.recent(ask_all(&node)).await;
+    Json(survey.response(shown)).into_response()
 }
 
-async fn ask_all(node: &Node) -> Round {
+async fn ask_all(node: &Node) -> Survey {
     let views = node.snapshot().members(&node.facts, node.ring_stamp());
     let marks = view_diff::digest_of(&views);
     let chosen = choose(&views, &node.facts.id, OBSERVERS_MAX);
-    let deadline = tokio::time::Instant::now() + ROUND_TIME;
+    let deadline = tokio::time::Instant::now() + SURVEY_TIME;
     let mut asked = stream::iter(chosen.asked.clone())
         .map(|id| ask(node, id, &views, &marks))
         .buffer_unordered(OBSERVE_AT_ONCE);
@@ -85,7 +85,7 @@ async fn ask_all(node: &Node) -> Round {
         answers.push(answer);
     }
     drop(asked);
-    Round::new(
+    Survey::new(
         node.facts.id.clone(),
         views.clone(),
         chosen,

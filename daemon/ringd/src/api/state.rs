@@ -1,4 +1,4 @@
-//! What the handlers share beside the node: limits on what clients do at once, and rounds of queries.
+//! What the handlers share beside the node: limits on what clients do at once, and the results of surveys.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -13,13 +13,13 @@ use tokio::sync::{Mutex, Semaphore};
 
 use super::{
     body::{BodyBudget, ORDER_BYTES_MAX},
-    observations::assemble::Round,
-    rounds::Rounds,
+    observations::assemble::Survey,
+    survey_cache::SurveyCache,
 };
 use crate::exec::Program;
 
-/// How long the result of a round of observations or figures is reused.
-const ROUND_MAX_AGE: Duration = Duration::from_millis(500);
+/// How long the result of a survey of observations or figures is reused.
+const SURVEY_MAX_AGE: Duration = Duration::from_millis(500);
 /// Memory for the bodies of orders.
 const ORDERS_BYTES_TOTAL: usize = 64 * ORDER_BYTES_MAX;
 
@@ -43,9 +43,9 @@ pub struct Api {
     pub feeds: Arc<Semaphore>,
     /// Started by the first watcher.
     pub watches: OnceLock<Watches>,
-    pub observations: Rounds<Round>,
-    pub figures: Rounds<FiguresResponse>,
-    pub keyrings: Rounds<Vec<MemberKeyring>>,
+    pub observations: SurveyCache<Survey>,
+    pub figures: SurveyCache<FiguresResponse>,
+    pub keyrings: SurveyCache<Vec<MemberKeyring>>,
     /// What this node becomes when it restarts.
     pub program: Program,
 }
@@ -61,9 +61,9 @@ impl ApiState {
             backup_turn: Mutex::default(),
             feeds: Arc::new(Semaphore::new(limits.feeds)),
             watches: OnceLock::new(),
-            observations: Rounds::new(ROUND_MAX_AGE),
-            figures: Rounds::new(ROUND_MAX_AGE),
-            keyrings: Rounds::new(Duration::ZERO),
+            observations: SurveyCache::new(SURVEY_MAX_AGE),
+            figures: SurveyCache::new(SURVEY_MAX_AGE),
+            keyrings: SurveyCache::new(Duration::ZERO),
             program,
         });
         Self { node, shared }

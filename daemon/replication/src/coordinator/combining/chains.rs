@@ -25,7 +25,7 @@ use crate::{
     coordinator::{
         Coordinator, Inner, ReplicationError,
         driver::{
-            batch::Source,
+            multiplexer::Source,
             writing::{Locked, Purpose},
         },
         interrupted,

@@ -19,7 +19,7 @@ use self::division::{Kind, Profile};
 use crate::coordinator::{
     Inner, SINGLES_AT_ONCE, WriteResult,
     driver::{
-        batch::Source,
+        multiplexer::Source,
         writing::{Ending, Locked, Writes},
     },
     interrupted,

@@ -25,7 +25,7 @@ use crate::{
     coordinator::{
         Ended, Inner, ReplicationError, SINGLES_AT_ONCE, WriteOutcome, WriteResult,
         driver::{
-            batch::Source,
+            multiplexer::Source,
             writing::{Locked, Purpose, Writes},
         },
         interrupted,

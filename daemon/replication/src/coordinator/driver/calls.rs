@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
 
-use super::batch::{Envelope, Input};
+use super::multiplexer::{Envelope, Input};
 use crate::replica_client::AskError;
 
 /// An input for each key of the message, or the error of all.
@@ -109,7 +109,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        coordinator::{driver::batch::Batch, protocol::round::ReplicaRequest},
+        coordinator::{driver::multiplexer::Multiplexer, protocol::messages::ReplicaRequest},
         testing::{id, key},
     };
 
@@ -117,11 +117,11 @@ mod tests {
     async fn responses_arrive_in_order_of_completion() {
         let mut calls = Calls::default();
         assert!(calls.next().await.is_none());
-        let mut batch = Batch::new([key("k")], Hlc(1));
+        let mut multiplexer = Multiplexer::new([key("k")], Hlc(1));
         let asks = ["a", "b", "c"].map(|name| (id(name), ReplicaRequest::Version));
-        batch.ask(0, asks.into());
+        multiplexer.ask(0, asks.into());
         let mut senders = Vec::new();
-        for message in batch.take_messages() {
+        for message in multiplexer.take_messages() {
             let (sender, receiver) = oneshot::channel::<()>();
             senders.push(sender);
             let future = async move {

@@ -1,4 +1,4 @@
-//! Runs one quorum round of bulk reads, for listings and backups: replaces replicas that fail, hedges once, and
+//! Gathers a quorum of bulk reads, for listings and backups: replaces replicas that fail, hedges once, and
 //! adopts a later topology. It ends by the deadline.
 
 use std::time::Duration;
@@ -12,14 +12,14 @@ use ringmaster_shared::id::{Epoch, NodeId};
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
-    coordinator::{Inner, ReplicationError, protocol::round::Round},
+    coordinator::{Inner, ReplicationError, protocol::quorum::QuorumTracker},
     replica_client::AskError,
 };
 
 /// A replica that is silent for so long is not waited for, if another one can take its place.
 const HEDGE_AFTER: Duration = Duration::from_secs(1);
 
-/// When a round ends that cannot reach its quorum.
+/// When to stop waiting if no quorum can be reached.
 #[derive(PartialEq, Eq)]
 pub enum WithoutQuorum {
     FailFast,
@@ -28,11 +28,11 @@ pub enum WithoutQuorum {
 }
 
 impl Inner {
-    /// The responses of the replicas that `round` asks; `round` then says whether they are a quorum. `None` if the
+    /// The results of the replicas that `responses` asks, which then says whether they are a quorum. `None` if the
     /// topology has changed.
     pub async fn gather<T>(
         &self,
-        round: &mut Round,
+        responses: &mut QuorumTracker,
         without_quorum: WithoutQuorum,
         epoch: Epoch,
         deadline: Instant,
@@ -47,19 +47,19 @@ impl Inner {
                 (id, answer)
             }
         };
-        let mut calls: FuturesUnordered<_> = round.waiting().iter().cloned().map(ask).collect();
-        let (mut responses, mut hedge_at) = (Vec::new(), Instant::now() + HEDGE_AFTER);
+        let mut calls: FuturesUnordered<_> = responses.waiting().iter().cloned().map(ask).collect();
+        let (mut results, mut hedge_at) = (Vec::new(), Instant::now() + HEDGE_AFTER);
         let awaits_all = without_quorum == WithoutQuorum::AwaitAll;
-        while !round.is_met() && !calls.is_empty() && (awaits_all || round.can_be_met()) {
+        while !responses.is_met() && !calls.is_empty() && (awaits_all || responses.can_be_met()) {
             let more = tokio::select! {
                 biased;
                 Some((id, answer)) = calls.next() => {
                     match content(answer) {
                         Ok(response) => {
-                            round.answered(&id);
-                            responses.push((id, response));
+                            responses.answered(&id);
+                            results.push((id, response));
                         }
-                        Err(AskError::Failed(failure)) => round.failed(&id, failure.why),
+                        Err(AskError::Failed(failure)) => responses.failed(&id, failure.why),
                         Err(AskError::Newer { topology, .. }) => {
                             // a pending request to the local replica holds its epoch, and adopting waits for that
                             drop(calls);
@@ -67,18 +67,18 @@ impl Inner {
                             return adopted.map(|()| None).map_err(ReplicationError::Storage);
                         }
                     }
-                    round.ask_for_failed()
+                    responses.ask_for_failed()
                 }
                 () = sleep_until(hedge_at.min(deadline)) => {
                     if Instant::now() >= deadline {
                         break;
                     }
                     hedge_at = deadline;
-                    round.ask_for_late()
+                    responses.ask_for_late()
                 }
             };
             calls.extend(more.into_iter().map(ask));
         }
-        Ok(Some(responses))
+        Ok(Some(results))
     }
 }

@@ -9,15 +9,16 @@ use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
 use tokio::time::Instant;
 
 use super::{
-    Drive, TAIL,
-    batch::{Input, Source},
+    Driver, TAIL,
+    multiplexer::{Input, Source},
 };
 use crate::coordinator::{
     Inner, ReadOutcome, ReadResult, ReplicationError, interrupted,
     protocol::{
+        messages::FailureKind,
         read::{ReadDone, ReadMachine},
         request::Needs,
-        round::{FailureKind, RoundStep},
+        step::MachineStep,
         write::AGAIN_MAX,
     },
 };
@@ -30,7 +31,7 @@ struct Read {
 }
 
 struct Reads {
-    drive: Drive,
+    driver: Driver,
     consistency: Consistency,
     /// A replica that must be among those that answer.
     including: Option<NodeId>,
@@ -102,21 +103,21 @@ async fn run(
     timeout: Duration,
     due: DueValues,
 ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-    let mut drive = Drive::new(inner, keys, Source::Batch, Instant::now() + timeout)?;
+    let mut driver = Driver::new(inner, keys, Source::Batch, Instant::now() + timeout)?;
     if let Some(replica) = &including {
         // so it is one of the quorum, and not asked besides
-        drive.reach.order.insert(0, replica.clone());
+        driver.reach.order.insert(0, replica.clone());
     }
-    let mut reads = Reads::start(drive, consistency, including);
+    let mut reads = Reads::start(driver, consistency, including);
     while reads.running > 0 {
         let can_hedge = |read: &Read| !read.has_ended && read.machine.can_hedge();
         let can_hedge = reads.keys.iter().any(can_hedge);
-        reads.drive.exchange(can_hedge).await;
+        reads.driver.exchange(can_hedge).await;
         reads.take_inputs();
     }
     let mut results = std::mem::take(&mut reads.results);
-    let drive = &mut reads.drive;
-    drive.cancel_dropped();
+    let driver = &mut reads.driver;
+    driver.cancel_dropped();
     let has_deadline =
         |done: &ReadOutcome| done.record.earliest_deadline().is_some() && due == DueValues::Remove;
     let expiring = results
@@ -125,10 +126,10 @@ async fn run(
         .flatten()
         .any(has_deadline)
         .then(|| {
-            let keys: Vec<Key> = drive.batch.keys().cloned().collect();
-            (Arc::clone(&drive.inner), keys, drive.deadline)
+            let keys: Vec<Key> = driver.multiplexer.keys().cloned().collect();
+            (Arc::clone(&driver.inner), keys, driver.deadline)
         });
-    if !reads.drive.calls.is_empty() || reads.drive.batch.has_messages() {
+    if !reads.driver.calls.is_empty() || reads.driver.multiplexer.has_messages() {
         tokio::spawn(reads.tail());
     }
     if let Some((inner, keys, deadline)) = expiring {
@@ -139,10 +140,10 @@ async fn run(
 }
 
 impl Reads {
-    fn start(drive: Drive, consistency: Consistency, including: Option<NodeId>) -> Self {
-        let count = drive.batch.keys().len();
+    fn start(driver: Driver, consistency: Consistency, including: Option<NodeId>) -> Self {
+        let count = driver.multiplexer.keys().len();
         let mut all = Self {
-            drive,
+            driver,
             consistency,
             including,
             keys: Vec::with_capacity(count),
@@ -162,28 +163,28 @@ impl Reads {
     }
 
     fn needs(&self, at: usize) -> Needs {
-        let needs = self.drive.needs(at);
+        let needs = self.driver.needs(at);
         self.including.iter().fold(needs, Needs::including)
     }
 
-    fn machine(&self, at: usize) -> (ReadMachine, RoundStep<ReadDone>) {
-        ReadMachine::start(self.consistency, self.needs(at), &self.drive.reach)
+    fn machine(&self, at: usize) -> (ReadMachine, MachineStep<ReadDone>) {
+        ReadMachine::start(self.consistency, self.needs(at), &self.driver.reach)
     }
 
-    fn restart(&mut self, at: usize, (machine, step): (ReadMachine, RoundStep<ReadDone>)) {
-        self.drive.begin_again(at);
+    fn restart(&mut self, at: usize, (machine, step): (ReadMachine, MachineStep<ReadDone>)) {
+        self.driver.begin_again(at);
         self.keys[at].machine = machine;
         self.step(at, step);
     }
 
     fn take_inputs(&mut self) {
-        while let Some((at, input)) = self.drive.batch.next_input() {
+        while let Some((at, input)) = self.driver.multiplexer.next_input() {
             let read = &mut self.keys[at];
             if read.has_ended {
                 if let Input::Response(replica, response) = input
-                    && let RoundStep::Ask(repairs) = read.machine.on_response(&replica, response)
+                    && let MachineStep::Ask(repairs) = read.machine.on_response(&replica, response)
                 {
-                    self.drive.batch.ask(at, repairs);
+                    self.driver.multiplexer.ask(at, repairs);
                 }
                 continue;
             }
@@ -208,23 +209,23 @@ impl Reads {
                     continue;
                 }
                 Input::Late => read.machine.on_late(),
-                Input::Deadline => RoundStep::Failed(read.machine.on_deadline()),
+                Input::Deadline => MachineStep::Failed(read.machine.on_deadline()),
             };
             self.step(at, step);
         }
     }
 
-    fn step(&mut self, at: usize, step: RoundStep<ReadDone>) {
-        let (drive, machine) = (&mut self.drive, &mut self.keys[at].machine);
+    fn step(&mut self, at: usize, step: MachineStep<ReadDone>) {
+        let (driver, machine) = (&mut self.driver, &mut self.keys[at].machine);
         match step {
-            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
-            RoundStep::Ask(asks) => drive.batch.ask(at, asks),
-            RoundStep::Done(done) => {
-                drive.batch.ask(at, machine.leftovers());
-                let partition = drive.partition(at);
+            MachineStep::Wait | MachineStep::Stamp { .. } | MachineStep::Again => {}
+            MachineStep::Ask(asks) => driver.multiplexer.ask(at, asks),
+            MachineStep::Done(done) => {
+                driver.multiplexer.ask(at, machine.leftovers());
+                let partition = driver.partition(at);
                 let outcome = ReadOutcome {
                     partition,
-                    replicas: drive.quorums.topology.replicas(partition),
+                    replicas: driver.quorums.topology.replicas(partition),
                     responded: done.responded,
                     repaired: done.repaired,
                     quorum_achieved: done.quorum_achieved,
@@ -232,12 +233,12 @@ impl Reads {
                 };
                 self.end(at, Some(Ok(outcome)));
             }
-            RoundStep::Failed(unmet) => {
-                let (drive, machine) = (&self.drive, &self.keys[at].machine);
-                if let Some(second) = machine.among_read_only(self.needs(at), &drive.reach) {
+            MachineStep::Failed(unmet) => {
+                let (driver, machine) = (&self.driver, &self.keys[at].machine);
+                if let Some(second) = machine.among_read_only(self.needs(at), &driver.reach) {
                     return self.restart(at, second);
                 }
-                let mut error = drive.error(at, unmet);
+                let mut error = driver.error(at, unmet);
                 if let ReplicationError::ReadOnly { is_read, .. } = &mut error {
                     *is_read = true;
                 }
@@ -248,7 +249,7 @@ impl Reads {
 
     fn end(&mut self, at: usize, result: Option<ReadResult>) {
         if !matches!(result, Some(Ok(_))) {
-            self.drive.batch.drop_pending(at);
+            self.driver.multiplexer.drop_pending(at);
         }
         self.keys[at].has_ended = true;
         self.results[at] = result;
@@ -258,11 +259,11 @@ impl Reads {
     /// Repairs replicas that are behind, also those that answer late, for at most `TAIL`.
     async fn tail(mut self) {
         let records = self.keys.iter().map(|read| read.machine.record());
-        let Some(_room) = self.drive.inner.tail_room(records) else {
+        let Some(_room) = self.driver.inner.tail_room(records) else {
             return;
         };
         let until = Instant::now() + TAIL;
-        while self.drive.exchange_in_tail(until).await {
+        while self.driver.exchange_in_tail(until).await {
             self.take_inputs();
         }
     }

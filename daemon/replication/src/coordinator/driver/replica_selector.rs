@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::latency::Latencies;
 use crate::{
-    coordinator::protocol::{request::Needs, round::Reach},
+    coordinator::protocol::{quorum::Reach, request::Needs},
     reach,
 };
 

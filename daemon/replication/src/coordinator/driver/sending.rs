@@ -11,15 +11,15 @@ use ringmaster_shared::id::NodeId;
 use tokio::time::Instant;
 
 use super::{
-    Drive,
-    batch::{Input, Message, Source},
+    Driver,
     calls::{Answer, CallOutcome},
+    multiplexer::{Input, Message, Source},
     wire::batch_request,
 };
 use crate::{
     coordinator::{
         Inner,
-        protocol::round::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
+        protocol::messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
     },
     replica_client::{AskError, KeyResponses},
 };
@@ -28,13 +28,13 @@ use crate::{
 /// with a refusal instead of a missed deadline.
 const CALL_GRACE: Duration = Duration::from_millis(100);
 
-impl Drive {
+impl Driver {
     /// Begins the calls for all new messages. Returns the answer to a single read of the local store.
     pub fn send(&mut self, deadline: Instant) -> Option<Answer> {
         let (epoch, deadline) = (self.quorums.topology.epoch, deadline + CALL_GRACE);
         let is_urgent = self.is_single() || self.source == Source::SingleRequests;
         let mut here = None;
-        for message in self.batch.take_messages() {
+        for message in self.multiplexer.take_messages() {
             let Message {
                 envelope,
                 issued,

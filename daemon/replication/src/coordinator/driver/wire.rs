@@ -5,8 +5,8 @@ use std::sync::Arc;
 use ringd_rpc::frames::{Held, Request, Response};
 use ringmaster_shared::{clock::Hlc, key::Key, proposal::Proposal, version::Record};
 
-use super::batch::Source;
-use crate::coordinator::protocol::round::{Promise, ReplicaRequest, ReplicaResponse};
+use super::multiplexer::Source;
+use crate::coordinator::protocol::messages::{Promise, ReplicaRequest, ReplicaResponse};
 
 /// One request for all of these, which are of one kind.
 pub fn batch_request(requests: Vec<(Key, ReplicaRequest)>, issued: Hlc, source: Source) -> Request {

@@ -20,8 +20,8 @@ use ringmaster_shared::{
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{
-    Drive, TAIL,
-    batch::{Input, Source},
+    Driver, TAIL,
+    multiplexer::{Input, Source},
 };
 use crate::{
     coordinator::{
@@ -29,9 +29,9 @@ use crate::{
         combining::key_queue::lock_until,
         protocol::{
             in_place::InPlace,
+            messages::{FailureKind, ReplicaFailure},
             operation::{Replicas, Step, WriteOperation},
             request::WriteRequest,
-            round::{FailureKind, ReplicaFailure},
             unresolved::ActorChangeError,
             write::Written,
         },
@@ -94,7 +94,7 @@ struct Write {
 
 /// The writes of one driver. Several are either all deletes or all values.
 pub struct Writes {
-    drive: Drive,
+    driver: Driver,
     keys: Vec<Write>,
     /// Those that were not reported yet.
     endings: Vec<(usize, Ending)>,
@@ -114,16 +114,16 @@ impl Writes {
         deadline: Instant,
     ) -> Result<Self, ReplicationError> {
         let keys = locked.iter().map(|write| write.request.key.clone());
-        let mut drive = Drive::new(inner, keys, source, deadline)?;
+        let mut driver = Driver::new(inner, keys, source, deadline)?;
         if locked.iter().any(Locked::depends_on_value) {
-            drive.end_before_tombstone_gc();
+            driver.end_before_tombstone_gc();
         }
         if locked.iter().any(|w| w.request.may_store_value()) {
-            drive.avoid_read_only();
+            driver.avoid_read_only();
         }
         let write = |(at, locked): (usize, Locked)| {
-            let (request, replicas) = (locked.request, drive.replicas(at));
-            let (context, me) = (request.context.clone(), drive.inner.ctx.me().clone());
+            let (request, replicas) = (locked.request, driver.replicas(at));
+            let (context, me) = (request.context.clone(), driver.inner.ctx.me().clone());
             let (operation, dots) = match locked.purpose {
                 Purpose::Write { dots } => (WriteOperation::new(request, replicas, me), dots),
                 Purpose::Change(change) => {
@@ -139,13 +139,13 @@ impl Writes {
             }
         };
         let writes = locked.into_iter().enumerate().map(write).collect();
-        Ok(Self::of(drive, writes))
+        Ok(Self::of(driver, writes))
     }
 
-    fn of(drive: Drive, writes: Vec<Write>) -> Self {
+    fn of(driver: Driver, writes: Vec<Write>) -> Self {
         let began = Instant::now();
         Self {
-            drive,
+            driver,
             endings: Vec::with_capacity(writes.len()),
             running: writes.len(),
             keys: writes,
@@ -158,7 +158,7 @@ impl Writes {
 
     /// Runs until it is done with all keys, and reports each one by its index as soon as it is.
     pub async fn run(&mut self, mut report: impl FnMut(usize, Ending)) {
-        let least = self.drive.least_ballot();
+        let least = self.driver.least_ballot();
         for at in 0..self.keys.len() {
             let resumed = self.resumes_with.take();
             let step = resumed.unwrap_or_else(|| self.keys[at].operation.attempt(least));
@@ -173,8 +173,8 @@ impl Writes {
             }
             let can_hedge = |write: &Write| write.lock.is_some() && write.operation.can_hedge();
             let can_hedge = self.keys.iter().any(can_hedge);
-            self.drive.exchange(can_hedge).await;
-            while let Some((at, input)) = self.drive.batch.next_input() {
+            self.driver.exchange(can_hedge).await;
+            while let Some((at, input)) = self.driver.multiplexer.next_input() {
                 let is_skipped = matches!(input, Input::Skipped);
                 match self.take(at, input) {
                     Step::Wait => {}
@@ -205,15 +205,15 @@ impl Writes {
     ) -> Result<T, ReplicationError> {
         self.keys[0].lock = None;
         let turn = turn.await;
-        let drive = &self.drive;
-        let locking = lock_until(&drive.inner, drive.batch.key(0), drive.deadline);
+        let driver = &self.driver;
+        let locking = lock_until(&driver.inner, driver.multiplexer.key(0), driver.deadline);
         self.keys[0].lock = Some(locking.await?);
         Ok(turn)
     }
 
     /// `step` must need no answer to an earlier request.
     fn continue_alone(&mut self, at: usize, step: Step) {
-        self.drive.batch.drop_pending(at);
+        self.driver.multiplexer.drop_pending(at);
         let write = &mut self.keys[at];
         let write = Write {
             operation: write.operation.clone(),
@@ -224,7 +224,7 @@ impl Writes {
         let alone = Self {
             resumes_with: Some(step),
             began: self.began,
-            ..Self::of(self.drive.split_off(at), vec![write])
+            ..Self::of(self.driver.split_off(at), vec![write])
         };
         self.endings.push((at, Ending::Alone(Box::new(alone))));
         self.running -= 1;
@@ -243,9 +243,9 @@ impl Writes {
             Input::Skipped => operation.on_skipped(),
             Input::TopologyChanged(refuser) => {
                 if !operation.is_delete() {
-                    self.drive.avoid_read_only();
+                    self.driver.avoid_read_only();
                 }
-                operation.on_topology_change(refuser.as_ref(), self.drive.replicas(at))
+                operation.on_topology_change(refuser.as_ref(), self.driver.replicas(at))
             }
             Input::Late => operation.on_late(),
             Input::Deadline => Step::Failed(operation.on_deadline()),
@@ -255,72 +255,72 @@ impl Writes {
     /// Does what the state machine of a key says, until it waits for replicas or ends.
     async fn advance(&mut self, at: usize, mut step: Step) {
         loop {
-            let (drive, write) = (&mut self.drive, &mut self.keys[at]);
+            let (driver, write) = (&mut self.driver, &mut self.keys[at]);
             step = match step {
                 Step::Wait => return,
-                Step::Ask(requests) => return drive.batch.ask(at, requests),
+                Step::Ask(requests) => return driver.multiplexer.ask(at, requests),
                 Step::Begin(requests) => {
-                    drive.batch.drop_pending(at);
+                    driver.multiplexer.drop_pending(at);
                     Step::Ask(requests)
                 }
                 Step::Publish { round, requests } => {
-                    if rounds::is_paced(round, drive.inner.ctx.replica.clock.wall_ms()) {
-                        if !drive.is_single() {
+                    if rounds::is_paced(round, driver.inner.ctx.replica.clock.wall_ms()) {
+                        if !driver.is_single() {
                             return self.continue_alone(at, Step::Publish { round, requests });
                         }
-                        drive.pause(at, self.attempt_began + rounds::PACE).await;
+                        driver.pause(at, self.attempt_began + rounds::PACE).await;
                     }
                     Step::Begin(requests)
                 }
                 Step::Stamp { seen } => {
-                    drive.batch.drop_pending(at);
-                    match drive.issue(at, write, seen).await {
+                    driver.multiplexer.drop_pending(at);
+                    match driver.issue(at, write, seen).await {
                         Ok((dot, hlc)) => write.operation.stamp(dot, hlc),
                         Err(error) => return self.end(at, Ending::Ended(Err(error))),
                     }
                 }
-                Step::BackOff if !drive.is_single() => return self.continue_alone(at, step),
+                Step::BackOff if !driver.is_single() => return self.continue_alone(at, step),
                 Step::BackOff => {
                     let pause = if write.operation.is_update() {
-                        let election_ms = drive.inner.election_ms.load(Relaxed);
+                        let election_ms = driver.inner.election_ms.load(Relaxed);
                         // it grows slowly, because a whole chain waits
                         rounds::update_backoff(election_ms).jittered(self.backoffs / 2)
                     } else {
                         rand::rng().random_range(rounds::PACE..BACKOFF.delay(self.backoffs))
                     };
                     self.backoffs += 1;
-                    let until = (Instant::now() + pause).min(drive.deadline);
-                    drive.pause(at, until).await;
+                    let until = (Instant::now() + pause).min(driver.deadline);
+                    driver.pause(at, until).await;
                     Step::Attempt
                 }
                 Step::Attempt => {
-                    drive.begin_again(at);
+                    driver.begin_again(at);
                     self.attempt_began = Instant::now();
-                    if self.attempt_began >= drive.deadline {
+                    if self.attempt_began >= driver.deadline {
                         Step::Failed(write.operation.on_deadline())
                     } else {
                         if !write.operation.is_delete() {
-                            drive.avoid_read_only();
+                            driver.avoid_read_only();
                         }
-                        write.operation.avoid(&drive.reach);
-                        write.operation.attempt(drive.least_ballot())
+                        write.operation.avoid(&driver.reach);
+                        write.operation.attempt(driver.least_ballot())
                     }
                 }
                 Step::Done(Some(written)) => {
-                    let mut outcome = drive.outcome(at, write, written);
+                    let mut outcome = driver.outcome(at, write, written);
                     if write.operation.is_update() {
                         // the earlier attempts have lost against other writes of the key
                         outcome.waited = self.attempt_began - self.began;
                         if outcome.fence.is_some() {
                             let took_ms = self.attempt_began.elapsed().as_millis() as u64;
-                            drive.inner.election_ms.store(took_ms + 1, Relaxed);
+                            driver.inner.election_ms.store(took_ms + 1, Relaxed);
                         }
                     }
                     return self.end(at, Ending::Ended(Ok(outcome)));
                 }
                 Step::Done(None) => return self.end(at, Ending::Finished),
                 Step::Failed(failure) => {
-                    let error = drive.error(at, failure);
+                    let error = driver.error(at, failure);
                     return self.end(at, Ending::Ended(Err(error)));
                 }
             };
@@ -329,11 +329,11 @@ impl Writes {
 
     fn end(&mut self, at: usize, ending: Ending) {
         let write = &mut self.keys[at];
-        self.drive.note_outcome(at, &write.operation);
+        self.driver.note_outcome(at, &write.operation);
         // acknowledged or failed: the next write of the key may issue its dot
         write.lock = None;
         if write.confirmed_record().is_none() {
-            self.drive.batch.drop_pending(at);
+            self.driver.multiplexer.drop_pending(at);
         }
         self.endings.push((at, ending));
         self.running -= 1;
@@ -342,16 +342,16 @@ impl Writes {
     /// Waits for the remaining replicas, then stores hints for those that did not confirm a record.
     pub async fn tail(mut self) {
         let records = self.keys.iter_mut().filter_map(Write::confirmed_record);
-        let room = self.drive.inner.tail_room(records);
+        let room = self.driver.inner.tail_room(records);
         let until = Instant::now() + TAIL;
-        while room.is_some() && self.drive.exchange_in_tail(until).await {
-            while let Some((at, input)) = self.drive.batch.next_input() {
+        while room.is_some() && self.driver.exchange_in_tail(until).await {
+            while let Some((at, input)) = self.driver.multiplexer.next_input() {
                 self.keys[at].take_after_end(input);
             }
         }
         // a pending request to the local replica holds its epoch
-        self.drive.calls.clear();
-        let (drive, hints) = (&self.drive, &self.drive.inner.hints);
+        self.driver.calls.clear();
+        let (driver, hints) = (&self.driver, &self.driver.inner.hints);
         let mut storing = Vec::new();
         for (at, write) in self.keys.iter_mut().enumerate() {
             let machine = write.operation.storing();
@@ -359,15 +359,15 @@ impl Writes {
                 continue;
             };
             // late confirmations may have completed a quorum
-            drive.note_outcome(at, &write.operation);
-            let key = drive.batch.key(at);
+            driver.note_outcome(at, &write.operation);
+            let key = driver.multiplexer.key(at);
             for target in behind {
                 if room.is_some() {
                     let record = Arc::clone(&record);
                     storing.push(async move { hints.store(&target, key, &record).await });
                 } else {
                     // this does not wait for the store; anti-entropy repairs the replica
-                    hints.mark_dirty(&target, drive.partition(at), key);
+                    hints.mark_dirty(&target, driver.partition(at), key);
                 }
             }
         }
@@ -399,7 +399,7 @@ impl Write {
     }
 }
 
-impl Drive {
+impl Driver {
     fn replicas(&self, at: usize) -> Replicas {
         Replicas {
             needs: self.needs(at),
@@ -420,7 +420,7 @@ impl Drive {
 
     /// Drops the pending requests of an election, and waits.
     async fn pause(&mut self, at: usize, until: Instant) {
-        self.batch.drop_pending(at);
+        self.multiplexer.drop_pending(at);
         self.cancel_dropped();
         self.issued = None;
         sleep_until(until).await;
@@ -466,7 +466,7 @@ impl Drive {
     /// See [`unresolved`](crate::coordinator::unresolved).
     fn note_outcome(&self, at: usize, operation: &WriteOperation) {
         if let Some(state) = operation.dot_state() {
-            let key = self.batch.key(at);
+            let key = self.multiplexer.key(at);
             self.inner.unresolved.dots().record(key, &state);
         }
     }

@@ -16,21 +16,25 @@ const OLD: Duration = Duration::from_secs(5);
 const EVERY: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
 const AT_ONCE: usize = 8;
-const A_ROUND: usize = 256;
+const PROPOSALS_PER_RUN: usize = 256;
 
 pub fn start(inner: &Arc<Inner>) {
     let own = inner.clone();
     inner.ctx.spawn_job(Job::OpenProposals, async move {
         loop {
             sleep(EVERY).await;
-            round(&own).await;
+            run(&own).await;
         }
     });
 }
 
-async fn round(inner: &Arc<Inner>) {
+async fn run(inner: &Arc<Inner>) {
     let is_due = |_, _: &Key, since: std::time::Instant| since.elapsed() >= OLD;
-    let open = inner.ctx.replica.store.open_proposals(A_ROUND, is_due);
+    let open = inner
+        .ctx
+        .replica
+        .store
+        .open_proposals(PROPOSALS_PER_RUN, is_due);
     if open.is_empty() {
         return;
     }

@@ -1,4 +1,4 @@
-//! One round of each background job, for tests that run no timers.
+//! One run of each background job, for tests that run no timers.
 
 use ringd_base::time::unix_ms;
 use ringmaster_shared::key::Key;
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::sweep::Sweep;
 use crate::{
     anti_entropy,
-    coordinator::{Coordinator, ReplicationError, driver::batch::Source},
+    coordinator::{Coordinator, ReplicationError, driver::multiplexer::Source},
     testing::lab::PATIENCE,
     transfer,
 };

@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::coordinator::{Inner, ReplicationError, driver::batch::Source, interrupted};
+use crate::coordinator::{Inner, ReplicationError, driver::multiplexer::Source, interrupted};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,9 +1,9 @@
 //! Decides which keys one page of a listing reads, and groups them into folders. It is pure.
 //!
 //! - A key is listed, and a folder listed or counted, only for a key that is known to have a value.
-//! - Once a folder is known (or counted up to [`COUNT_MAX`]), the next round starts behind it. So a folder costs a
+//! - Once a folder is known (or counted up to [`COUNT_MAX`]), the next query starts behind it. So a folder costs a
 //!   bounded number of keys, however many it has.
-//! - A page takes at most [`ROUNDS_MAX`] rounds, and may end after any step. No entry is on two pages.
+//! - A page takes at most [`QUERIES_MAX`] queries, and may end after any step. No entry is on two pages.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -14,9 +14,9 @@ use ringmaster_shared::{
     key::{KEY_MAX_BYTES, Key},
 };
 
-/// Rounds of one page. After the last one it returns what it has, with the start of the next page.
-const ROUNDS_MAX: usize = 64;
-/// Keys that a round asks of each replica. Fewer than the minimum save nothing: a replica seeks once in each of its
+/// Queries of one page. After the last one it returns what it has, with the start of the next page.
+const QUERIES_MAX: usize = 64;
+/// Keys that a query asks of each replica. Fewer than the minimum save nothing: a replica seeks once in each of its
 /// partitions.
 const BATCH_MIN: usize = 64;
 const BATCH_MAX: usize = 1000;
@@ -93,14 +93,14 @@ pub(super) struct Walk<'a> {
     is_counting: bool,
     /// All keys up to here are accounted for.
     after: Option<String>,
-    /// The keys of the last round that lie behind `after`.
+    /// The keys of the last query that lie behind `after`.
     queue: VecDeque<(Key, Presence)>,
     /// Keys may follow those in the queue.
     more: bool,
     batch: usize,
-    /// Keys of the last round.
+    /// Keys of the last query.
     received: usize,
-    rounds: usize,
+    queries: usize,
 }
 
 impl<'a> Walk<'a> {
@@ -119,7 +119,7 @@ impl<'a> Walk<'a> {
             more: true,
             batch,
             received: 0,
-            rounds: 0,
+            queries: 0,
         }
     }
 
@@ -150,11 +150,11 @@ impl<'a> Walk<'a> {
                 .partition_point(|(key, _)| Some(key.as_str()) <= after);
             self.queue.drain(..skipped);
         }
-        if !self.more || self.is_full() || self.rounds == ROUNDS_MAX {
+        if !self.more || self.is_full() || self.queries == QUERIES_MAX {
             return Step::Done;
         }
         self.adapt_batch(skipped);
-        self.rounds += 1;
+        self.queries += 1;
         Step::List {
             after: self.after.clone(),
             limit: self.batch,
@@ -197,7 +197,7 @@ impl<'a> Walk<'a> {
         let is_at_end = self.is_at_end();
         let mut is_cut = self.is_counting && !is_at_end;
         if is_cut {
-            // the next page has all its rounds to count this folder; as the only entry it keeps a lower bound
+            // the next page has all its queries to count this folder; as the only entry it keeps a lower bound
             if self.entries.len() > 1 {
                 self.entries.pop();
                 is_cut = false;
@@ -241,7 +241,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Small batches waste little on large folders; large ones pass many keys and small folders in one round.
+    /// Small batches waste little on large folders; large ones pass many keys and small folders in one query.
     fn adapt_batch(&mut self, skipped: usize) {
         if self.request.delimiters.is_empty() || self.request.counts || self.received == 0 {
             return;

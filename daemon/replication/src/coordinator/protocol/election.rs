@@ -32,7 +32,7 @@ use ringmaster_shared::{
 };
 
 pub use self::ballot::Ballot;
-use super::{in_place::InPlace, request::WriteRequest, round::OperationFailure};
+use super::{in_place::InPlace, request::WriteRequest, step::OperationFailure};
 
 /// How a ballot has ended.
 #[derive(Debug, Clone, PartialEq)]

@@ -10,7 +10,7 @@ use ringmaster_shared::{
     version::{Presence, Record},
 };
 
-use super::round::OperationFailure;
+use super::step::OperationFailure;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InPlace {

@@ -28,9 +28,11 @@ use ringmaster_shared::{
 use super::{
     election::{Ballot, Decision, Election, Fate},
     in_place::InPlace,
+    messages::ReplicaRequest,
+    quorum::{QuorumTracker, Reach},
     read::{ReadDone, ReadMachine},
     request::{Condition, Needs, WriteRequest},
-    round::{OperationFailure, Reach, ReplicaRequest, Round, RoundStep},
+    step::{MachineStep, OperationFailure},
     unresolved::UnresolvedDots,
     write::{AGAIN_MAX, WriteMachine, Written},
 };
@@ -96,7 +98,7 @@ enum Start {
 enum Phase {
     Before(Start),
     /// Reads the version of one replica.
-    Look(Round),
+    Look(QuorumTracker),
     Ballot(Ballot),
     Read(ReadMachine),
     /// A write without an election.
@@ -224,9 +226,9 @@ impl WriteOperation {
         }
         let new = || Box::new(Election::new(Some(self.request.clone())));
         self.election.get_or_insert_with(new);
-        let round = Round::choose(needs.read.clone().one(), reach);
-        let first = round.waiting().to_vec();
-        self.phase = Phase::Look(round);
+        let responses = QuorumTracker::choose(needs.read.clone().one(), reach);
+        let first = responses.waiting().to_vec();
+        self.phase = Phase::Look(responses);
         self.look_at(first)
     }
 
@@ -244,7 +246,7 @@ impl WriteOperation {
     fn look_at(&mut self, replicas: Vec<NodeId>) -> Step {
         match &self.phase {
             // the ballot reports what is missing
-            Phase::Look(round) if !round.can_be_met() => self.next(Start::Ballot),
+            Phase::Look(responses) if !responses.can_be_met() => self.next(Start::Ballot),
             _ if replicas.is_empty() => Step::Wait,
             _ => {
                 let request = if self.is_update() {
@@ -292,18 +294,18 @@ impl WriteOperation {
         self.after_ballot(step)
     }
 
-    fn after_ballot(&mut self, step: RoundStep<Decision>) -> Step {
+    fn after_ballot(&mut self, step: MachineStep<Decision>) -> Step {
         match step {
-            RoundStep::Wait => Step::Wait,
-            RoundStep::Ask(requests) => match requests.first() {
+            MachineStep::Wait => Step::Wait,
+            MachineStep::Ask(requests) => match requests.first() {
                 Some((_, ReplicaRequest::Prepare { .. })) => Step::Ask(requests),
                 _ => Step::Begin(requests),
             },
-            RoundStep::Stamp { seen } => Step::Stamp { seen },
-            RoundStep::Again => self.next(Start::Ballot),
-            RoundStep::Done(Decision::Won(record)) => self.store(record, true),
-            RoundStep::Done(Decision::Other(record)) => self.store(record, false),
-            RoundStep::Done(Decision::Outbid(promised)) => {
+            MachineStep::Stamp { seen } => Step::Stamp { seen },
+            MachineStep::Again => self.next(Start::Ballot),
+            MachineStep::Done(Decision::Won(record)) => self.store(record, true),
+            MachineStep::Done(Decision::Other(record)) => self.store(record, false),
+            MachineStep::Done(Decision::Outbid(promised)) => {
                 self.used_round = self.used_round.max(promised.round);
                 let step = self.next(Start::Beginning);
                 if promised.ends_round() {
@@ -318,9 +320,9 @@ impl WriteOperation {
                 }
             }
             // after `Idle`, the record that decided the proposal may not have reached this node
-            RoundStep::Done(Decision::Idle) => self.next(Start::Read),
-            RoundStep::Failed(failure) if failure.is_refusal() => self.refuse(failure),
-            RoundStep::Failed(failure) => Step::Failed(self.for_client(failure)),
+            MachineStep::Done(Decision::Idle) => self.next(Start::Read),
+            MachineStep::Failed(failure) if failure.is_refusal() => self.refuse(failure),
+            MachineStep::Failed(failure) => Step::Failed(self.for_client(failure)),
         }
     }
 
@@ -344,14 +346,14 @@ impl WriteOperation {
         }
     }
 
-    fn after_write(&mut self, step: RoundStep<Written>) -> Step {
+    fn after_write(&mut self, step: MachineStep<Written>) -> Step {
         match (step, &self.phase) {
-            (RoundStep::Wait, _) => Step::Wait,
-            (RoundStep::Ask(requests), _) => Step::Ask(requests),
-            (RoundStep::Stamp { seen }, _) => Step::Stamp { seen },
-            (RoundStep::Again, _) => Step::Attempt,
-            (RoundStep::Done(_), Phase::StoreOther(_)) => self.next(Start::Beginning),
-            (RoundStep::Done(mut written), _) => {
+            (MachineStep::Wait, _) => Step::Wait,
+            (MachineStep::Ask(requests), _) => Step::Ask(requests),
+            (MachineStep::Stamp { seen }, _) => Step::Stamp { seen },
+            (MachineStep::Again, _) => Step::Attempt,
+            (MachineStep::Done(_), Phase::StoreOther(_)) => self.next(Start::Beginning),
+            (MachineStep::Done(mut written), _) => {
                 if let Some(election) = &self.election {
                     written.fence = Some(election.fence(&written.record));
                     written.found = election.found();
@@ -360,27 +362,30 @@ impl WriteOperation {
                 }
                 Step::Done(Some(written))
             }
-            (RoundStep::Failed(failure), Phase::Write(machine)) if machine.lacks_quorum() => {
+            (MachineStep::Failed(failure), Phase::Write(machine)) if machine.lacks_quorum() => {
                 Step::Failed(failure)
             }
-            (RoundStep::Failed(failure), _) if failure.is_refusal() => self.refuse(failure),
-            (RoundStep::Failed(failure), Phase::StoreOwn(machine) | Phase::StoreOther(machine))
-                if machine.is_stale() =>
-            {
+            (MachineStep::Failed(failure), _) if failure.is_refusal() => self.refuse(failure),
+            (
+                MachineStep::Failed(failure),
+                Phase::StoreOwn(machine) | Phase::StoreOther(machine),
+            ) if machine.is_stale() => {
                 let again = self.retry(Start::Beginning);
                 again.unwrap_or_else(|| Step::Failed(self.for_client(failure)))
             }
-            (RoundStep::Failed(failure), _) => Step::Failed(self.for_client(failure)),
+            (MachineStep::Failed(failure), _) => Step::Failed(self.for_client(failure)),
         }
     }
 
-    fn after_read(&mut self, step: RoundStep<ReadDone>) -> Step {
+    fn after_read(&mut self, step: MachineStep<ReadDone>) -> Step {
         let record = match step {
-            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => return Step::Wait,
-            RoundStep::Ask(requests) => return Step::Ask(requests),
-            RoundStep::Failed(failure) => return Step::Failed(self.for_client(failure)),
-            RoundStep::Done(_) if self.only_finishes => return Step::Done(None),
-            RoundStep::Done(done) => done.record,
+            MachineStep::Wait | MachineStep::Stamp { .. } | MachineStep::Again => {
+                return Step::Wait;
+            }
+            MachineStep::Ask(requests) => return Step::Ask(requests),
+            MachineStep::Failed(failure) => return Step::Failed(self.for_client(failure)),
+            MachineStep::Done(_) if self.only_finishes => return Step::Done(None),
+            MachineStep::Done(done) => done.record,
         };
         self.used_round = self.used_round.max(record.clock.decided());
         let fate = self.election.as_mut().map(|e| e.fate(&record.clock));

@@ -21,7 +21,7 @@
 //! only their records, as if the others had been slow.
 //!
 //! Every replica sends its whole record, never just a fingerprint: usually one of them is the local
-//! store, and a mismatch needs no second round.
+//! store, and a mismatch needs no second round trip.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -31,11 +31,10 @@ use ringmaster_shared::{
 };
 
 use super::{
+    messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
+    quorum::{Nodes, QuorumTracker, Reach},
     request::Needs,
-    round::{
-        FailureKind, Nodes, OperationFailure, Reach, ReplicaFailure, ReplicaRequest,
-        ReplicaResponse, Round, RoundStep,
-    },
+    step::{MachineStep, OperationFailure},
 };
 
 #[derive(Debug, Clone, PartialEq)]
@@ -63,9 +62,9 @@ pub struct ReadMachine {
     /// The requirement of a quorum read, whatever consistency the client asked for.
     quorum: QuorumRequirement,
     phase: ReadPhase,
-    query: Round,
+    query: QuorumTracker,
     /// Replicas that hold `merged`, once that is final.
-    holding: Round,
+    holding: QuorumTracker,
     /// All responses to the query, merged.
     merged: Arc<Record>,
     /// Replicas that returned exactly `merged`.
@@ -85,7 +84,7 @@ impl ReadMachine {
         consistency: Consistency,
         needs: Needs,
         reach: &Reach,
-    ) -> (Self, RoundStep<ReadDone>) {
+    ) -> (Self, MachineStep<ReadDone>) {
         let quorum = needs.read.clone();
         let (read, write) = match consistency {
             Consistency::One => (needs.read.one(), needs.write),
@@ -93,12 +92,12 @@ impl ReadMachine {
             Consistency::All => (needs.read.all(), needs.write.all()),
         };
         let same = read == write;
-        let mut query = Round::choose(read, reach);
+        let mut query = QuorumTracker::choose(read, reach);
         let mut asked = Nodes::from(query.waiting());
         let holding = if same {
             query.clone()
         } else {
-            let mut holding = Round::reserved(write, reach);
+            let mut holding = QuorumTracker::reserved(write, reach);
             for id in query.waiting() {
                 holding.asked(id);
             }
@@ -116,7 +115,7 @@ impl ReadMachine {
         let step = if query.can_be_met() {
             records(&asked)
         } else {
-            RoundStep::Failed(query.quorum_unmet())
+            MachineStep::Failed(query.quorum_unmet())
         };
         (Self::new(consistency, quorum, query, holding), step)
     }
@@ -127,14 +126,14 @@ impl ReadMachine {
         &self,
         needs: Needs,
         reach: &Reach,
-    ) -> Option<(Self, RoundStep<ReadDone>)> {
+    ) -> Option<(Self, MachineStep<ReadDone>)> {
         let asked: Vec<NodeId> = self.read_only.iter().cloned().collect();
-        let query = Round::open(needs.read.clone(), &asked, reach);
+        let query = QuorumTracker::open(needs.read.clone(), &asked, reach);
         let may_repeat = self.consistency == Consistency::Quorum && !self.is_second_attempt;
         if !may_repeat || !query.can_be_met() || broken("read-only-quorum") {
             return None;
         }
-        let mut holding = Round::reserved(needs.write, reach);
+        let mut holding = QuorumTracker::reserved(needs.write, reach);
         for id in query.waiting() {
             holding.asked(id);
         }
@@ -149,8 +148,8 @@ impl ReadMachine {
     fn new(
         consistency: Consistency,
         quorum: QuorumRequirement,
-        query: Round,
-        holding: Round,
+        query: QuorumTracker,
+        holding: QuorumTracker,
     ) -> Self {
         Self {
             consistency,
@@ -172,7 +171,7 @@ impl ReadMachine {
         &mut self,
         replica: &NodeId,
         response: ReplicaResponse,
-    ) -> RoundStep<ReadDone> {
+    ) -> MachineStep<ReadDone> {
         match (&self.phase, response.without_read_only()) {
             (ReadPhase::Query, ReplicaResponse::Record(record)) => {
                 self.merge_response(replica, record.unwrap_or_default());
@@ -192,7 +191,7 @@ impl ReadMachine {
                 self.repaired.push(replica.clone());
                 self.judge_holding()
             }
-            _ => RoundStep::Wait,
+            _ => MachineStep::Wait,
         }
     }
 
@@ -217,7 +216,11 @@ impl ReadMachine {
         }
     }
 
-    pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> RoundStep<ReadDone> {
+    pub fn on_failure(
+        &mut self,
+        replica: &NodeId,
+        failure: ReplicaFailure,
+    ) -> MachineStep<ReadDone> {
         let takes_writes = failure.kind == FailureKind::Recovering;
         if failure.kind == FailureKind::ReadOnly {
             self.read_only.insert(replica.clone());
@@ -244,7 +247,7 @@ impl ReadMachine {
     }
 
     /// Responses are late: asks further replicas, if any are left.
-    pub fn on_late(&mut self) -> RoundStep<ReadDone> {
+    pub fn on_late(&mut self) -> MachineStep<ReadDone> {
         match self.phase {
             ReadPhase::Query => {
                 let more = self.query.ask_for_late();
@@ -254,7 +257,7 @@ impl ReadMachine {
                 let more = self.holding.ask_for_late();
                 self.repair(more)
             }
-            ReadPhase::Settled => RoundStep::Wait,
+            ReadPhase::Settled => MachineStep::Wait,
         }
     }
 
@@ -267,21 +270,21 @@ impl ReadMachine {
         }
     }
 
-    fn ask_also(&mut self, more: &[NodeId]) -> RoundStep<ReadDone> {
+    fn ask_also(&mut self, more: &[NodeId]) -> MachineStep<ReadDone> {
         for id in more {
             self.holding.asked(id);
         }
         if more.is_empty() {
-            RoundStep::Wait
+            MachineStep::Wait
         } else {
             records(more)
         }
     }
 
-    fn judge_query(&mut self) -> RoundStep<ReadDone> {
+    fn judge_query(&mut self) -> MachineStep<ReadDone> {
         if !self.query.is_met() {
             if !self.query.can_be_met() {
-                return RoundStep::Failed(self.query.quorum_unmet());
+                return MachineStep::Failed(self.query.quorum_unmet());
             }
             let more = self.query.ask_for_failed();
             return self.ask_also(&more);
@@ -297,21 +300,21 @@ impl ReadMachine {
         }
         self.phase = ReadPhase::WriteBack;
         if !self.holding.can_be_met() {
-            return RoundStep::Failed(self.holding.quorum_unmet());
+            return MachineStep::Failed(self.holding.quorum_unmet());
         }
         let mut behind = std::mem::take(&mut self.behind);
         behind.extend(self.holding.ask_for_failed());
         self.repair(behind)
     }
 
-    fn repair(&mut self, behind: Vec<NodeId>) -> RoundStep<ReadDone> {
+    fn repair(&mut self, behind: Vec<NodeId>) -> MachineStep<ReadDone> {
         let settled = matches!(self.phase, ReadPhase::Settled);
         if behind.is_empty() || (settled && !self.repairs_late()) {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         }
         self.sent.extend(behind.iter().cloned());
         let stores = behind.into_iter();
-        RoundStep::Ask(
+        MachineStep::Ask(
             stores
                 .map(|id| (id, ReplicaRequest::Store(self.merged.clone())))
                 .collect(),
@@ -323,23 +326,23 @@ impl ReadMachine {
         self.consistency != Consistency::One && !skips_write_back() && !self.merged.clock.is_empty()
     }
 
-    fn judge_holding(&mut self) -> RoundStep<ReadDone> {
+    fn judge_holding(&mut self) -> MachineStep<ReadDone> {
         match self.phase {
             ReadPhase::WriteBack if self.holding.is_met() => self.settle(),
             ReadPhase::WriteBack if !self.holding.can_be_met() => {
-                RoundStep::Failed(self.holding.quorum_unmet())
+                MachineStep::Failed(self.holding.quorum_unmet())
             }
             ReadPhase::WriteBack => {
                 let more = self.holding.ask_for_failed();
                 self.repair(more)
             }
-            _ => RoundStep::Wait,
+            _ => MachineStep::Wait,
         }
     }
 
-    fn settle(&mut self) -> RoundStep<ReadDone> {
+    fn settle(&mut self) -> MachineStep<ReadDone> {
         self.phase = ReadPhase::Settled;
-        RoundStep::Done(ReadDone {
+        MachineStep::Done(ReadDone {
             record: self.merged.clone(),
             responded: self.query.responders().to_vec(),
             repaired: self.repaired.clone(),
@@ -355,7 +358,7 @@ impl ReadMachine {
     pub fn leftovers(&mut self) -> Vec<(NodeId, ReplicaRequest)> {
         let behind = std::mem::take(&mut self.behind);
         match self.repair(behind) {
-            RoundStep::Ask(asks) => asks,
+            MachineStep::Ask(asks) => asks,
             _ => Vec::new(),
         }
     }
@@ -368,9 +371,9 @@ impl ReadMachine {
     }
 }
 
-fn records(from: &[NodeId]) -> RoundStep<ReadDone> {
+fn records(from: &[NodeId]) -> MachineStep<ReadDone> {
     let ask = |id: &NodeId| (id.clone(), ReplicaRequest::Record);
-    RoundStep::Ask(from.iter().map(ask).collect())
+    MachineStep::Ask(from.iter().map(ask).collect())
 }
 
 /// Whether merging `wanted` into `record` would change nothing.

@@ -28,12 +28,10 @@ pub mod final_query;
 
 use self::final_query::{Exclusion, FinalQuery};
 use super::{
-    request::WriteRequest,
-    request::{Needs, needs_at},
-    round::{
-        FailureKind, Nodes, OperationFailure, Reach, ReplicaFailure, ReplicaRequest,
-        ReplicaResponse, Round, RoundStep,
-    },
+    messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
+    quorum::{Nodes, QuorumTracker, Reach},
+    request::{Needs, WriteRequest, needs_at},
+    step::{MachineStep, OperationFailure},
     update::value_of,
 };
 
@@ -94,7 +92,7 @@ pub struct WriteMachine {
     /// The requirement of a quorum write, whatever consistency the client asked for.
     quorum: QuorumRequirement,
     phase: WritePhase,
-    round: Round,
+    responses: QuorumTracker,
     seen: Seen,
     /// A replica refused the record as read-only or stale, so all others may refuse it too.
     refused: bool,
@@ -132,7 +130,7 @@ impl WriteMachine {
         request: WriteRequest,
         needs: Needs,
         unreachable: &Reach,
-    ) -> (Self, RoundStep<Written>) {
+    ) -> (Self, MachineStep<Written>) {
         let mut machine = Self::new(request, needs);
         let step = machine.query(unreachable);
         (machine, step)
@@ -143,7 +141,7 @@ impl WriteMachine {
         let needs = needs_at(&request, needs);
         Self {
             request,
-            round: Round::open(needs.read.clone(), &[], &Reach::default()),
+            responses: QuorumTracker::open(needs.read.clone(), &[], &Reach::default()),
             needs,
             quorum,
             phase: WritePhase::Query,
@@ -163,7 +161,7 @@ impl WriteMachine {
         record: Arc<Record>,
         needs: Needs,
         reach: &Reach,
-    ) -> (Self, RoundStep<Written>) {
+    ) -> (Self, MachineStep<Written>) {
         let mut machine = Self::new(request, needs);
         machine.exclusion = Exclusion::Elected;
         // others may store it as well
@@ -176,35 +174,35 @@ impl WriteMachine {
         self.stale
     }
 
-    fn query(&mut self, unreachable: &Reach) -> RoundStep<Written> {
+    fn query(&mut self, unreachable: &Reach) -> MachineStep<Written> {
         // fail before the query if the record could not be stored anyway
         if !unreachable.unreachable.is_empty() {
-            let write = Round::open_all(self.needs.write.clone(), unreachable);
+            let write = QuorumTracker::open_all(self.needs.write.clone(), unreachable);
             if !write.can_be_met() {
-                return RoundStep::Failed(write.quorum_unmet());
+                return MachineStep::Failed(write.quorum_unmet());
             }
         }
         self.seen = Seen::default();
         self.phase = WritePhase::Query;
-        self.round = Round::choose(self.needs.read.clone(), unreachable);
+        self.responses = QuorumTracker::choose(self.needs.read.clone(), unreachable);
         if broken("version-query") {
             self.phase = WritePhase::Stamping;
-            return RoundStep::Stamp { seen: Hlc(0) };
+            return MachineStep::Stamp { seen: Hlc(0) };
         }
-        if !self.round.can_be_met() {
+        if !self.responses.can_be_met() {
             return self.after_failed_query();
         }
-        self.send_query(self.round.waiting())
+        self.send_query(self.responses.waiting())
     }
 
-    fn after_failed_query(&mut self) -> RoundStep<Written> {
+    fn after_failed_query(&mut self) -> MachineStep<Written> {
         let needs_one = self.request.consistency == Consistency::One;
         if !needs_one || !self.request.must_keep_unseen() || self.lacks_quorum {
-            return RoundStep::Failed(self.round.quorum_unmet());
+            return MachineStep::Failed(self.responses.quorum_unmet());
         }
         self.lacks_quorum = true;
         self.needs.read = self.needs.read.clone().one();
-        RoundStep::Again
+        MachineStep::Again
     }
 
     /// Whether the query may have missed acknowledged writes, although this write must keep them.
@@ -212,40 +210,40 @@ impl WriteMachine {
         self.lacks_quorum
     }
 
-    fn send_query(&self, to: &[NodeId]) -> RoundStep<Written> {
+    fn send_query(&self, to: &[NodeId]) -> MachineStep<Written> {
         if to.is_empty() {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         }
         let ask = if self.request.must_keep_unseen() || broken("keep-superseded") {
             ReplicaRequest::Record
         } else {
             ReplicaRequest::Version
         };
-        RoundStep::Ask(to.iter().map(|id| (id.clone(), ask.clone())).collect())
+        MachineStep::Ask(to.iter().map(|id| (id.clone(), ask.clone())).collect())
     }
 
     /// Responses to the version query are late: asks further replicas, if any are left. Records are
     /// sent to all replicas at once and need no hedging.
-    pub fn on_late(&mut self) -> RoundStep<Written> {
+    pub fn on_late(&mut self) -> MachineStep<Written> {
         match self.phase {
             WritePhase::Query => {
-                let more = self.round.ask_for_late();
+                let more = self.responses.ask_for_late();
                 self.send_query(&more)
             }
-            _ => RoundStep::Wait,
+            _ => MachineStep::Wait,
         }
     }
 
     /// Whether [`Self::on_late`] has replicas left to ask.
     pub fn can_hedge(&self) -> bool {
-        matches!(self.phase, WritePhase::Query) && self.round.has_reserve()
+        matches!(self.phase, WritePhase::Query) && self.responses.has_reserve()
     }
 
     pub fn on_response(
         &mut self,
         replica: &NodeId,
         response: ReplicaResponse,
-    ) -> RoundStep<Written> {
+    ) -> MachineStep<Written> {
         match (&self.phase, response) {
             (WritePhase::Query, ReplicaResponse::Version(version)) => {
                 self.seen.version(&version.unwrap_or_default());
@@ -258,13 +256,17 @@ impl WriteMachine {
                 return self.on_final_version(replica, &version.unwrap_or_default());
             }
             // a late response to the previous phase
-            _ => return RoundStep::Wait,
+            _ => return MachineStep::Wait,
         }
-        self.round.answered(replica);
+        self.responses.answered(replica);
         self.next_step()
     }
 
-    pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> RoundStep<Written> {
+    pub fn on_failure(
+        &mut self,
+        replica: &NodeId,
+        failure: ReplicaFailure,
+    ) -> MachineStep<Written> {
         if let WritePhase::Store {
             possible,
             final_query,
@@ -274,8 +276,8 @@ impl WriteMachine {
             if let Some(final_query) = final_query {
                 // the failure does not say which request it belongs to; a confirmed record stays
                 // stored
-                final_query.round.failed(replica, failure.why.clone());
-                if self.round.responders().contains(replica) {
+                final_query.responses.failed(replica, failure.why.clone());
+                if self.responses.responders().contains(replica) {
                     return self.next_step();
                 }
             }
@@ -285,76 +287,76 @@ impl WriteMachine {
         }
         self.stale |= failure.kind == FailureKind::Stale;
         self.refused |= matches!(failure.kind, FailureKind::ReadOnly | FailureKind::Stale);
-        self.round.failed(replica, failure.why);
+        self.responses.failed(replica, failure.why);
         self.next_step()
     }
 
-    fn next_step(&mut self) -> RoundStep<Written> {
+    fn next_step(&mut self) -> MachineStep<Written> {
         match &self.phase {
-            WritePhase::Query if self.round.is_met() => self.decide(),
-            WritePhase::Query if !self.round.can_be_met() => self.after_failed_query(),
+            WritePhase::Query if self.responses.is_met() => self.decide(),
+            WritePhase::Query if !self.responses.can_be_met() => self.after_failed_query(),
             WritePhase::Query => {
-                let more = self.round.ask_for_failed();
+                let more = self.responses.ask_for_failed();
                 self.send_query(&more)
             }
             WritePhase::Store {
                 final_query: Some(_),
                 ..
             } => self.after_final_query(),
-            WritePhase::Store { .. } if self.round.is_met() => self.stored(),
+            WritePhase::Store { .. } if self.responses.is_met() => self.stored(),
             // disks often fill up on all replicas at once, and so do GC watermarks rise: once
             // the last replica has refused too, it is certain that nothing was stored
             WritePhase::Store { .. }
-                if !self.round.can_be_met()
+                if !self.responses.can_be_met()
                     && self.refused
-                    && self.round.responders().is_empty()
-                    && !self.round.waiting().is_empty() =>
+                    && self.responses.responders().is_empty()
+                    && !self.responses.waiting().is_empty() =>
             {
-                RoundStep::Wait
+                MachineStep::Wait
             }
-            WritePhase::Store { .. } if !self.round.can_be_met() => self.restart_or_fail(),
-            _ => RoundStep::Wait,
+            WritePhase::Store { .. } if !self.responses.can_be_met() => self.restart_or_fail(),
+            _ => MachineStep::Wait,
         }
     }
 
     /// Restarts a stale write with another dot if no replica can have stored it. With a single copy
     /// somewhere it must not restart: a client may have read and deleted that copy, and the second
     /// record would resurrect it.
-    fn restart_or_fail(&mut self) -> RoundStep<Written> {
+    fn restart_or_fail(&mut self) -> MachineStep<Written> {
         if self.stale && self.attempts_left > 0 && !self.may_have_written() {
             self.attempts_left -= 1;
-            return RoundStep::Again;
+            return MachineStep::Again;
         }
-        RoundStep::Failed(self.failure())
+        MachineStep::Failed(self.failure())
     }
 
-    /// Restarts after [`RoundStep::Again`]. The driver must drop responses to earlier requests.
-    pub fn begin_again(&mut self, unreachable: &Reach) -> RoundStep<Written> {
+    /// Restarts after [`MachineStep::Again`]. The driver must drop responses to earlier requests.
+    pub fn begin_again(&mut self, unreachable: &Reach) -> MachineStep<Written> {
         self.query(unreachable)
     }
 
     /// The version query is complete: continues unless the write is refused.
-    fn decide(&mut self) -> RoundStep<Written> {
+    fn decide(&mut self) -> MachineStep<Written> {
         let refusal = self.request.refusal(&self.seen.base);
         if let Some(unmet) = refusal {
-            return RoundStep::Failed(unmet);
+            return MachineStep::Failed(unmet);
         }
         self.phase = WritePhase::Stamping;
-        RoundStep::Stamp {
+        MachineStep::Stamp {
             seen: self.seen.hlc,
         }
     }
 
-    fn done(&self) -> RoundStep<Written> {
+    fn done(&self) -> MachineStep<Written> {
         let WritePhase::Store { record, .. } = &self.phase else {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         };
-        let answered = self.round.responders();
-        RoundStep::Done(Written {
+        let answered = self.responses.responders();
+        MachineStep::Done(Written {
             record: record.clone(),
             successful: in_order(&self.needs.write, |id| answered.contains(id)),
             slowest: answered.last().cloned(),
-            failed: self.round.missing().keys().cloned().collect(),
+            failed: self.responses.missing().keys().cloned().collect(),
             quorum_achieved: self.quorum.is_met_by(answered),
             fence: None,
             found: None,
@@ -366,8 +368,8 @@ impl WriteMachine {
         self.accepts_anchors = accepts;
     }
 
-    /// Continues after [`RoundStep::Stamp`].
-    pub fn stamp(&mut self, dot: Dot, hlc: Hlc, unreachable: &Reach) -> RoundStep<Written> {
+    /// Continues after [`MachineStep::Stamp`].
+    pub fn stamp(&mut self, dot: Dot, hlc: Hlc, unreachable: &Reach) -> MachineStep<Written> {
         let base = std::mem::take(&mut self.seen.base);
         let mut write = self.request.sibling(&base, dot, hlc);
         if self.accepts_anchors && self.request.context.is_some() {
@@ -382,11 +384,15 @@ impl WriteMachine {
         record: Arc<Record>,
         earlier: bool,
         unreachable: &Reach,
-    ) -> RoundStep<Written> {
-        self.round = Round::open_all(self.needs.write.clone(), unreachable);
+    ) -> MachineStep<Written> {
+        self.responses = QuorumTracker::open_all(self.needs.write.clone(), unreachable);
         (self.refused, self.stale) = (false, false);
-        let feasible = self.round.can_be_met();
-        let possible = Nodes::from(if feasible { self.round.waiting() } else { &[] });
+        let feasible = self.responses.can_be_met();
+        let possible = Nodes::from(if feasible {
+            self.responses.waiting()
+        } else {
+            &[]
+        });
         let asks = possible
             .iter()
             .map(|id| (id.clone(), ReplicaRequest::Store(record.clone())))
@@ -398,9 +404,9 @@ impl WriteMachine {
             final_query: None,
         };
         if feasible {
-            RoundStep::Ask(asks)
+            MachineStep::Ask(asks)
         } else {
-            RoundStep::Failed(self.failure())
+            MachineStep::Failed(self.failure())
         }
     }
 
@@ -411,7 +417,7 @@ impl WriteMachine {
         refuser: Option<&NodeId>,
         needs: Needs,
         unreachable: &Reach,
-    ) -> RoundStep<Written> {
+    ) -> MachineStep<Written> {
         self.quorum = needs.write.clone();
         self.lacks_quorum = false;
         self.needs = needs_at(&self.request, needs);
@@ -424,7 +430,7 @@ impl WriteMachine {
                 ..
             } => {
                 // a replica that refused only the final query still holds the record
-                let holds = |id: &NodeId| self.round.responders().contains(id);
+                let holds = |id: &NodeId| self.responses.responders().contains(id);
                 if let Some(refuser) = refuser.filter(|id| !holds(id)) {
                     possible.retain(|id| id != refuser);
                 }
@@ -436,14 +442,14 @@ impl WriteMachine {
     }
 
     pub fn on_deadline(&self) -> OperationFailure {
-        let round = match &self.phase {
+        let responses = match &self.phase {
             WritePhase::Store {
                 final_query: Some(final_query),
                 ..
-            } => &final_query.round,
-            _ => &self.round,
+            } => &final_query.responses,
+            _ => &self.responses,
         };
-        round.unanswered(self.may_have_written())
+        responses.unanswered(self.may_have_written())
     }
 
     pub fn may_have_written(&self) -> bool {
@@ -459,7 +465,7 @@ impl WriteMachine {
         if self.may_have_written() {
             self.on_deadline()
         } else {
-            self.round.quorum_unmet()
+            self.responses.quorum_unmet()
         }
     }
 
@@ -471,12 +477,12 @@ impl WriteMachine {
     /// Whether a write quorum is known to hold the record.
     pub fn is_on_quorum(&self) -> bool {
         let stored = matches!(self.phase, WritePhase::Store { .. });
-        stored && self.quorum.is_met_by(self.round.responders())
+        stored && self.quorum.is_met_by(self.responses.responders())
     }
 
     /// Whether any replica has confirmed the record.
     pub fn is_confirmed(&self) -> bool {
-        self.record().is_some() && !self.round.responders().is_empty()
+        self.record().is_some() && !self.responses.responders().is_empty()
     }
 
     /// The record, once it has been created.
@@ -493,7 +499,7 @@ impl WriteMachine {
         let WritePhase::Store { record, .. } = &self.phase else {
             return None;
         };
-        let answered = self.round.responders();
+        let answered = self.responses.responders();
         if answered.is_empty() {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Batches and groups: the real [`Batch`] with a real state machine for each key. Small cases run in every order, larger ones in
+//! Batches and groups: the real [`Multiplexer`] with a real state machine for each key. Small cases run in every order, larger ones in
 //! random orders. Each key is judged by itself.
 //!
 //! A message is served as a whole. Faults also strike single keys, so the keys of a batch drift apart.
@@ -26,8 +26,8 @@ use super::{
 };
 use crate::{
     coordinator::{
-        driver::batch::{Input, Message},
-        protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+        driver::multiplexer::{Input, Message},
+        protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
     },
     testing::{fails, record},
 };
@@ -154,7 +154,7 @@ impl World {
             }
             Event::Message(n, fate) => self.deliver(n, fate),
             Event::Timeout(n) => {
-                self.clients[n].batch.notify_all(&Input::Deadline);
+                self.clients[n].multiplexer.notify_all(&Input::Deadline);
                 n
             }
             Event::Watermark(key) => {
@@ -172,8 +172,13 @@ impl World {
             epoch,
             message,
         };
-        self.messages
-            .extend(coordinator.batch.take_messages().into_iter().map(in_flight));
+        self.messages.extend(
+            coordinator
+                .multiplexer
+                .take_messages()
+                .into_iter()
+                .map(in_flight),
+        );
         let mut messages = std::mem::take(&mut self.messages);
         messages.retain(|sent| self.matters(sent));
         self.messages = messages;
@@ -206,7 +211,7 @@ impl World {
             drop(replica.answer(request.clone(), message.issued.0, *epoch));
             (replica.stored, replica.proposal) != before
         };
-        let is_awaited = client.is_running() && client.batch.awaits(&message.envelope);
+        let is_awaited = client.is_running() && client.multiplexer.awaits(&message.envelope);
         is_awaited || message.requests.iter().any(changes)
     }
 
@@ -235,9 +240,9 @@ impl World {
         }
         let coordinator = &mut self.clients[client];
         if at_epoch > epoch {
-            if fate != Fate::Unanswered && coordinator.batch.awaits(&envelope) {
+            if fate != Fate::Unanswered && coordinator.multiplexer.awaits(&envelope) {
                 coordinator.epoch = at_epoch;
-                coordinator.batch.change_topology(Some(&envelope));
+                coordinator.multiplexer.change_topology(Some(&envelope));
             }
             return client;
         }
@@ -258,7 +263,7 @@ impl World {
         };
         let inputs: Vec<Input> = requests.into_iter().enumerate().map(serve).collect();
         if fate != Fate::Unanswered {
-            coordinator.batch.answered(&envelope, inputs);
+            coordinator.multiplexer.answered(&envelope, inputs);
         }
         client
     }
@@ -339,7 +344,7 @@ fn each_key_of_a_batch_is_linearizable() {
 #[test]
 fn each_key_of_a_batch_learns_its_own_outcome() {
     let world = World::new(&[(Writes, &[0, 1])], 1);
-    for rule in ["batch-rounds", "batch-answers"] {
+    for rule in ["batch-serials", "batch-answers"] {
         let broken = while_broken(rule, || search(world.clone()));
         assert!(broken.is_err(), "nothing fails without {rule}");
     }
@@ -386,7 +391,7 @@ fn overlapping_batches_are_linearizable_under_random_faults() {
         (Writes, &[2, 0]),
         (Reads, &[1, 2, 0]),
     ];
-    holds_at_random(&clients, &["batch-rounds", "batch-answers", "write-back"]);
+    holds_at_random(&clients, &["batch-serials", "batch-answers", "write-back"]);
 }
 
 #[test]
@@ -423,7 +428,7 @@ fn overlapping_groups_of_elections_are_linearizable_under_random_faults() {
         (Reads, &[0, 1, 2]),
         (Writes, &[2, 0]),
     ];
-    holds_at_random(&creates, &["batch-rounds", "batch-answers", "promises"]);
+    holds_at_random(&creates, &["batch-serials", "batch-answers", "promises"]);
     let sweeps: [(Kind, &[usize]); 5] = [
         (Sweeps, &[0, 1, 2]),
         (Renews, &[2, 1, 0]),

@@ -19,10 +19,12 @@ use crate::{
         combining::shared_round::earlier_context,
         protocol::{
             in_place::{AfterRead, InPlace},
+            messages::{FailureKind, ReplicaRequest},
             operation::{Replicas, Requests, Step, WriteOperation, without_client},
+            quorum::Reach,
             read::{ReadDone, ReadMachine},
             request::Condition,
-            round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+            step::{MachineStep, OperationFailure},
             unresolved::UnresolvedDots,
         },
     },
@@ -390,16 +392,16 @@ impl Turn<'_> {
     }
 
     /// Hedges at once: a request that is never delivered is as good as one that was never sent.
-    fn read(&mut self, mut machine: Box<ReadMachine>, step: RoundStep<ReadDone>) {
+    fn read(&mut self, mut machine: Box<ReadMachine>, step: MachineStep<ReadDone>) {
         match step {
-            RoundStep::Done(done) => {
+            MachineStep::Done(done) => {
                 return match AfterRead::of(&done.record, Consistency::Quorum, self.program.time) {
                     AfterRead::Answer => self.found((*done.record).clone()),
                     AfterRead::Hide(record) => self.found(record),
                     AfterRead::Expire => self.expire(),
                 };
             }
-            RoundStep::Failed(_) => {
+            MachineStep::Failed(_) => {
                 let Some((second, step)) = machine.among_read_only(needs(), &Reach::default())
                 else {
                     return self.end(Outcome::NoEffect);
@@ -407,11 +409,11 @@ impl Turn<'_> {
                 self.drop_pending();
                 return self.read(Box::new(second), step);
             }
-            RoundStep::Ask(requests) => self.send(requests),
-            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
+            MachineStep::Ask(requests) => self.send(requests),
+            MachineStep::Wait | MachineStep::Stamp { .. } | MachineStep::Again => {}
         }
         while machine.can_hedge()
-            && let RoundStep::Ask(requests) = machine.on_late()
+            && let MachineStep::Ask(requests) = machine.on_late()
         {
             self.send(requests);
         }

@@ -30,7 +30,7 @@ use super::{
     verdict::{History, Outcome, WriteId},
 };
 use crate::{
-    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
     replica::rules::KeyFacts,
     testing::fails,
 };
@@ -214,7 +214,7 @@ impl Search {
                         .iter()
                         .any(|m| m.client == message.client);
                 let states = if waits_on {
-                    self.within_round(state, *message)
+                    self.within_phase(state, *message)
                 } else {
                     [Some(state), None]
                 };
@@ -229,7 +229,7 @@ impl Search {
     }
 
     /// The client waits for a further answer to the same requests: that comes next, or other events interrupt.
-    fn within_round(&self, mut state: State, answered: Message) -> [Option<State>; 2] {
+    fn within_phase(&self, mut state: State, answered: Message) -> [Option<State>; 2] {
         let left = state.faults_left.interruptions;
         let may_interrupt = left > 0 && !self.is_always_stored(answered.sent);
         if may_interrupt && left == UNLIMITED {

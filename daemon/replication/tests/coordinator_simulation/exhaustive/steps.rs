@@ -11,7 +11,7 @@ use super::{
     scenario::Program,
     verdict::{History, Outcome, Report, WriteId},
 };
-use crate::coordinator::protocol::round::ReplicaRequest;
+use crate::coordinator::protocol::messages::ReplicaRequest;
 
 pub type Id = u32;
 /// The new index of each replica.

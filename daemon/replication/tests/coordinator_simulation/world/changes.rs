@@ -109,7 +109,7 @@ impl Simulation {
         let home = &mut self.nodes[op.home].replica;
         home.epoch = home.epoch.max(epoch);
         op.epoch = op.epoch.max(epoch);
-        op.round += 1;
+        op.serial += 1;
         match &mut op.machine {
             _ if op.decided => {}
             Machine::Write(machine) => {

@@ -7,16 +7,16 @@ impl Simulation {
     pub(super) fn send(&mut self, op: OpId, asks: Vec<(NodeId, ReplicaRequest)>) {
         for (to, ask) in asks {
             let at = index_of(&to);
-            let round = self.ops[op].round;
+            let serial = self.ops[op].serial;
             if self.lost() {
-                self.maybe_report((op, round), at);
+                self.maybe_report((op, serial), at);
                 continue;
             }
             let longest = self.longest_delay(op, &ask);
             let (issued, epoch) = (self.ops[op].issued, self.ops[op].epoch);
             let event = Event::Asked {
                 op,
-                round,
+                serial,
                 at,
                 ask,
                 issued,
@@ -63,12 +63,12 @@ impl Simulation {
     }
 
     /// Some lost messages are reported as a lost connection; the others only cause a timeout.
-    fn maybe_report(&mut self, (op, round): (OpId, u32), from: usize) {
+    fn maybe_report(&mut self, (op, serial): (OpId, u32), from: usize) {
         if self.random.random_bool(0.5) {
             let response = Err(Refusal::Failed(fails(FailureKind::Unknown)));
             let event = Event::Replied {
                 op,
-                round,
+                serial,
                 from,
                 response,
             };
@@ -78,26 +78,26 @@ impl Simulation {
 
     pub(super) fn serve(
         &mut self,
-        (op, round): (OpId, u32),
+        (op, serial): (OpId, u32),
         at: usize,
         ask: ReplicaRequest,
         (issued, epoch): (u64, u64),
     ) {
         if !self.nodes[at].up {
-            return self.maybe_report((op, round), at);
+            return self.maybe_report((op, serial), at);
         }
         let response = self.nodes[at].replica.answer(ask, issued, epoch);
         if let Err(Refusal::Failed(failure)) = &response {
             self.counters.stale += usize::from(failure.kind == FailureKind::Stale);
         }
         if self.lost() {
-            return self.maybe_report((op, round), at);
+            return self.maybe_report((op, serial), at);
         }
         self.within(
             30,
             Event::Replied {
                 op,
-                round,
+                serial,
                 from: at,
                 response,
             },
@@ -131,7 +131,7 @@ impl Simulation {
                     Ok(response) => machine.on_response(&replica, response),
                     Err(failure) => machine.on_failure(&replica, failure),
                 };
-                if !op.decided || matches!(step, RoundStep::Ask(_)) {
+                if !op.decided || matches!(step, MachineStep::Ask(_)) {
                     self.read_step(id, step);
                 }
             }

@@ -44,7 +44,7 @@ impl Simulation {
             acknowledged: false,
             context: with_context.filter(|_| !conditional),
             condition: condition.unwrap_or_default(),
-            round: 0,
+            serial: 0,
             issued: self.now,
             sharing: Sharing::None,
         });
@@ -67,7 +67,7 @@ impl Simulation {
     /// Restarts a read; like the driver, drops responses to earlier requests.
     pub(super) fn read_again(&mut self, id: OpId) {
         self.counters.restarts += 1;
-        self.ops[id].round += 1;
+        self.ops[id].serial += 1;
         self.ops[id].issued = self.now;
         self.start_read(id);
     }
@@ -104,7 +104,7 @@ impl Simulation {
             }
             Machine::Read(machine) => {
                 let step = machine.on_late();
-                if let RoundStep::Ask(more) = &step {
+                if let MachineStep::Ask(more) = &step {
                     self.counters.hedged += more.len();
                 }
                 self.read_step(id, step);
@@ -113,11 +113,11 @@ impl Simulation {
         }
     }
 
-    pub(super) fn read_step(&mut self, id: OpId, step: RoundStep<ReadDone>) {
+    pub(super) fn read_step(&mut self, id: OpId, step: MachineStep<ReadDone>) {
         match step {
-            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
-            RoundStep::Ask(asks) => self.send(id, asks),
-            RoundStep::Done(done) => {
+            MachineStep::Wait | MachineStep::Stamp { .. } | MachineStep::Again => {}
+            MachineStep::Ask(asks) => self.send(id, asks),
+            MachineStep::Done(done) => {
                 self.counters.repaired += done.repaired.len();
                 let client = self.ops[id].client;
                 self.contexts[client] = Some(done.record.clock.clone());
@@ -130,7 +130,7 @@ impl Simulation {
                     self.send(id, asks);
                 }
             }
-            RoundStep::Failed(_) => self.decide(id, None, false),
+            MachineStep::Failed(_) => self.decide(id, None, false),
         }
     }
 

@@ -7,7 +7,7 @@ use crate::{
     clock::bound_to_store,
     coordinator::protocol::{
         operation::{Replicas, Step},
-        round::OperationFailure,
+        step::OperationFailure,
         write::Written,
     },
     rounds,
@@ -51,7 +51,7 @@ impl Simulation {
         let Machine::Write(operation) = &mut op.machine else {
             return;
         };
-        op.round += 1;
+        op.serial += 1;
         op.issued = self.now;
         let step = operation.attempt(WriteBallot {
             round: rounds::least(self.now + self.nodes[op.home].skew, 0),
@@ -65,7 +65,7 @@ impl Simulation {
             Step::Wait => self.arm(id),
             Step::Ask(requests) => self.send(id, requests),
             Step::Begin(requests) => {
-                self.ops[id].round += 1;
+                self.ops[id].serial += 1;
                 self.send(id, requests);
             }
             Step::Publish { requests, .. } => {
@@ -78,7 +78,7 @@ impl Simulation {
             Step::Attempt => self.attempt(id),
             Step::BackOff => {
                 self.counters.outbid += 1;
-                self.ops[id].round += 1;
+                self.ops[id].serial += 1;
                 self.within(PAUSE, Event::Resume { op: id });
             }
             Step::Done(Some(written)) => self.acknowledge(id, &written),
@@ -138,7 +138,7 @@ impl Simulation {
             node.clock_bound = bound;
         }
         op.dot = Some(node.dot());
-        op.round += 1;
+        op.serial += 1;
         let step = operation.stamp(node.dot(), node.clock);
         if let Step::Ask(requests) | Step::Begin(requests) = &step
             && let Some((_, ReplicaRequest::Store(record) | ReplicaRequest::Propose { record, .. })) =
@@ -171,7 +171,7 @@ impl Simulation {
             acknowledged: false,
             context: None,
             condition: Condition::Always,
-            round: 0,
+            serial: 0,
             issued: self.now,
             sharing: Sharing::None,
         });

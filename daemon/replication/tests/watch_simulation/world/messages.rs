@@ -7,7 +7,7 @@ use ringmaster_shared::id::NodeId;
 
 use super::{Body, Message, World};
 use crate::{
-    coordinator::protocol::round::{FailureKind, ReplicaRequest, ReplicaResponse},
+    coordinator::protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
     testing::fails,
 };
 

@@ -31,7 +31,7 @@ pub enum Shown {
     Trouble,
 }
 
-/// Which members are queried in a round.
+/// Which members are queried in a survey.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chosen {
     pub asked: Vec<NodeId>,
@@ -86,15 +86,15 @@ pub struct ObserverAnswer {
     pub view: Result<PeerView, String>,
 }
 
-/// All answers of a round, and the member list that they refer to.
-pub struct Round {
+/// All answers of a survey, and the member list that they refer to.
+pub struct Survey {
     own: NodeId,
     views: Members,
     answers: Vec<ObserverAnswer>,
     not_asked: usize,
 }
 
-impl Round {
+impl Survey {
     /// Chosen members that are not among `answers` were too late.
     pub fn new(
         own: NodeId,

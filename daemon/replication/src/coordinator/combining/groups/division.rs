@@ -12,7 +12,7 @@ use std::time::Duration;
 use ringd_base::large::LARGE_BYTES;
 use tokio::time::Instant;
 
-use crate::coordinator::driver::batch::Source;
+use crate::coordinator::driver::multiplexer::Source;
 
 const KEYS_MAX: usize = 128;
 /// Of a record in a message, without its key and value.

@@ -20,12 +20,12 @@ enum State {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Work {
-    rounds: usize,
+    queries: usize,
     keys: usize,
     checks: usize,
 }
 
-/// A round returns at most `reach` keys, and the page's time is over after `steps`.
+/// A query returns at most `reach` keys, and the page's time is over after `steps`.
 fn page(
     keys: &Keys,
     request: &ListRequest,
@@ -46,7 +46,7 @@ fn page(
                     .take(limit.min(reach))
                     .map(|(key, state)| (Key::new(key).expect("valid"), *state == State::Agreed))
                     .collect();
-                work.rounds += 1;
+                work.queries += 1;
                 work.keys += found.len();
                 let more = found.len() == limit.min(reach);
                 walk.listed(found, more);
@@ -101,16 +101,16 @@ fn the_work_grows_with_the_folders_and_not_with_their_keys() {
         assert_eq!(work(5, 100), work(5, 10_000));
         for count in [5, 50] {
             let work = work(count, 500);
-            assert_eq!((work.rounds, work.keys), (count + 1, count * BATCH_MIN));
+            assert_eq!((work.queries, work.keys), (count + 1, count * BATCH_MIN));
             assert!(work.checks <= count * CHECKS_AT_ONCE, "{work:?}");
         }
     }
 }
 
 #[test]
-fn small_folders_share_a_round() {
+fn small_folders_share_a_query() {
     let (listing, work) = whole_page(&folders(&[3; 900], State::Agreed), &by_slash(false));
-    assert_eq!((listing.folders.len(), work.rounds), (900, 5));
+    assert_eq!((listing.folders.len(), work.queries), (900, 5));
 }
 
 #[test]
@@ -123,12 +123,12 @@ fn a_count_stops_at_its_bound() {
 }
 
 #[test]
-fn a_folder_that_outlasts_the_rounds_is_counted_by_the_next_page() {
+fn a_folder_that_outlasts_the_queries_is_counted_by_the_next_page() {
     let keys = folders(&[9_000; 8], State::Agreed);
     let (first, work) = whole_page(&keys, &by_slash(true));
     assert_eq!(
-        (work.rounds, work.keys),
-        (ROUNDS_MAX, ROUNDS_MAX * BATCH_MAX)
+        (work.queries, work.keys),
+        (QUERIES_MAX, QUERIES_MAX * BATCH_MAX)
     );
     assert_eq!(counts(&first), [(Some(9_000), false); 7]);
     let next = ListRequest {

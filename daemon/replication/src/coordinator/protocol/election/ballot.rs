@@ -13,12 +13,11 @@ use ringmaster_shared::{
 
 use super::{Decision, Election, Fate, Own, promised::Promised};
 use crate::coordinator::protocol::{
+    messages::{FailureKind, ReplicaFailure, ReplicaRequest, ReplicaResponse},
     operation::Replicas,
+    quorum::QuorumTracker,
     request::{Condition, needs_at},
-    round::{
-        FailureKind, OperationFailure, ReplicaFailure, ReplicaRequest, ReplicaResponse, Round,
-        RoundStep,
-    },
+    step::{MachineStep, OperationFailure},
     update::value_of,
 };
 
@@ -29,7 +28,7 @@ pub struct Ballot {
     need: QuorumRequirement,
     accepts_anchors: bool,
     /// To the requests of this phase.
-    responses: Round,
+    responses: QuorumTracker,
     phase: Phase,
     /// The highest ballot that a replica has promised instead.
     outbid: Option<WriteBallot>,
@@ -65,10 +64,10 @@ impl Ballot {
         number: WriteBallot,
         replicas: &Replicas,
         me: &NodeId,
-    ) -> (Self, RoundStep<Decision>) {
+    ) -> (Self, MachineStep<Decision>) {
         let Replicas { needs, reach, .. } = replicas;
         // the new replicas of a ring change promise too, so that they know what the old ones do
-        let responses = Round::choose(needs.write.clone(), reach);
+        let responses = QuorumTracker::choose(needs.write.clone(), reach);
         let mut first = responses.waiting().to_vec();
         let own_place = first.iter().position(|id| id == me);
         let own_place = own_place.filter(|_| first.len() > 1 && !broken("own-promise-last"));
@@ -90,30 +89,30 @@ impl Ballot {
             Some(request) => needs_at(request, needs.clone()).write,
             None => needs.write.clone(),
         };
-        let store = Round::open(store.clone(), &store.replicas(), reach);
+        let store = QuorumTracker::open(store.clone(), &store.replicas(), reach);
         let step = match [&store, &ballot.responses]
             .into_iter()
             .find(|r| !r.can_be_met())
         {
-            Some(unmet) => RoundStep::Failed(unmet.quorum_unmet()),
+            Some(unmet) => MachineStep::Failed(unmet.quorum_unmet()),
             None => ballot.prepare(first),
         };
         (ballot, step)
     }
 
-    fn prepare(&self, to: Vec<NodeId>) -> RoundStep<Decision> {
+    fn prepare(&self, to: Vec<NodeId>) -> MachineStep<Decision> {
         if to.is_empty() || !matches!(self.phase, Phase::Prepare { .. }) {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         }
         let ballot = self.number;
         let ask = |id| (id, ReplicaRequest::Prepare { ballot });
-        RoundStep::Ask(to.into_iter().map(ask).collect())
+        MachineStep::Ask(to.into_iter().map(ask).collect())
     }
 
     /// Responses are late: asks further replicas for a promise. A proposal that was outbid waits no longer.
-    pub fn on_late(&mut self) -> RoundStep<Decision> {
+    pub fn on_late(&mut self) -> MachineStep<Decision> {
         if let Some(promised) = self.outbid {
-            return RoundStep::Done(Decision::Outbid(promised));
+            return MachineStep::Done(Decision::Outbid(promised));
         }
         let more = self.responses.ask_for_late();
         self.prepare(more)
@@ -129,14 +128,14 @@ impl Ballot {
         election: &mut Election,
         replica: &NodeId,
         response: ReplicaResponse,
-    ) -> RoundStep<Decision> {
+    ) -> MachineStep<Decision> {
         match (&mut self.phase, response) {
             (Phase::Prepare { promised, .. }, ReplicaResponse::Promised(promise)) => {
                 promised.add(replica, promise);
             }
             // nothing is proposed yet, so going on could only disturb the other ballot
             (Phase::Prepare { .. }, ReplicaResponse::Outbid(promised)) => {
-                return RoundStep::Done(Decision::Outbid(promised));
+                return MachineStep::Done(Decision::Outbid(promised));
             }
             (Phase::WriteBack(_) | Phase::Propose { .. }, ReplicaResponse::Stored) => {}
             (Phase::Propose { .. }, ReplicaResponse::Outbid(promised)) => {
@@ -146,7 +145,7 @@ impl Ballot {
                 self.responses.failed(replica, why);
                 return self.judge(election);
             }
-            _ => return RoundStep::Wait,
+            _ => return MachineStep::Wait,
         }
         self.responses.answered(replica);
         self.judge(election)
@@ -157,7 +156,7 @@ impl Ballot {
         election: &mut Election,
         replica: &NodeId,
         failure: ReplicaFailure,
-    ) -> RoundStep<Decision> {
+    ) -> MachineStep<Decision> {
         if let Phase::Propose {
             first: Some(possible),
             ..
@@ -173,14 +172,14 @@ impl Ballot {
         self.judge(election)
     }
 
-    fn judge(&mut self, election: &mut Election) -> RoundStep<Decision> {
+    fn judge(&mut self, election: &mut Election) -> MachineStep<Decision> {
         if !self.responses.can_be_met() {
             return match self.outbid {
                 // disks often fill up on all replicas at once: after the last refusal, the outcome is known
-                None if self.awaits_last_refusals() => RoundStep::Wait,
-                Some(promised) => RoundStep::Done(Decision::Outbid(promised)),
-                None if self.stale => RoundStep::Again,
-                None => RoundStep::Failed(self.responses.quorum_unmet()),
+                None if self.awaits_last_refusals() => MachineStep::Wait,
+                Some(promised) => MachineStep::Done(Decision::Outbid(promised)),
+                None if self.stale => MachineStep::Again,
+                None => MachineStep::Failed(self.responses.quorum_unmet()),
             };
         }
         let is_met = self.responses.is_met();
@@ -198,7 +197,7 @@ impl Ballot {
                 record,
                 is_in_place,
                 ..
-            } if is_met => RoundStep::Done(if *is_in_place || election.is_in(record) {
+            } if is_met => MachineStep::Done(if *is_in_place || election.is_in(record) {
                 Decision::Won(record.clone())
             } else {
                 Decision::Other(record.clone())
@@ -207,7 +206,7 @@ impl Ballot {
                 let promised = std::mem::take(promised);
                 self.await_stamp(promised)
             }
-            Phase::WriteBack(_) | Phase::Propose { .. } | Phase::Stamping(_) => RoundStep::Wait,
+            Phase::WriteBack(_) | Phase::Propose { .. } | Phase::Stamping(_) => MachineStep::Wait,
         }
     }
 
@@ -225,7 +224,7 @@ impl Ballot {
     }
 
     /// A write quorum has promised the ballot.
-    fn decide(&mut self, election: &mut Election, mut promised: Promised) -> RoundStep<Decision> {
+    fn decide(&mut self, election: &mut Election, mut promised: Promised) -> MachineStep<Decision> {
         let (open, stored) = (promised.open.take(), &promised.base.clock);
         if election.fate(stored) == Fate::Won {
             // not its own record, whose latest round it may never have won
@@ -233,13 +232,13 @@ impl Ballot {
             let found = own.map_or(promised.base, |own| {
                 in_round((*own.record).clone(), own.round)
             });
-            return RoundStep::Done(Decision::Won(Arc::new(found)));
+            return MachineStep::Done(Decision::Won(Arc::new(found)));
         }
         let refusal = election.refusal(&promised.base);
         let refusal = refusal.filter(|_| !election.may_have_won());
         if self.number.is_decided_in(stored) && !broken("decided-round") {
             let outbid = Decision::Outbid(WriteBallot::end_of(stored.decided()));
-            return refusal.map_or(RoundStep::Done(outbid), RoundStep::Failed);
+            return refusal.map_or(MachineStep::Done(outbid), MachineStep::Failed);
         }
         let open = open.filter(|open| !open.is_decided_in(stored) || broken("decided-proposals"));
         let open = open.filter(|_| !broken("open-proposals"));
@@ -253,10 +252,10 @@ impl Ballot {
             return self.propose(election, record.merge(&promised.base), false);
         }
         let Some(request) = &election.request else {
-            return RoundStep::Done(Decision::Idle);
+            return MachineStep::Done(Decision::Idle);
         };
         if let Some(refusal) = refusal {
-            return RoundStep::Failed(refusal);
+            return MachineStep::Failed(refusal);
         }
         if let Some(change) = election.in_place {
             return self.propose_in_place(election, change.apply(&promised.base));
@@ -272,7 +271,7 @@ impl Ballot {
         self.await_stamp(promised)
     }
 
-    fn write_back(&mut self, promised: Promised) -> RoundStep<Decision> {
+    fn write_back(&mut self, promised: Promised) -> MachineStep<Decision> {
         self.ask_all(self.need.clone());
         for holder in &promised.holders {
             self.responses.answered(holder);
@@ -282,37 +281,37 @@ impl Ballot {
         self.to_waiting(&store)
     }
 
-    fn await_stamp(&mut self, promised: Promised) -> RoundStep<Decision> {
+    fn await_stamp(&mut self, promised: Promised) -> MachineStep<Decision> {
         let seen = promised.base.max_hlc();
         self.phase = Phase::Stamping(promised);
-        RoundStep::Stamp { seen }
+        MachineStep::Stamp { seen }
     }
 
     /// Begins a phase with all replicas that have not failed.
     fn ask_all(&mut self, need: QuorumRequirement) {
         let reach = self.responses.missing().clone().into_iter().collect();
-        self.responses = Round::open(need, &self.need.replicas(), &reach);
+        self.responses = QuorumTracker::open(need, &self.need.replicas(), &reach);
     }
 
-    fn to_waiting(&self, request: &ReplicaRequest) -> RoundStep<Decision> {
+    fn to_waiting(&self, request: &ReplicaRequest) -> MachineStep<Decision> {
         let to = self.responses.waiting().iter();
-        RoundStep::Ask(to.map(|id| (id.clone(), request.clone())).collect())
+        MachineStep::Ask(to.map(|id| (id.clone(), request.clone())).collect())
     }
 
     fn propose_in_place(
         &mut self,
         election: &mut Election,
         changed: Option<Record>,
-    ) -> RoundStep<Decision> {
+    ) -> MachineStep<Decision> {
         let Some(mut record) = changed else {
-            return RoundStep::Done(Decision::Idle);
+            return MachineStep::Done(Decision::Idle);
         };
         if !self.accepts_anchors {
             record = record.without_anchors();
         }
         election.has_proposed = true;
         if broken("in-place-election") {
-            return RoundStep::Done(Decision::Won(Arc::new(record)));
+            return MachineStep::Done(Decision::Won(Arc::new(record)));
         }
         let step = self.propose(election, record, false);
         if let Phase::Propose { is_in_place, .. } = &mut self.phase {
@@ -321,10 +320,10 @@ impl Ballot {
         step
     }
 
-    /// Continues after [`RoundStep::Stamp`].
-    pub fn stamp(&mut self, election: &mut Election, dot: Dot, hlc: Hlc) -> RoundStep<Decision> {
+    /// Continues after [`MachineStep::Stamp`].
+    pub fn stamp(&mut self, election: &mut Election, dot: Dot, hlc: Hlc) -> MachineStep<Decision> {
         let (Phase::Stamping(promised), Some(request)) = (&self.phase, &election.request) else {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         };
         let mut write = request.sibling(&promised.base, dot.clone(), hlc);
         if self.accepts_anchors {
@@ -348,7 +347,7 @@ impl Ballot {
         election: &mut Election,
         record: Record,
         is_first: bool,
-    ) -> RoundStep<Decision> {
+    ) -> MachineStep<Decision> {
         if election.is_in(&record)
             && let Some(own) = &mut election.own
         {

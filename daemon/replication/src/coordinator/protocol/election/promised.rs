@@ -8,7 +8,7 @@ use ringmaster_shared::{
     version::{Anchor, Record, Sibling},
 };
 
-use crate::coordinator::protocol::round::{Nodes, Promise};
+use crate::coordinator::protocol::{messages::Promise, quorum::Nodes};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Promised {

@@ -6,9 +6,9 @@ use ringmaster_shared::{id::NodeId, version::RecordVersion};
 use super::{Phase, Replicas, Start, Step, WriteOperation};
 use crate::coordinator::protocol::{
     in_place::InPlace,
-    round::{
-        FailureKind, OperationFailure, READ_ONLY, Reach, ReplicaFailure, ReplicaResponse, Round,
-    },
+    messages::{FailureKind, READ_ONLY, ReplicaFailure, ReplicaResponse},
+    quorum::{QuorumTracker, Reach},
+    step::OperationFailure,
 };
 
 /// Why the replicas are missing for a write whose deadline passed between two attempts.
@@ -77,9 +77,9 @@ impl WriteOperation {
 
     pub fn on_failure(&mut self, replica: &NodeId, failure: ReplicaFailure) -> Step {
         match (&mut self.phase, &mut self.election) {
-            (Phase::Look(round), _) => {
-                round.failed(replica, failure.why);
-                let more = round.ask_for_failed();
+            (Phase::Look(responses), _) => {
+                responses.failed(replica, failure.why);
+                let more = responses.ask_for_failed();
                 self.look_at(more)
             }
             (Phase::Ballot(ballot), Some(election)) => {
@@ -103,7 +103,7 @@ impl WriteOperation {
         }
     }
 
-    /// A replica does not answer a read or ballot within a batch. After [`Step::Attempt`], the write continues alone.
+    /// A replica does not answer a read or ballot in a message of several keys. After [`Step::Attempt`], the write continues alone.
     pub fn on_skipped(&mut self) -> Step {
         match &self.phase {
             // its record is stored, and the other replicas were asked too
@@ -121,8 +121,8 @@ impl WriteOperation {
     /// The hedge delay has passed.
     pub fn on_late(&mut self) -> Step {
         match &mut self.phase {
-            Phase::Look(round) => {
-                let more = round.ask_for_late();
+            Phase::Look(responses) => {
+                let more = responses.ask_for_late();
                 self.look_at(more)
             }
             Phase::Ballot(ballot) => {
@@ -144,7 +144,7 @@ impl WriteOperation {
     /// Whether [`Self::on_late`] would do anything.
     pub fn can_hedge(&self) -> bool {
         match &self.phase {
-            Phase::Look(round) => round.has_reserve(),
+            Phase::Look(responses) => responses.has_reserve(),
             Phase::Ballot(ballot) => ballot.can_hedge(),
             Phase::Read(machine) => machine.can_hedge(),
             Phase::Write(machine) => machine.can_hedge(),
@@ -184,7 +184,7 @@ impl WriteOperation {
 
     pub fn on_deadline(&self) -> OperationFailure {
         let failure = match &self.phase {
-            Phase::Look(round) => round.unanswered(false),
+            Phase::Look(responses) => responses.unanswered(false),
             Phase::Ballot(ballot) => ballot.on_deadline(),
             Phase::Read(machine) => machine.on_deadline(),
             Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine) => {
@@ -194,7 +194,7 @@ impl WriteOperation {
                 let need = &self.replicas.needs.write;
                 let busy = |id| (id, CONTENDED.to_owned());
                 let reach = need.replicas().into_iter().map(busy).collect();
-                Round::choose(need.clone(), &reach).unanswered(false)
+                QuorumTracker::choose(need.clone(), &reach).unanswered(false)
             }
         };
         self.for_client(failure)

@@ -31,9 +31,9 @@ fn start(consistency: Consistency, needs: Needs, unreachable: &[&str]) -> ReadMa
     ReadMachine::start(consistency, needs, &off(unreachable)).0
 }
 
-fn stores(step: &RoundStep<ReadDone>) -> Vec<NodeId> {
+fn stores(step: &MachineStep<ReadDone>) -> Vec<NodeId> {
     match step {
-        RoundStep::Ask(asks) => {
+        MachineStep::Ask(asks) => {
             assert!(
                 asks.iter()
                     .all(|(_, ask)| matches!(ask, ReplicaRequest::Store(_)))
@@ -52,9 +52,9 @@ fn replicas_that_agree_need_no_write_back() {
         let mut read = start(Consistency::Quorum, settled(), &[]);
         assert_eq!(
             read.on_response(&id("a"), response(version)),
-            RoundStep::Wait
+            MachineStep::Wait
         );
-        let RoundStep::Done(done) = read.on_response(&id("c"), response(version)) else {
+        let MachineStep::Done(done) = read.on_response(&id("c"), response(version)) else {
             panic!("a quorum agrees");
         };
         assert_eq!(done.record.siblings.len(), usize::from(version > 0));
@@ -69,7 +69,7 @@ fn a_replica_behind_is_repaired_before_the_read_returns() {
     read.on_response(&id("a"), response(7));
     let step = read.on_response(&id("b"), response(6));
     assert_eq!(stores(&step), [id("b")]);
-    let RoundStep::Done(done) = read.on_response(&id("b"), ReplicaResponse::Stored) else {
+    let MachineStep::Done(done) = read.on_response(&id("b"), ReplicaResponse::Stored) else {
         panic!("two replicas have it");
     };
     assert_eq!(*done.record, record(7));
@@ -82,7 +82,7 @@ fn a_third_replica_can_stand_in_for_a_stuck_write_back() {
     read.on_response(&id("a"), response(7));
     read.on_response(&id("b"), response(6));
     let step = read.on_response(&id("c"), response(7));
-    assert!(matches!(step, RoundStep::Done(done) if done.repaired.is_empty()));
+    assert!(matches!(step, MachineStep::Done(done) if done.repaired.is_empty()));
 
     let mut read = start(Consistency::Quorum, settled(), &[]);
     read.on_response(&id("a"), response(7));
@@ -90,7 +90,7 @@ fn a_third_replica_can_stand_in_for_a_stuck_write_back() {
     let step = read.on_response(&id("c"), response(0));
     assert_eq!(stores(&step), [id("c")]);
     let step = read.on_response(&id("c"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(done) if done.repaired == [id("c")]));
+    assert!(matches!(step, MachineStep::Done(done) if done.repaired == [id("c")]));
 }
 
 #[test]
@@ -100,18 +100,18 @@ fn during_a_ring_change_the_new_replicas_must_hold_the_record_too() {
     let step = read.on_response(&id("b"), response(7));
     assert_eq!(
         step,
-        RoundStep::Wait,
+        MachineStep::Wait,
         "the old replicas alone are not enough"
     );
     let step = read.on_response(&id("d"), response(0));
     assert_eq!(stores(&step), [id("d")]);
     assert_eq!(
         read.on_response(&id("d"), ReplicaResponse::Stored),
-        RoundStep::Wait
+        MachineStep::Wait
     );
     let step = read.on_response(&id("c"), response(7));
     assert!(
-        matches!(step, RoundStep::Done(_)),
+        matches!(step, MachineStep::Done(_)),
         "c and d of the new, all of the old"
     );
 }
@@ -124,14 +124,14 @@ fn a_recovering_replica_gets_writes_but_does_not_count_for_reads() {
     let step = read.on_response(&id("b"), response(6));
     assert_eq!(stores(&step), [id("b"), id("c")]);
     let step = read.on_response(&id("c"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(_)));
+    assert!(matches!(step, MachineStep::Done(_)));
 
     let mut read = start(Consistency::Quorum, settled(), &["b"]);
     read.on_response(&id("a"), response(7));
     let step = read.on_failure(&id("c"), fails(FailureKind::Recovering));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 }
 
@@ -144,11 +144,11 @@ fn a_recovering_replica_that_refuses_the_write_back_is_not_asked_again() {
     let step = read.on_response(&id("b"), response(6));
     assert_eq!(stores(&step), [id("b"), id("c")]);
     let step = read.on_failure(&id("c"), fails(FailureKind::Recovering));
-    assert_eq!(step, RoundStep::Wait, "b may still take it");
+    assert_eq!(step, MachineStep::Wait, "b may still take it");
     let step = read.on_failure(&id("b"), fails(FailureKind::NotDone));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 }
 
@@ -156,17 +156,17 @@ fn a_recovering_replica_that_refuses_the_write_back_is_not_asked_again() {
 fn consistency_one_returns_after_one_response_without_quorum() {
     let mut read = start(Consistency::One, settled(), &["b", "c"]);
     let step = read.on_response(&id("a"), response(7));
-    assert!(matches!(step, RoundStep::Done(done) if !done.quorum_achieved));
+    assert!(matches!(step, MachineStep::Done(done) if !done.quorum_achieved));
     let mut read = start(Consistency::All, settled(), &[]);
     read.on_response(&id("a"), response(7));
     read.on_response(&id("b"), response(7));
     assert_eq!(stores(&read.on_response(&id("c"), response(6))), [id("c")]);
     let step = read.on_response(&id("c"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(done) if done.repaired == [id("c")]));
+    assert!(matches!(step, MachineStep::Done(done) if done.repaired == [id("c")]));
     let (_, step) = ReadMachine::start(Consistency::All, settled(), &off(&["c"]));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 }
 
@@ -185,7 +185,7 @@ fn late_replicas_are_repaired_and_failures_counted() {
     read.on_response(&id("b"), response(7));
     assert_eq!(
         read.on_response(&id("c"), response(9)),
-        RoundStep::Wait,
+        MachineStep::Wait,
         "a newer replica needs no repair"
     );
 
@@ -195,15 +195,15 @@ fn late_replicas_are_repaired_and_failures_counted() {
     let step = read.on_failure(&id("b"), fails(FailureKind::Unknown));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 }
 
 /// The replicas that are asked for the record.
-fn asked(step: &RoundStep<ReadDone>) -> Vec<NodeId> {
+fn asked(step: &MachineStep<ReadDone>) -> Vec<NodeId> {
     match step {
-        RoundStep::Wait => Vec::new(),
-        RoundStep::Ask(asks) => {
+        MachineStep::Wait => Vec::new(),
+        MachineStep::Ask(asks) => {
             assert!(asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Record));
             asks.iter().map(|(id, _)| id.clone()).collect()
         }
@@ -247,12 +247,12 @@ fn as_few_replicas_as_needed_are_asked_fastest_first() {
 fn late_and_failed_replicas_are_replaced_by_the_next() {
     let mut read = start(Consistency::Quorum, settled(), &[]);
     assert!(read.can_hedge());
-    assert_eq!(read.on_response(&id("a"), response(7)), RoundStep::Wait);
+    assert_eq!(read.on_response(&id("a"), response(7)), MachineStep::Wait);
     assert_eq!(asked(&read.on_late()), [id("c")]);
     assert!(!read.can_hedge());
-    assert_eq!(read.on_late(), RoundStep::Wait, "no replica is left");
+    assert_eq!(read.on_late(), MachineStep::Wait, "no replica is left");
     let step = read.on_response(&id("c"), response(7));
-    assert!(matches!(step, RoundStep::Done(done) if done.responded == [id("a"), id("c")]));
+    assert!(matches!(step, MachineStep::Done(done) if done.responded == [id("a"), id("c")]));
     // b was only slow, and is behind
     assert_eq!(stores(&read.on_response(&id("b"), response(5))), [id("b")]);
 
@@ -262,7 +262,7 @@ fn late_and_failed_replicas_are_replaced_by_the_next() {
     let step = read.on_failure(&id("c"), fails(FailureKind::NotDone));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 }
 
@@ -274,7 +274,7 @@ fn a_late_write_back_is_hedged_to_replicas_not_asked_before() {
     assert!(read.can_hedge());
     assert_eq!(stores(&read.on_late()), [id("c")]);
     let step = read.on_response(&id("c"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(done) if done.repaired == [id("c")]));
+    assert!(matches!(step, MachineStep::Done(done) if done.repaired == [id("c")]));
 
     let mut read = start(Consistency::Quorum, settled(), &[]);
     read.on_response(&id("a"), response(7));
@@ -298,7 +298,7 @@ fn the_agreeing_replicas_are_updated_with_every_merge() {
     read.on_response(&id("a"), response(3));
     read.on_response(&id("b"), response(7));
     let step = read.on_response(&id("c"), response(7));
-    assert!(matches!(step, RoundStep::Done(done) if *done.record == record(7)));
+    assert!(matches!(step, MachineStep::Done(done) if *done.record == record(7)));
     let behind: Vec<NodeId> = read.leftovers().into_iter().map(|(id, _)| id).collect();
     assert_eq!(behind, [id("a")]);
 }

@@ -7,7 +7,7 @@ use ringd_rpc::frames::FRAME_BYTES_MAX;
 use ringmaster_shared::version::{Presence, Record, Value, VersionVector};
 
 use super::WriteRequest;
-use crate::coordinator::protocol::{round::OperationFailure, update::Chain};
+use crate::coordinator::protocol::{step::OperationFailure, update::Chain};
 
 /// Siblings from which on operators are warned.
 pub const SIBLINGS_WARN: usize = 25;

@@ -7,9 +7,10 @@ use ringmaster_shared::{
 use super::*;
 use crate::{
     coordinator::protocol::{
+        messages::{ReplicaRequest, ReplicaResponse},
         read::ReadMachine,
         request::{Condition, Needs, WriteRequest},
-        round::{OperationFailure, ReplicaRequest, ReplicaResponse, RoundStep},
+        step::{MachineStep, OperationFailure},
         write::{WriteMachine, Written},
     },
     testing::{alone, dot_of, id, key, majorities, number, off, record, sibling},
@@ -151,12 +152,12 @@ fn begin(condition: Condition, context: Option<VersionVector>) -> WriteMachine {
     };
     // its query asks b and c
     let (machine, step) = WriteMachine::start(intent, needs(), &off(&["a"]));
-    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 2));
+    assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 2));
     machine
 }
 
-fn stored(step: &RoundStep<Written>) -> Record {
-    let RoundStep::Ask(asks) = step else {
+fn stored(step: &MachineStep<Written>) -> Record {
+    let MachineStep::Ask(asks) = step else {
         panic!("it is stored: {step:?}");
     };
     let ReplicaRequest::Store(record) = &asks[0].1 else {
@@ -174,7 +175,7 @@ fn retried(
     new_actor: bool,
     condition: Condition,
     context: Option<&VersionVector>,
-) -> (Record, RoundStep<Written>) {
+) -> (Record, MachineStep<Written>) {
     let before = record("z", 4, 70);
     let lost = dot_of("me", 5, 1);
     let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
@@ -201,17 +202,17 @@ fn retried(
     reader.on_response(&id("a"), ReplicaResponse::Record(Some(first.clone())));
     let step = reader.on_response(&id("b"), ReplicaResponse::Record(Some(before.clone())));
     assert!(
-        matches!(step, RoundStep::Ask(_)),
+        matches!(step, MachineStep::Ask(_)),
         "it is written back to b: {step:?}"
     );
     let step = reader.on_response(&id("b"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(done) if done.record.siblings[0].dot == lost));
+    assert!(matches!(step, MachineStep::Done(done) if done.record.siblings[0].dot == lost));
 
     let at_b = before.merge(&first).merge(&second_record);
     let at_c = before.merge(&second_record);
     second.on_response(&id("b"), ReplicaResponse::Stored);
     let mut step = second.on_response(&id("c"), ReplicaResponse::Stored);
-    if matches!(step, RoundStep::Ask(_)) {
+    if matches!(step, MachineStep::Ask(_)) {
         second.on_response(&id("c"), ReplicaResponse::Version(Some(at_c.version())));
         step = second.on_response(&id("b"), ReplicaResponse::Version(Some(at_b.version())));
     }
@@ -227,17 +228,17 @@ fn a_retry_does_not_supersede_an_unseen_write_that_was_read() {
     let exactly = Condition::Exactly(before.clone());
     let (at_b, step) = retried(true, exactly.clone(), None);
     assert!(
-        matches!(step, RoundStep::Failed(OperationFailure::NotAlone { .. })),
+        matches!(step, MachineStep::Failed(OperationFailure::NotAlone { .. })),
         "{step:?}"
     );
     assert!(holds(&at_b));
     let (at_b, step) = retried(true, Condition::Always, Some(&before));
-    assert!(matches!(step, RoundStep::Done(_)), "{step:?}");
+    assert!(matches!(step, MachineStep::Done(_)), "{step:?}");
     assert!(holds(&at_b), "it stays as a sibling");
 
     // with the same actor the retry would succeed and drop what a client has read
     let (at_b, step) = retried(false, exactly, None);
-    assert!(matches!(step, RoundStep::Done(_)) && !holds(&at_b));
+    assert!(matches!(step, MachineStep::Done(_)) && !holds(&at_b));
     let (at_b, _) = retried(false, Condition::Always, Some(&before));
     assert!(!holds(&at_b));
 }

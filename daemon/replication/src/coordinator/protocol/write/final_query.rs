@@ -16,13 +16,15 @@ use ringmaster_shared::{
 };
 
 use super::{WriteMachine, WritePhase, Written};
-use crate::coordinator::protocol::round::{
-    OperationFailure, Reach, ReplicaRequest, Round, RoundStep,
+use crate::coordinator::protocol::{
+    messages::ReplicaRequest,
+    quorum::{QuorumTracker, Reach},
+    step::{MachineStep, OperationFailure},
 };
 
 #[derive(Debug, Clone)]
 pub(super) struct FinalQuery {
-    pub round: Round,
+    pub responses: QuorumTracker,
     /// Joined from the responses.
     clock: VersionVector,
 }
@@ -57,9 +59,9 @@ impl WriteMachine {
     }
 
     /// A write quorum has the record; a conditional write starts its final query.
-    pub(super) fn stored(&mut self) -> RoundStep<Written> {
+    pub(super) fn stored(&mut self) -> MachineStep<Written> {
         let WritePhase::Store { final_query, .. } = &mut self.phase else {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         };
         let needs_query = self.request.condition.excludes_others()
             && self.request.consistency != Consistency::One
@@ -70,23 +72,23 @@ impl WriteMachine {
         }
         // skip replicas that failed to store the record
         let off = Reach {
-            unreachable: self.round.missing().clone(),
+            unreachable: self.responses.missing().clone(),
             ..Reach::default()
         };
-        let round = Round::open_all(self.needs.read.clone(), &off);
-        let asks = round.waiting().iter();
+        let responses = QuorumTracker::open_all(self.needs.read.clone(), &off);
+        let asks = responses.waiting().iter();
         let asks: Vec<_> = asks
             .map(|id| (id.clone(), ReplicaRequest::Version))
             .collect();
-        let feasible = round.can_be_met();
+        let feasible = responses.can_be_met();
         *final_query = Some(Box::new(FinalQuery {
-            round,
+            responses,
             clock: VersionVector::default(),
         }));
         if feasible {
-            RoundStep::Ask(asks)
+            MachineStep::Ask(asks)
         } else {
-            RoundStep::Failed(self.failure())
+            MachineStep::Failed(self.failure())
         }
     }
 
@@ -94,39 +96,39 @@ impl WriteMachine {
         &mut self,
         replica: &NodeId,
         version: &RecordVersion,
-    ) -> RoundStep<Written> {
+    ) -> MachineStep<Written> {
         if let WritePhase::Store {
             final_query: Some(final_query),
             ..
         } = &mut self.phase
         {
             final_query.clock.join(&version.clock);
-            final_query.round.answered(replica);
+            final_query.responses.answered(replica);
         }
         self.next_step()
     }
 
-    pub(super) fn after_final_query(&mut self) -> RoundStep<Written> {
+    pub(super) fn after_final_query(&mut self) -> MachineStep<Written> {
         let WritePhase::Store {
             record,
             final_query: Some(final_query),
             ..
         } = &self.phase
         else {
-            return RoundStep::Wait;
+            return MachineStep::Wait;
         };
         let superseded = self.exclusion == Exclusion::Superseded;
         if superseded || !record.clock.dominates(&final_query.clock) {
             let mut clock = record.clock.clone();
             clock.join(&final_query.clock);
-            return RoundStep::Failed(OperationFailure::NotAlone { clock });
+            return MachineStep::Failed(OperationFailure::NotAlone { clock });
         }
-        if final_query.round.is_met() {
+        if final_query.responses.is_met() {
             self.done()
-        } else if final_query.round.can_be_met() {
-            RoundStep::Wait
+        } else if final_query.responses.can_be_met() {
+            MachineStep::Wait
         } else {
-            RoundStep::Failed(self.failure())
+            MachineStep::Failed(self.failure())
         }
     }
 }

@@ -45,14 +45,14 @@ fn versions(pairs: &[(&str, u64)]) -> VersionVector {
 
 fn storing(intent: WriteRequest) -> WriteMachine {
     let (mut machine, step) = WriteMachine::start(intent, needs(), &off(&["c"]));
-    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 2));
+    assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 2));
     machine.on_response(&id("a"), ReplicaResponse::Version(None));
     assert_eq!(
         machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("z", 4, 70)))),
-        RoundStep::Stamp { seen: Hlc(70) }
+        MachineStep::Stamp { seen: Hlc(70) }
     );
     let step = machine.stamp(dot("me", 1), Hlc(71), &off(&["c"]));
-    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 2));
+    assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 2));
     machine
 }
 
@@ -61,9 +61,9 @@ fn a_write_supersedes_all_versions_of_a_quorum() {
     let mut machine = storing(intent());
     assert_eq!(
         machine.on_response(&id("a"), ReplicaResponse::Stored),
-        RoundStep::Wait
+        MachineStep::Wait
     );
-    let RoundStep::Done(written) = machine.on_response(&id("b"), ReplicaResponse::Stored) else {
+    let MachineStep::Done(written) = machine.on_response(&id("b"), ReplicaResponse::Stored) else {
         panic!("two of three are a quorum");
     };
     assert!(written.record.clock.covers(&dot("z", 4)) && written.record.siblings.len() == 1);
@@ -82,12 +82,12 @@ fn a_context_supersedes_only_what_it_covers() {
     };
     let (mut machine, step) = WriteMachine::start(with_context, needs(), &off(&[]));
     assert!(
-        matches!(step, RoundStep::Ask(asks) if asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Record))
+        matches!(step, MachineStep::Ask(asks) if asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Record))
     );
     machine.on_response(&id("a"), ReplicaResponse::Record(Some(record("z", 4, 70))));
     let step = machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("y", 1, 90))));
-    assert_eq!(step, RoundStep::Stamp { seen: Hlc(90) });
-    let RoundStep::Ask(asks) = machine.stamp(dot("me", 1), Hlc(91), &off(&[])) else {
+    assert_eq!(step, MachineStep::Stamp { seen: Hlc(90) });
+    let MachineStep::Ask(asks) = machine.stamp(dot("me", 1), Hlc(91), &off(&[])) else {
         panic!("the record is sent");
     };
     let ReplicaRequest::Store(stored) = &asks[0].1 else {
@@ -100,7 +100,7 @@ fn a_context_supersedes_only_what_it_covers() {
 #[test]
 fn a_write_without_a_quorum_is_refused_before_the_query() {
     let (_, step) = WriteMachine::start(intent(), needs(), &off(&["b", "c"]));
-    let RoundStep::Failed(OperationFailure::Quorum {
+    let MachineStep::Failed(OperationFailure::Quorum {
         needed,
         available,
         missing,
@@ -117,7 +117,7 @@ fn a_write_without_a_quorum_is_refused_before_the_query() {
     let (_, step) = WriteMachine::start(all, needs(), &off(&["c"]));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Quorum { .. })
+        MachineStep::Failed(OperationFailure::Quorum { .. })
     ));
 
     let one = WriteRequest {
@@ -128,7 +128,7 @@ fn a_write_without_a_quorum_is_refused_before_the_query() {
     machine.on_response(&id("a"), ReplicaResponse::Version(None));
     machine.stamp(dot("me", 1), Hlc(1), &off(&["b", "c"]));
     let step = machine.on_response(&id("a"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(w) if !w.quorum_achieved));
+    assert!(matches!(step, MachineStep::Done(w) if !w.quorum_achieved));
 }
 
 #[test]
@@ -146,7 +146,7 @@ fn a_failed_write_reports_whether_it_may_have_been_stored() {
         assert!(
             matches!(
                 first,
-                RoundStep::Failed(OperationFailure::Unanswered {
+                MachineStep::Failed(OperationFailure::Unanswered {
                     may_have_written: true,
                     ..
                 })
@@ -180,7 +180,7 @@ fn a_topology_change_never_creates_a_second_record() {
         read: majorities(&[&["a", "b", "c"]]),
         write: majorities(&[&["a", "b", "c"], &["b", "d", "e"]]),
     };
-    let RoundStep::Ask(asks) =
+    let MachineStep::Ask(asks) =
         machine.on_topology_change(Some(&id("b")), moved.clone(), &off(&["c"]))
     else {
         panic!("the record is sent again");
@@ -195,11 +195,11 @@ fn a_topology_change_never_creates_a_second_record() {
     for name in ["a", "b"] {
         assert_eq!(
             machine.on_response(&id(name), ReplicaResponse::Stored),
-            RoundStep::Wait
+            MachineStep::Wait
         );
     }
     let step = machine.on_response(&id("e"), ReplicaResponse::Stored);
-    assert!(matches!(step, RoundStep::Done(_)));
+    assert!(matches!(step, MachineStep::Done(_)));
 
     // if that fails, a may still have the record from before
     let mut machine = storing(intent());
@@ -207,7 +207,7 @@ fn a_topology_change_never_creates_a_second_record() {
     let step = machine.on_topology_change(Some(&id("b")), moved, &off(&["a", "c"]));
     assert!(matches!(
         step,
-        RoundStep::Failed(OperationFailure::Unanswered {
+        MachineStep::Failed(OperationFailure::Unanswered {
             may_have_written: true,
             ..
         })
@@ -218,14 +218,14 @@ fn a_topology_change_never_creates_a_second_record() {
 fn a_topology_change_restarts_the_query() {
     let (mut machine, _) = WriteMachine::start(intent(), needs(), &off(&[]));
     machine.on_response(&id("a"), version("z", 4, 70));
-    let RoundStep::Ask(asks) = machine.on_topology_change(Some(&id("b")), needs(), &off(&[]))
+    let MachineStep::Ask(asks) = machine.on_topology_change(Some(&id("b")), needs(), &off(&[]))
     else {
         panic!("asked again");
     };
     assert!(asks.len() == 2 && asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Version));
     assert_eq!(
         machine.on_response(&id("a"), ReplicaResponse::Version(None)),
-        RoundStep::Wait
+        MachineStep::Wait
     );
 }
 
@@ -264,12 +264,15 @@ fn too_many_siblings_are_refused_unless_the_write_resolves_them() {
     let clock = siblings.clock.clone();
     assert_eq!(
         step,
-        RoundStep::Failed(OperationFailure::Siblings { clock, count })
+        MachineStep::Failed(OperationFailure::Siblings { clock, count })
     );
     let step = answer(Some(versions(&[("n1", 1)])));
-    assert!(matches!(step, RoundStep::Stamp { .. }), "one fewer fits");
+    assert!(matches!(step, MachineStep::Stamp { .. }), "one fewer fits");
     let step = answer(Some(siblings.clock.clone()));
-    assert!(matches!(step, RoundStep::Stamp { .. }), "it resolves them");
+    assert!(
+        matches!(step, MachineStep::Stamp { .. }),
+        "it resolves them"
+    );
 }
 
 #[test]
@@ -287,7 +290,7 @@ fn the_size_of_siblings_is_limited_including_the_new_value() {
         machine.on_response(&id("a"), ReplicaResponse::Record(Some(large.clone())));
         machine.on_response(&id("b"), ReplicaResponse::Record(None))
     };
-    let fits = |step: RoundStep<Written>| matches!(step, RoundStep::Stamp { .. });
+    let fits = |step: MachineStep<Written>| matches!(step, MachineStep::Stamp { .. });
     assert!(fits(answer(2, versions(&[]))));
     assert!(!fits(answer(3, versions(&[]))), "17 MiB together");
     assert!(
@@ -303,19 +306,19 @@ fn the_version_query_asks_a_quorum_and_hedges() {
         ..Reach::default()
     };
     let (mut machine, step) = WriteMachine::start(intent(), needs(), &reach);
-    let asked = |step: &RoundStep<Written>| match step {
-        RoundStep::Ask(asks) => asks.iter().map(|(id, _)| id.clone()).collect(),
+    let asked = |step: &MachineStep<Written>| match step {
+        MachineStep::Ask(asks) => asks.iter().map(|(id, _)| id.clone()).collect(),
         _ => Vec::new(),
     };
     assert_eq!(asked(&step), [id("c"), id("a")]);
     assert_eq!(
         machine.on_response(&id("a"), version("z", 1, 5)),
-        RoundStep::Wait
+        MachineStep::Wait
     );
     assert_eq!(asked(&machine.on_late()), [id("b")]);
     assert!(!machine.can_hedge());
     let step = machine.on_response(&id("b"), version("z", 2, 9));
-    assert_eq!(step, RoundStep::Stamp { seen: Hlc(9) });
+    assert_eq!(step, MachineStep::Stamp { seen: Hlc(9) });
     let step = machine.stamp(dot("a", 1), Hlc(10), &reach);
     assert_eq!(asked(&step).len(), 3, "the record goes to all");
     assert!(!machine.can_hedge());
@@ -331,15 +334,15 @@ fn a_write_refused_by_all_replicas_has_a_known_outcome() {
         machine.on_failure(&id(replica), fails(FailureKind::ReadOnly))
     };
     let mut machine = sent(Consistency::Quorum);
-    assert_eq!(refuse(&mut machine, "a"), RoundStep::Wait);
+    assert_eq!(refuse(&mut machine, "a"), MachineStep::Wait);
     assert_eq!(
         refuse(&mut machine, "b"),
-        RoundStep::Wait,
+        MachineStep::Wait,
         "c may refuse as well"
     );
     let step = refuse(&mut machine, "c");
     assert!(
-        matches!(step, RoundStep::Failed(OperationFailure::Quorum { .. })),
+        matches!(step, MachineStep::Failed(OperationFailure::Quorum { .. })),
         "{step:?}"
     );
     assert!(machine.replicas_without_record().is_none());
@@ -354,7 +357,7 @@ fn a_write_refused_by_all_replicas_has_a_known_outcome() {
         may_have_written: true,
     };
     let step = machine.on_response(&id("c"), ReplicaResponse::Stored);
-    assert_eq!(step, RoundStep::Failed(unknown), "c has it");
+    assert_eq!(step, MachineStep::Failed(unknown), "c has it");
 }
 
 /// A write whose record was sent to all three replicas.
@@ -367,7 +370,7 @@ fn sent(consistency: Consistency) -> WriteMachine {
     machine.on_response(&id("a"), ReplicaResponse::Version(None));
     machine.on_response(&id("b"), ReplicaResponse::Version(None));
     let step = machine.stamp(dot("me", 1), Hlc(71), &off(&[]));
-    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 3));
+    assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 3));
     machine
 }
 
@@ -386,17 +389,17 @@ fn a_stale_write_restarts_only_if_no_replica_can_have_it() {
     for consistency in [Consistency::Quorum, Consistency::All] {
         for (answers, again) in cases {
             let mut machine = sent(consistency);
-            let mut last = RoundStep::Wait;
+            let mut last = MachineStep::Wait;
             for (replica, answer) in ["a", "b", "c"].into_iter().zip(answers) {
                 last = match answer {
                     Some(kind) => machine.on_failure(&id(replica), fails(kind)),
                     None => machine.on_response(&id(replica), ReplicaResponse::Stored),
                 };
-                if matches!(last, RoundStep::Failed(_)) {
+                if matches!(last, MachineStep::Failed(_)) {
                     break;
                 }
             }
-            assert_eq!(last == RoundStep::Again, again, "{answers:?}: {last:?}");
+            assert_eq!(last == MachineStep::Again, again, "{answers:?}: {last:?}");
             assert_eq!(
                 machine.replicas_without_record().is_none(),
                 answers[2].is_some()
@@ -411,28 +414,28 @@ fn a_restarted_write_queries_the_version_again_and_takes_a_new_dot() {
     for attempt in 1..=AGAIN_MAX + 1 {
         for replica in ["a", "b"] {
             let step = machine.on_failure(&id(replica), fails(FailureKind::Stale));
-            assert_eq!(step, RoundStep::Wait, "c may have it");
+            assert_eq!(step, MachineStep::Wait, "c may have it");
         }
         let step = machine.on_failure(&id("c"), fails(FailureKind::Stale));
         if attempt > AGAIN_MAX {
             assert!(matches!(
                 step,
-                RoundStep::Failed(OperationFailure::Quorum { .. })
+                MachineStep::Failed(OperationFailure::Quorum { .. })
             ));
             return;
         }
-        assert_eq!(step, RoundStep::Again);
-        let RoundStep::Ask(asks) = machine.begin_again(&off(&[])) else {
+        assert_eq!(step, MachineStep::Again);
+        let MachineStep::Ask(asks) = machine.begin_again(&off(&[])) else {
             panic!("a version query");
         };
         assert!(asks.iter().all(|(_, ask)| *ask == ReplicaRequest::Version));
         // another write was stored in between
         machine.on_response(&id("a"), version("z", 9, 90));
         let step = machine.on_response(&id("b"), ReplicaResponse::Version(None));
-        assert_eq!(step, RoundStep::Stamp { seen: Hlc(90) });
+        assert_eq!(step, MachineStep::Stamp { seen: Hlc(90) });
         let counter = u64::from(attempt) + 1;
         let step = machine.stamp(dot("me", counter), Hlc(91), &off(&[]));
-        assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 3));
+        assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 3));
         let record = machine.record().expect("being stored");
         assert!(record.clock.covers(&dot("z", 9)));
         assert_eq!(record.siblings[0].dot, dot("me", counter));

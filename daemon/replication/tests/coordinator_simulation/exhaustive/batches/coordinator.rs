@@ -13,12 +13,14 @@ use super::super::{
 use crate::{
     coordinator::{
         Condition, WriteRequest,
-        driver::batch::{Batch, Input},
+        driver::multiplexer::{Input, Multiplexer},
         protocol::{
             in_place::InPlace,
+            messages::{FailureKind, ReplicaRequest},
             operation::{Step, WriteOperation, without_client},
+            quorum::Reach,
             read::{ReadDone, ReadMachine},
-            round::{FailureKind, OperationFailure, Reach, ReplicaRequest, RoundStep},
+            step::{MachineStep, OperationFailure},
         },
     },
     testing::{dot_of, key},
@@ -65,7 +67,7 @@ enum Machine {
 pub struct Coordinator {
     pub id: WriteId,
     pub kind: Kind,
-    pub batch: Batch,
+    pub multiplexer: Multiplexer,
     pub epoch: u64,
     machines: Vec<Machine>,
     /// Keys whose outcome [`Self::run`] has not returned yet.
@@ -77,7 +79,7 @@ impl Coordinator {
         Self {
             id,
             kind,
-            batch: Batch::new(keys.iter().map(|n| key(&n.to_string())), Hlc(0)),
+            multiplexer: Multiplexer::new(keys.iter().map(|n| key(&n.to_string())), Hlc(0)),
             epoch: 0,
             machines: vec![Machine::NotStarted; keys.len()],
             ended: Vec::new(),
@@ -150,7 +152,7 @@ impl Coordinator {
                 None => self.begin_read(at, now),
             }
         }
-        self.batch.keys().map(index_of_key).collect()
+        self.multiplexer.keys().map(index_of_key).collect()
     }
 
     fn node(&self) -> ringmaster_shared::id::NodeId {
@@ -159,7 +161,7 @@ impl Coordinator {
 
     /// Hands all inputs to their keys. Returns the keys that have ended since the last call.
     pub fn run(&mut self, now: u64) -> Vec<(usize, Outcome)> {
-        while let Some((at, input)) = self.batch.next_input() {
+        while let Some((at, input)) = self.multiplexer.next_input() {
             match (
                 std::mem::replace(&mut self.machines[at], Machine::Ended),
                 input,
@@ -206,29 +208,30 @@ impl Coordinator {
     }
 
     fn end(&mut self, at: usize, outcome: Outcome) {
-        self.batch.drop_pending(at);
+        self.multiplexer.drop_pending(at);
         self.machines[at] = Machine::Ended;
-        self.ended.push((index_of_key(self.batch.key(at)), outcome));
+        self.ended
+            .push((index_of_key(self.multiplexer.key(at)), outcome));
     }
 
     fn begin_read(&mut self, at: usize, now: u64) {
-        self.batch.begin_again(at, Hlc(now));
+        self.multiplexer.begin_again(at, Hlc(now));
         let (machine, step) = ReadMachine::start(Consistency::Quorum, needs(), &Reach::default());
         self.read(at, Box::new(machine), step);
     }
 
     /// Hedges at once: a request that is never delivered is as good as one that was never sent.
-    fn read(&mut self, at: usize, mut machine: Box<ReadMachine>, step: RoundStep<ReadDone>) {
+    fn read(&mut self, at: usize, mut machine: Box<ReadMachine>, step: MachineStep<ReadDone>) {
         match step {
-            RoundStep::Done(done) => return self.end(at, Outcome::Found(visible(&done.record))),
-            RoundStep::Failed(_) => return self.end(at, Outcome::NoEffect),
-            RoundStep::Ask(requests) => self.batch.ask(at, requests),
-            RoundStep::Wait | RoundStep::Stamp { .. } | RoundStep::Again => {}
+            MachineStep::Done(done) => return self.end(at, Outcome::Found(visible(&done.record))),
+            MachineStep::Failed(_) => return self.end(at, Outcome::NoEffect),
+            MachineStep::Ask(requests) => self.multiplexer.ask(at, requests),
+            MachineStep::Wait | MachineStep::Stamp { .. } | MachineStep::Again => {}
         }
         while machine.can_hedge()
-            && let RoundStep::Ask(requests) = machine.on_late()
+            && let MachineStep::Ask(requests) = machine.on_late()
         {
-            self.batch.ask(at, requests);
+            self.multiplexer.ask(at, requests);
         }
         self.machines[at] = Machine::Read(machine);
     }
@@ -248,23 +251,23 @@ impl Coordinator {
                 },
                 Step::Wait => break,
                 Step::Ask(requests) => {
-                    self.batch.ask(at, requests);
+                    self.multiplexer.ask(at, requests);
                     Step::Wait
                 }
                 Step::Stamp { seen } => {
-                    self.batch.drop_pending(at);
+                    self.multiplexer.drop_pending(at);
                     used.dots += 1;
                     let counter = u64::from(self.id) * DOTS_OF_A_WRITE + used.dots;
                     let dot = dot_of(self.node().as_str(), 1, counter);
                     operation.stamp(dot, Hlc(0).next(seen, now))
                 }
                 Step::Begin(requests) | Step::Publish { requests, .. } => {
-                    self.batch.drop_pending(at);
+                    self.multiplexer.drop_pending(at);
                     Step::Ask(requests)
                 }
                 // the driver lets some of these continue alone, which only delays their messages
                 Step::Attempt | Step::BackOff => {
-                    self.batch.begin_again(at, Hlc(now));
+                    self.multiplexer.begin_again(at, Hlc(now));
                     let tie = self.id.into();
                     let step = operation.attempt(WriteBallot { round: 1, tie });
                     let is_ballot = matches!(&step, Step::Ask(requests)

@@ -33,10 +33,10 @@ fn answer(name: &str, mine: &[MemberView], theirs: &[MemberView]) -> ObserverAns
     }
 }
 
-fn round(own: &str, views: Vec<MemberView>, answers: Vec<ObserverAnswer>) -> Round {
+fn survey(own: &str, views: Vec<MemberView>, answers: Vec<ObserverAnswer>) -> Survey {
     let chosen = choose(&views, &id(own), 256);
     let at = Timestamp::UNIX_EPOCH;
-    Round::new(id(own), views.into(), chosen, answers, at)
+    Survey::new(id(own), views.into(), chosen, answers, at)
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_member_that_does_not_answer_is_listed_with_the_reason() {
             ..answer("c", &mine, &mine)
         },
     ];
-    let got = round("a", mine, answers).response(Shown::All);
+    let got = survey("a", mine, answers).response(Shown::All);
     let rows: Vec<(&str, bool)> = got
         .observers
         .iter()
@@ -95,7 +95,7 @@ fn a_member_that_does_not_answer_is_listed_with_the_reason() {
 #[test]
 fn a_member_that_answers_too_late_is_listed() {
     let mine = views(&[("a", Alive), ("b", Alive)]);
-    let got = round("a", mine, vec![]).response(Shown::All);
+    let got = survey("a", mine, vec![]).response(Shown::All);
     assert_eq!(got.observers.len(), 2);
     assert!(!got.observers[1].answered && got.observers[1].error.is_some());
 }
@@ -110,13 +110,13 @@ fn healthy_members_can_be_left_out() {
         answer("c", &mine, &mine),
         answer("e", &mine, &mine),
     ];
-    let round = round("a", mine, answers);
-    let got = round.response(Shown::Trouble);
+    let survey = survey("a", mine, answers);
+    let got = survey.response(Shown::Trouble);
     let subjects: BTreeSet<&NodeId> = got.observers.iter().flat_map(|o| o.sees.keys()).collect();
     assert_eq!(subjects, [&id("c"), &id("e"), &id("x")].into());
     assert_eq!(got.well, 2);
     assert_eq!(got.observers[1].sees.get(&id("e")), None);
-    let all = round.response(Shown::All);
+    let all = survey.response(Shown::All);
     assert_eq!(all.observers[0].sees.len(), 4);
     assert_eq!(all.well, 0);
     // disagreements do not depend on how much is shown
@@ -133,7 +133,7 @@ fn a_large_cluster_shows_trouble_whatever_was_asked_for() {
         .iter()
         .map(|name| answer(name.as_str(), &mine, &theirs))
         .collect();
-    let got = round("node-00001", mine, answers).response(Shown::All);
+    let got = survey("node-00001", mine, answers).response(Shown::All);
     assert_eq!(got.observers.len(), 257);
     assert!(got.observers.iter().all(|o| o.sees.len() == 1));
     assert_eq!(got.well, 999);

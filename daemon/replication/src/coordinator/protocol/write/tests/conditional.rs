@@ -35,7 +35,7 @@ fn the_absent_condition_uses_the_winner() {
         let step = machine.on_response(&id("b"), b);
         let refused = matches!(
             step,
-            RoundStep::Failed(OperationFailure::Precondition { .. })
+            MachineStep::Failed(OperationFailure::Precondition { .. })
         );
         assert_eq!(refused, exists, "case {n}");
     }
@@ -49,11 +49,11 @@ fn exactly(pairs: &[(&str, u64)]) -> WriteRequest {
 }
 
 /// A conditional write that `a` and `b` have stored, and its next step.
-fn stored_where(condition: WriteRequest) -> (WriteMachine, RoundStep<Written>) {
+fn stored_where(condition: WriteRequest) -> (WriteMachine, MachineStep<Written>) {
     let mut machine = storing(condition);
     assert_eq!(
         machine.on_response(&id("a"), ReplicaResponse::Stored),
-        RoundStep::Wait
+        MachineStep::Wait
     );
     let step = machine.on_response(&id("b"), ReplicaResponse::Stored);
     (machine, step)
@@ -81,7 +81,7 @@ fn the_exactly_condition_needs_the_same_version() {
         let step = machine.on_response(&id("b"), ReplicaResponse::Record(Some(record("z", 4, 70))));
         let clock = versions(&[("z", 4)]);
         let present = true;
-        let refused = RoundStep::Failed(OperationFailure::Precondition { clock, present });
+        let refused = MachineStep::Failed(OperationFailure::Precondition { clock, present });
         assert_eq!(step, refused, "{wrong:?}");
         assert!(machine.replicas_without_record().is_none() && machine.record().is_none());
     }
@@ -90,7 +90,7 @@ fn the_exactly_condition_needs_the_same_version() {
 #[test]
 fn a_conditional_write_checks_for_concurrent_writes() {
     let (mut machine, step) = stored_where(exactly(&[("z", 4)]));
-    let RoundStep::Ask(asks) = step else {
+    let MachineStep::Ask(asks) = step else {
         panic!("it asks again: {step:?}");
     };
     let asked: Vec<_> = asks.iter().map(|(id, ask)| (id.as_str(), ask)).collect();
@@ -101,9 +101,9 @@ fn a_conditional_write_checks_for_concurrent_writes() {
             ("b", &ReplicaRequest::Version)
         ]
     );
-    assert_eq!(machine.on_response(&id("a"), now(&[])), RoundStep::Wait);
+    assert_eq!(machine.on_response(&id("a"), now(&[])), MachineStep::Wait);
     let step = machine.on_response(&id("b"), now(&[]));
-    assert!(matches!(step, RoundStep::Done(w) if w.successful == [id("a"), id("b")]));
+    assert!(matches!(step, MachineStep::Done(w) if w.successful == [id("a"), id("b")]));
 
     let (mut machine, _) = stored_where(exactly(&[("z", 4)]));
     machine.on_response(&id("a"), now(&[]));
@@ -111,7 +111,7 @@ fn a_conditional_write_checks_for_concurrent_writes() {
     let clock = versions(&[("z", 4), ("me", 1), ("y", 8)]);
     assert_eq!(
         step,
-        RoundStep::Failed(OperationFailure::NotAlone { clock })
+        MachineStep::Failed(OperationFailure::NotAlone { clock })
     );
     assert!(
         machine.replicas_without_record().is_some(),
@@ -121,10 +121,10 @@ fn a_conditional_write_checks_for_concurrent_writes() {
     // no replica left for the final query
     let (mut machine, _) = stored_where(exactly(&[("z", 4)]));
     let step = machine.on_failure(&id("a"), fails(FailureKind::NotDone));
-    let unknown = |step: &RoundStep<Written>| {
+    let unknown = |step: &MachineStep<Written>| {
         matches!(
             step,
-            RoundStep::Failed(OperationFailure::Unanswered {
+            MachineStep::Failed(OperationFailure::Unanswered {
                 may_have_written: true,
                 ..
             })
@@ -135,11 +135,11 @@ fn a_conditional_write_checks_for_concurrent_writes() {
     // after a ring change the record is stored first, then the final query runs
     let (mut machine, _) = stored_where(exactly(&[("z", 4)]));
     let step = machine.on_topology_change(None, needs(), &off(&[]));
-    assert!(matches!(step, RoundStep::Ask(asks) if asks.len() == 3));
+    assert!(matches!(step, MachineStep::Ask(asks) if asks.len() == 3));
     machine.on_response(&id("a"), ReplicaResponse::Stored);
     let step = machine.on_response(&id("c"), ReplicaResponse::Stored);
     assert!(
-        matches!(step, RoundStep::Ask(asks) if asks.iter().all(|(_, a)| *a == ReplicaRequest::Version))
+        matches!(step, MachineStep::Ask(asks) if asks.iter().all(|(_, a)| *a == ReplicaRequest::Version))
     );
 }
 
@@ -156,10 +156,10 @@ fn a_replica_that_refused_only_the_final_query_may_have_the_record() {
     };
     let (mut machine, _) = WriteMachine::start(create, alone, &off(&[]));
     let step = machine.on_response(&id("a"), ReplicaResponse::Version(None));
-    assert_eq!(step, RoundStep::Stamp { seen: Hlc(0) });
+    assert_eq!(step, MachineStep::Stamp { seen: Hlc(0) });
     machine.stamp(dot("me", 1), Hlc(1), &off(&[]));
     let step = machine.on_response(&id("a"), ReplicaResponse::Stored);
-    assert!(matches!(&step, RoundStep::Ask(asks) if asks[0].1 == ReplicaRequest::Version));
+    assert!(matches!(&step, MachineStep::Ask(asks) if asks[0].1 == ReplicaRequest::Version));
     let both = Needs {
         read: majorities(&[&["a", "b"]]),
         write: majorities(&[&["a", "b"]]),
@@ -167,7 +167,7 @@ fn a_replica_that_refused_only_the_final_query_may_have_the_record() {
     let step = machine.on_topology_change(Some(&id("a")), both, &off(&["b"]));
     let unknown = matches!(
         step,
-        RoundStep::Failed(OperationFailure::Unanswered {
+        MachineStep::Failed(OperationFailure::Unanswered {
             may_have_written: true,
             ..
         })
@@ -182,6 +182,6 @@ fn other_writes_have_no_final_query() {
             condition,
             ..intent()
         });
-        assert!(matches!(step, RoundStep::Done(_)));
+        assert!(matches!(step, MachineStep::Done(_)));
     }
 }

@@ -1,7 +1,7 @@
-//! Shares one round of queries to the members between concurrent requests.
+//! Shares one survey of the members between concurrent requests.
 //!
-//! One round runs at a time. Its answer serves all requests that came before it began, and all that come
-//! until it is too old. A request that is dropped ends its round; the next one in line begins another.
+//! One survey runs at a time. Its answer serves all requests that came before it began, and all that come
+//! until it is too old. A request that is dropped ends its survey; the next one in line begins another.
 
 use std::{
     sync::Arc,
@@ -10,8 +10,8 @@ use std::{
 
 use tokio::sync::Mutex;
 
-/// Rounds of one kind, and the result of the last one.
-pub struct Rounds<T> {
+/// The result of the last survey of one kind.
+pub struct SurveyCache<T> {
     fresh: Duration,
     last: Mutex<Option<Given<T>>>,
 }
@@ -22,8 +22,8 @@ struct Given<T> {
     answer: Arc<T>,
 }
 
-impl<T> Rounds<T> {
-    /// Answers are reused for this long. With zero, no request gets the answer of a round that began
+impl<T> SurveyCache<T> {
+    /// Answers are reused for this long. With zero, no request gets the answer of a survey that began
     /// before it.
     pub fn new(fresh: Duration) -> Self {
         Self {
@@ -32,7 +32,7 @@ impl<T> Rounds<T> {
         }
     }
 
-    /// The answer of the last round if it can be reused, otherwise of a new one.
+    /// The answer of the last survey if it can be reused, otherwise of a new one.
     pub async fn recent(&self, ask: impl Future<Output = T>) -> Arc<T> {
         let asked = Instant::now();
         let mut last = self.last.lock().await;
@@ -64,33 +64,37 @@ mod tests {
     const LONG: Duration = Duration::from_secs(3600);
 
     #[tokio::test]
-    async fn a_round_serves_the_requests_from_before_it_began() {
-        for (fresh, rounds_of_all) in [(LONG, [0, 0, 0]), (Duration::ZERO, [0, 1, 2])] {
-            let (rounds, begun, go) = (Rounds::new(fresh), AtomicUsize::new(0), Semaphore::new(0));
+    async fn a_survey_serves_the_requests_from_before_it_began() {
+        for (fresh, surveys_of_all) in [(LONG, [0, 0, 0]), (Duration::ZERO, [0, 1, 2])] {
+            let (surveys, begun, go) = (
+                SurveyCache::new(fresh),
+                AtomicUsize::new(0),
+                Semaphore::new(0),
+            );
             let ask = || async {
                 let number = begun.fetch_add(1, Ordering::Relaxed);
                 let _turn = go.acquire().await;
                 number
             };
-            let mut first = Box::pin(rounds.recent(ask()));
+            let mut first = Box::pin(surveys.recent(ask()));
             assert!((&mut first).now_or_never().is_none());
-            let mut many = Box::pin(join_all((0..100).map(|_| rounds.recent(ask()))));
+            let mut many = Box::pin(join_all((0..100).map(|_| surveys.recent(ask()))));
             assert!((&mut many).now_or_never().is_none());
             assert_eq!(begun.load(Ordering::Relaxed), 1, "one at a time");
             go.add_permits(1);
-            assert_eq!(*first.await, rounds_of_all[0]);
+            assert_eq!(*first.await, surveys_of_all[0]);
             let many = many.await;
-            assert!(many.iter().all(|answer| **answer == rounds_of_all[1]));
-            assert_eq!(*rounds.recent(ask()).await, rounds_of_all[2]);
+            assert!(many.iter().all(|answer| **answer == surveys_of_all[1]));
+            assert_eq!(*surveys.recent(ask()).await, surveys_of_all[2]);
         }
     }
 
     #[tokio::test]
     async fn a_dropped_request_lets_the_next_one_run() {
-        let rounds = Rounds::new(LONG);
-        let mut gone = Box::pin(rounds.recent(std::future::pending()));
+        let surveys = SurveyCache::new(LONG);
+        let mut gone = Box::pin(surveys.recent(std::future::pending()));
         assert!((&mut gone).now_or_never().is_none());
         drop(gone);
-        assert_eq!(*rounds.recent(async { 1 }).await, 1);
+        assert_eq!(*surveys.recent(async { 1 }).await, 1);
     }
 }

@@ -1,20 +1,16 @@
-//! Tracks one quorum round: which replicas to ask first, which as a hedge, which answered, and
+//! Tracks the responses that one phase of an operation needs: which replicas to ask first, which as a hedge, which answered, and
 //! whether the requirement is met or can still be met. Pure; the counting is `QuorumRequirement::is_met`
 //! in `shared`.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
-use ringd_base::large::LARGE_BYTES;
 use ringmaster_shared::{
-    clock::Hlc,
     id::NodeId,
-    proposal::{Proposal, WriteBallot},
     quorum::{QuorumRequirement, ReplicaGroup},
-    version::{Record, RecordVersion, VersionVector},
 };
 use smallvec::SmallVec;
 
-use crate::replica::weight;
+use super::step::OperationFailure;
 
 /// Some replicas of a key. With the usual replication factor they need no allocation.
 pub type Nodes = SmallVec<[NodeId; 3]>;
@@ -48,191 +44,10 @@ impl Reach {
     }
 }
 
-/// A request to one replica about the key of the operation.
-#[derive(Debug, Clone, PartialEq)]
-pub enum ReplicaRequest {
-    /// Read the version without the values.
-    Version,
-    Record,
-    /// Merge this record and sync it.
-    Store(Arc<Record>),
-    /// Promise this ballot.
-    Prepare {
-        ballot: WriteBallot,
-    },
-    /// Accept this conditional write and sync it.
-    Propose {
-        ballot: WriteBallot,
-        record: Arc<Record>,
-    },
-}
-
-impl ReplicaRequest {
-    pub fn is_read(&self) -> bool {
-        matches!(self, Self::Version | Self::Record)
-    }
-
-    pub fn is_large(&self) -> bool {
-        match self {
-            Self::Store(record) | Self::Propose { record, .. } => weight(record) > LARGE_BYTES,
-            Self::Version | Self::Record | Self::Prepare { .. } => false,
-        }
-    }
-}
-
-#[derive(Debug, Clone, PartialEq)]
-pub enum ReplicaResponse {
-    Version(Option<RecordVersion>),
-    Record(Option<Record>),
-    /// The record is stored, or the proposal accepted.
-    Stored,
-    Promised(Promise),
-    /// The replica has promised this later ballot.
-    Outbid(WriteBallot),
-    /// A version, record or promise of a replica whose disk is nearly full.
-    ReadOnly {
-        takes_deletes: bool,
-        answer: Box<Self>,
-    },
-}
-
-impl ReplicaResponse {
-    /// The response as a writable replica gives it.
-    #[must_use]
-    pub fn without_read_only(self) -> Self {
-        match self {
-            Self::ReadOnly { answer, .. } => *answer,
-            other => other,
-        }
-    }
-}
-
-/// Why a read-only replica is missing for a write.
-pub const READ_ONLY: &str = "read-only: its disk is nearly full";
-
-/// What a replica holds of the key, and the open proposal that it has accepted.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Promise {
-    pub record: Option<Record>,
-    pub proposal: Option<Proposal>,
-    /// Only without a record, in a cluster that accepts anchors.
-    pub gc_watermark: Hlc,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReplicaFailure {
-    pub kind: FailureKind,
-    /// Shown to clients, as in "node-2 (…)".
-    pub why: String,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FailureKind {
-    /// The replica certainly did nothing.
-    NotDone,
-    /// The replica may have carried out the request.
-    Unknown,
-    /// Like `Unknown`, but the replica answered: its store failed.
-    Storage,
-    /// The replica takes writes, but must not answer reads before re-replication completes.
-    Recovering,
-    /// The replica's disk is nearly full: it answers reads, and certainly stored nothing.
-    ReadOnly,
-    /// The operation was issued before the partition's GC watermark. The replica certainly did
-    /// nothing; a new attempt can succeed.
-    Stale,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum OperationFailure {
-    /// Too few replicas are available; nothing was stored.
-    Quorum {
-        needed: usize,
-        available: usize,
-        missing: BTreeMap<NodeId, String>,
-    },
-    /// Too few replicas answered; `may_have_written` says whether anything may have been stored.
-    Unanswered {
-        needed: usize,
-        answered: usize,
-        missing: BTreeMap<NodeId, String>,
-        may_have_written: bool,
-    },
-    /// The condition of the write does not hold; nothing was stored.
-    Precondition {
-        /// The version of the key on a read quorum.
-        clock: VersionVector,
-        /// Whether there is a value.
-        present: bool,
-    },
-    /// A conditional write was stored, but so was a concurrent write. Only without an election.
-    NotAlone { clock: VersionVector },
-    /// The write would leave too many siblings; nothing was stored.
-    Siblings { clock: VersionVector, count: usize },
-    /// Other writes changed the key during each attempt; nothing was stored.
-    Contended,
-    /// The condition meets a value whose deadline may have passed; nothing was stored.
-    MayBeDue { deadline: u64 },
-    /// The value to renew never expires.
-    NoDeadline,
-}
-
-impl OperationFailure {
-    /// Whether the write is refused for what the key holds.
-    pub fn is_refusal(&self) -> bool {
-        matches!(
-            self,
-            Self::Precondition { .. } | Self::Siblings { .. } | Self::NoDeadline
-        )
-    }
-
-    /// The same failure, of an operation that may or may not have written.
-    #[must_use]
-    pub fn with_outcome(self, may_have_written: bool) -> Self {
-        let (needed, answered, missing) = match self {
-            Self::Unanswered {
-                needed,
-                answered,
-                missing,
-                ..
-            } => (needed, answered, missing),
-            Self::Quorum {
-                needed,
-                available,
-                missing,
-            } if may_have_written => (needed, available, missing),
-            other => return other,
-        };
-        Self::Unanswered {
-            needed,
-            answered,
-            missing,
-            may_have_written,
-        }
-    }
-}
-
-/// What the state machine needs next.
-#[derive(Debug, Clone, PartialEq)]
-pub enum RoundStep<D> {
-    /// Wait for responses, or for the hedge timer.
-    Wait,
-    Ask(Vec<(NodeId, ReplicaRequest)>),
-    /// Supply a dot and a timestamp above `seen` for the record to be written.
-    Stamp {
-        seen: Hlc,
-    },
-    /// Start over with a new `issued` timestamp: the write was refused as stale, and no replica has
-    /// it.
-    Again,
-    Done(D),
-    Failed(OperationFailure),
-}
-
-/// The state of one round. Each replica is in exactly one list: `reserve` (not asked yet),
+/// The responses of one phase. Each replica is in exactly one list: `reserve` (not asked yet),
 /// `waiting`, `answered` or `missing`.
 #[derive(Debug, Clone)]
-pub struct Round {
+pub struct QuorumTracker {
     need: QuorumRequirement,
     reserve: Nodes,
     waiting: Nodes,
@@ -240,7 +55,7 @@ pub struct Round {
     missing: BTreeMap<NodeId, String>,
 }
 
-impl Round {
+impl QuorumTracker {
     /// Asks all of `asked` (a superset of the replicas that count) that are reachable.
     pub fn open(need: QuorumRequirement, asked: &[NodeId], reach: &Reach) -> Self {
         Self::among(need, asked.into(), reach).ask_all()
@@ -258,9 +73,9 @@ impl Round {
 
     /// Asks only as many replicas as the requirement needs, fastest expected response first.
     pub fn choose(need: QuorumRequirement, reach: &Reach) -> Self {
-        let mut round = Self::reserved(need, reach);
-        round.take(true);
-        round
+        let mut tracker = Self::reserved(need, reach);
+        tracker.take(true);
+        tracker
     }
 
     /// Asks no replica yet.
@@ -325,7 +140,7 @@ impl Round {
         taken
     }
 
-    /// Records that another round asked `replica`; the response counts here as well.
+    /// Records that another phase asked `replica`; the response counts here as well.
     pub fn asked(&mut self, replica: &NodeId) {
         if let Some(at) = self.reserve.iter().position(|id| id == replica) {
             self.waiting.push(self.reserve.remove(at));
@@ -354,7 +169,7 @@ impl Round {
         self.need.is_met_by(&self.answered)
     }
 
-    /// Whether the pending and the reserve replicas can still complete the round.
+    /// Whether the pending and the reserve replicas can still meet the requirement.
     pub fn can_be_met(&self) -> bool {
         let lists = [&self.answered, &self.waiting, &self.reserve];
         self.need.groups.iter().all(|group| {
@@ -430,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_knows_whether_it_is_or_can_be_met() {
+    fn a_tracker_knows_whether_it_is_or_can_be_met() {
         // (unreachable, answered, failed, met, can be met)
         type Case = (
             &'static [&'static str],
@@ -454,19 +269,19 @@ mod tests {
                 .iter()
                 .map(|n| (id(n), "dead".to_owned()))
                 .collect();
-            let rounds = [
-                Round::open(need.clone(), &all, &off),
-                Round::choose(need, &off),
+            let trackers = [
+                QuorumTracker::open(need.clone(), &all, &off),
+                QuorumTracker::choose(need, &off),
             ];
-            for mut round in rounds {
+            for mut tracker in trackers {
                 for name in answered {
-                    round.answered(&id(name));
+                    tracker.answered(&id(name));
                 }
                 for name in failed {
-                    round.failed(&id(name), "refused".into());
+                    tracker.failed(&id(name), "refused".into());
                 }
                 assert_eq!(
-                    (round.is_met(), round.can_be_met()),
+                    (tracker.is_met(), tracker.can_be_met()),
                     (met, possible),
                     "case {n}"
                 );
@@ -475,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_round_asks_as_few_replicas_as_needed_and_replaces_failed_ones() {
+    fn a_tracker_asks_as_few_replicas_as_needed_and_replaces_failed_ones() {
         let need = QuorumRequirement::from_iter([ReplicaGroup::majority_of(ids(&[
             "a", "b", "c", "d", "e",
         ]))]);
@@ -483,13 +298,13 @@ mod tests {
             unreachable: [(id("b"), "dead".to_owned())].into(),
             order: ids(&["d", "e", "c"]).into(),
         };
-        let mut round = Round::choose(need, &reach);
-        assert_eq!(round.waiting(), ids(&["d", "e", "c"]));
-        assert_eq!(round.ask_for_failed(), [], "enough requests are pending");
-        round.failed(&id("e"), "refused".into());
-        assert_eq!(round.ask_for_failed(), ids(&["a"]));
-        assert!(!round.has_reserve());
-        assert_eq!(round.ask_for_late(), []);
+        let mut tracker = QuorumTracker::choose(need, &reach);
+        assert_eq!(tracker.waiting(), ids(&["d", "e", "c"]));
+        assert_eq!(tracker.ask_for_failed(), [], "enough requests are pending");
+        tracker.failed(&id("e"), "refused".into());
+        assert_eq!(tracker.ask_for_failed(), ids(&["a"]));
+        assert!(!tracker.has_reserve());
+        assert_eq!(tracker.ask_for_late(), []);
     }
 
     #[test]
@@ -498,16 +313,16 @@ mod tests {
             ReplicaGroup::majority_of(ids(&["a", "b", "c"])),
             ReplicaGroup::majority_of(ids(&["b", "c", "d"])),
         ]);
-        let mut round = Round::choose(need, &Reach::default());
-        assert_eq!(round.waiting(), ids(&["a", "b", "c"]));
-        round.answered(&id("a"));
-        round.answered(&id("b"));
+        let mut tracker = QuorumTracker::choose(need, &Reach::default());
+        assert_eq!(tracker.waiting(), ids(&["a", "b", "c"]));
+        tracker.answered(&id("a"));
+        tracker.answered(&id("b"));
         // the first group is met; the second waits for c and can use d
-        assert!(!round.is_met());
-        assert_eq!(round.ask_for_late(), ids(&["d"]));
-        assert_eq!(round.waiting(), ids(&["c", "d"]));
-        round.answered(&id("d"));
-        assert!(round.is_met());
+        assert!(!tracker.is_met());
+        assert_eq!(tracker.ask_for_late(), ids(&["d"]));
+        assert_eq!(tracker.waiting(), ids(&["c", "d"]));
+        tracker.answered(&id("d"));
+        assert!(tracker.is_met());
     }
 
     #[test]
@@ -520,12 +335,12 @@ mod tests {
             .into_iter()
             .map(|n| (n, "dead for 3 s".to_owned()))
             .collect();
-        let round = Round::open(need.clone(), &need.replicas(), &off);
+        let tracker = QuorumTracker::open(need.clone(), &need.replicas(), &off);
         let OperationFailure::Quorum {
             needed,
             available,
             missing,
-        } = round.quorum_unmet()
+        } = tracker.quorum_unmet()
         else {
             panic!("a quorum is missing");
         };

@@ -1,21 +1,21 @@
 //! Carries the requests of several keys in one message for each replica, and hands each key its answers. Pure.
 //!
-//! Each key has a state machine of its own, and cannot tell that it is in a batch: it gets the answers to its own
-//! requests, and none to a request that it has dropped. A single read or write is a batch of one key.
+//! Each key has a state machine of its own, and cannot tell that there are others: it gets the answers to its own
+//! requests, and none to a request that it has dropped. The keys are those of a client's batch or of a group, or just one.
 
 use std::{collections::VecDeque, mem::discriminant};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{clock::Hlc, id::NodeId, key::Key};
 
-use crate::coordinator::protocol::round::{ReplicaFailure, ReplicaRequest, ReplicaResponse};
+use crate::coordinator::protocol::messages::{ReplicaFailure, ReplicaRequest, ReplicaResponse};
 
-/// Whose keys a batch has.
+/// Where the keys of a multiplexer come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
-    /// Each key is a client's request: see [`groups`](super::groups).
+    /// Each key is a client's request: see [`groups`](crate::coordinator::combining::groups).
     SingleRequests,
-    /// All keys are of one request.
+    /// All keys are of one client's batch.
     Batch,
     Background,
 }
@@ -25,7 +25,7 @@ pub enum Source {
 pub enum Input {
     Response(NodeId, ReplicaResponse),
     Failed(NodeId, ReplicaFailure),
-    /// A replica does not answer this read or ballot within a batch. Unless it is a final query, the key continues alone.
+    /// A replica does not answer this read or ballot in a message of several keys. Unless it is a final query, the key continues alone.
     Skipped,
     /// A later topology was adopted. Names the replica that refused the old epoch, if it did nothing.
     TopologyChanged(Option<NodeId>),
@@ -34,11 +34,11 @@ pub enum Input {
     Deadline,
 }
 
-/// A key by its index, and the round of its requests.
+/// A key by its index, and its serial number at the time of the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Ticket {
     at: usize,
-    round: u32,
+    serial: u32,
 }
 
 /// Where a message went, and which keys wait for its answer.
@@ -62,22 +62,23 @@ struct KeyState {
     key: Key,
     /// The coordinator's clock at the start of the attempt, before it read what it may write.
     issued: Hlc,
-    round: u32,
+    /// Rises whenever the key drops its pending requests.
+    serial: u32,
 }
 
 #[derive(Debug, Clone)]
-pub struct Batch {
+pub struct Multiplexer {
     keys: Vec<KeyState>,
     unsent: Vec<Message>,
     inputs: VecDeque<(Ticket, Input)>,
 }
 
-impl Batch {
+impl Multiplexer {
     pub fn new(keys: impl IntoIterator<Item = Key>, issued: Hlc) -> Self {
         let state = |key| KeyState {
             key,
             issued,
-            round: 0,
+            serial: 0,
         };
         Self {
             keys: keys.into_iter().map(state).collect(),
@@ -86,7 +87,7 @@ impl Batch {
         }
     }
 
-    /// A batch of one of the keys, which continues its attempt.
+    /// A multiplexer for one of the keys, which continues its attempt.
     pub fn only(&self, at: usize) -> Self {
         Self::new([self.key(at).clone()], self.keys[at].issued)
     }
@@ -101,8 +102,15 @@ impl Batch {
 
     /// Adds requests of a key to the next messages.
     pub fn ask(&mut self, at: usize, requests: Vec<(NodeId, ReplicaRequest)>) {
-        let KeyState { key, issued, round } = &self.keys[at];
-        let ticket = Ticket { at, round: *round };
+        let KeyState {
+            key,
+            issued,
+            serial,
+        } = &self.keys[at];
+        let ticket = Ticket {
+            at,
+            serial: *serial,
+        };
         for (to, request) in requests {
             let fits = |message: &&mut Message| {
                 discriminant(&message.requests[0].1) == discriminant(&request)
@@ -130,7 +138,7 @@ impl Batch {
 
     /// The key gets no answers to its earlier requests.
     pub fn drop_pending(&mut self, at: usize) {
-        self.keys[at].round += 1;
+        self.keys[at].serial += 1;
     }
 
     /// As [`Self::drop_pending`], for a new attempt.
@@ -154,7 +162,7 @@ impl Batch {
     }
 
     fn is_current(&self, ticket: Ticket) -> bool {
-        self.keys[ticket.at].round == ticket.round || broken("batch-rounds")
+        self.keys[ticket.at].serial == ticket.serial || broken("batch-serials")
     }
 
     /// Takes the answer to a message: one input for each of its requests.
@@ -193,8 +201,8 @@ impl Batch {
     }
 
     fn notify(&mut self, at: usize, input: Input) {
-        let round = self.keys[at].round;
-        self.inputs.push_back((Ticket { at, round }, input));
+        let serial = self.keys[at].serial;
+        self.inputs.push_back((Ticket { at, serial }, input));
     }
 
     /// The next input, and the index of its key.
@@ -215,24 +223,29 @@ mod tests {
     use super::*;
     use crate::testing::{id, key};
 
-    fn three_keys() -> Batch {
-        Batch::new(["x", "y", "z"].map(key), Hlc(1))
+    fn three_keys() -> Multiplexer {
+        Multiplexer::new(["x", "y", "z"].map(key), Hlc(1))
     }
 
-    fn ask(batch: &mut Batch, at: usize, to: &str, request: ReplicaRequest) {
-        batch.ask(at, vec![(id(to), request)]);
+    fn ask(multiplexer: &mut Multiplexer, at: usize, to: &str, request: ReplicaRequest) {
+        multiplexer.ask(at, vec![(id(to), request)]);
     }
 
     #[test]
     fn a_message_has_one_replica_one_kind_and_its_records_one_timestamp() {
-        let mut batch = three_keys();
-        batch.begin_again(2, Hlc(2));
+        let mut multiplexer = three_keys();
+        multiplexer.begin_again(2, Hlc(2));
         for at in 0..3 {
-            ask(&mut batch, at, "a", ReplicaRequest::Store(Arc::default()));
-            ask(&mut batch, at, "b", ReplicaRequest::Record);
+            ask(
+                &mut multiplexer,
+                at,
+                "a",
+                ReplicaRequest::Store(Arc::default()),
+            );
+            ask(&mut multiplexer, at, "b", ReplicaRequest::Record);
         }
-        ask(&mut batch, 0, "b", ReplicaRequest::Version);
-        let messages = batch.take_messages();
+        ask(&mut multiplexer, 0, "b", ReplicaRequest::Version);
+        let messages = multiplexer.take_messages();
         let shape = |m: &Message| (m.envelope.to.to_string(), m.issued.0, m.requests.len());
         let shapes: Vec<_> = messages.iter().map(shape).collect();
         let expected = [("a", 1, 2), ("b", 1, 3), ("a", 2, 1), ("b", 1, 1)];
@@ -241,16 +254,16 @@ mod tests {
 
     #[test]
     fn a_refusal_of_the_epoch_counts_only_for_the_keys_that_wait_for_it() {
-        let mut batch = three_keys();
-        ask(&mut batch, 0, "a", ReplicaRequest::Version);
-        ask(&mut batch, 1, "a", ReplicaRequest::Version);
-        let refused = batch.take_messages().remove(0).envelope;
+        let mut multiplexer = three_keys();
+        ask(&mut multiplexer, 0, "a", ReplicaRequest::Version);
+        ask(&mut multiplexer, 1, "a", ReplicaRequest::Version);
+        let refused = multiplexer.take_messages().remove(0).envelope;
         // this key has gone on, and the replica may have stored its record
-        batch.drop_pending(1);
-        batch.change_topology(Some(&refused));
-        let inputs: Vec<_> = std::iter::from_fn(|| batch.next_input()).collect();
+        multiplexer.drop_pending(1);
+        multiplexer.change_topology(Some(&refused));
+        let inputs: Vec<_> = std::iter::from_fn(|| multiplexer.next_input()).collect();
         let refusers = [Some(id("a")), None, None].map(Input::TopologyChanged);
         assert_eq!(inputs, refusers.into_iter().enumerate().collect::<Vec<_>>());
-        assert!(!batch.awaits(&refused));
+        assert!(!multiplexer.awaits(&refused));
     }
 }
