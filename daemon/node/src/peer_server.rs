@@ -14,12 +14,9 @@ mod tests;
 use std::sync::{Arc, Weak};
 
 use axum::{extract::Request as HttpRequest, http::HeaderMap, response::Response as HttpResponse};
-use ringd_base::{events::Events, identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle};
+use ringd_base::{events::Events, identity::IdentityStore};
 use ringd_gossip::{GossipHandle, encryption::Encryption};
-use ringd_replication::{
-    clock::HybridClock, incoming_hints::IncomingHints, key_locks::KeyLocks, promises::Promises,
-    watched_keys::WatchedKeys,
-};
+use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
     accept::{accept, handshake::Handshake},
     peers::handshake::{HEADER_NODE, HEADER_TARGET},
@@ -27,7 +24,6 @@ use ringd_rpc::{
     written::{Written, WrittenMarks},
 };
 use ringd_storage::Store;
-use ringd_topology::TopologyHandle;
 use ringmaster_shared::{api::health::ProcessInfo, id::NodeId};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -39,23 +35,11 @@ pub use self::formation::FormationParts;
 
 /// Everything needed to answer other nodes.
 pub struct PeerServer {
-    pub node_id: NodeId,
-    pub identity: IdentityStore,
+    /// Shared with the coordinator.
+    pub replica: LocalReplica,
     /// The gossip keys, if encryption is on; a joining node must hold one.
     pub encryption: Option<Encryption>,
     pub events: Events,
-    pub lifecycle: LifecycleHandle,
-    pub store: Store,
-    pub topology: TopologyHandle,
-    pub clock: HybridClock,
-    pub promises: Promises,
-    pub incoming_hints: IncomingHints,
-    pub watched: WatchedKeys,
-    pub jobs: Jobs,
-    /// The keys that the coordinator is writing.
-    pub own_writes: Arc<KeyLocks>,
-    /// `storage.tombstone_grace`, ms.
-    pub grace_ms: u64,
     /// What other members have written.
     pub marks: Arc<WrittenMarks>,
     /// `None` until this node has a cluster. Connections from before that stay open.
@@ -89,11 +73,11 @@ impl PeerServer {
     #[expect(clippy::unused_async, reason = "called as an axum handler")]
     pub async fn upgrade(self: Arc<Self>, request: HttpRequest) -> HttpResponse {
         let handshake = Handshake {
-            node_id: self.node_id.clone(),
-            cluster: self.identity.cluster_id(),
-            directory: self.identity.directory(),
-            ring: self.topology.current(),
-            written: written(&self.identity, &self.store),
+            node_id: self.replica.node_id.clone(),
+            cluster: self.replica.identity.cluster_id(),
+            directory: self.replica.identity.directory(),
+            ring: self.replica.topology.current(),
+            written: written(&self.replica.identity, &self.replica.store),
             marks: Arc::clone(&self.marks),
             process: Some(Arc::clone(&self.process)),
         };
@@ -110,7 +94,7 @@ impl PeerServer {
             if let (Some(node), Some(member)) = (self.node.upgrade(), dialled_by) {
                 node.reached.lock().connected(member);
             }
-            Dispatch::new(self)
+            Dispatch(self)
         };
         accept(&handshake, request, accepted, stop)
     }

@@ -13,11 +13,8 @@ use ringd_base::{
 };
 use ringd_gossip::{GossipHandle, GossipParts, claim};
 use ringd_replication::{
-    clock::HybridClock,
-    coordinator::{Coordinator, CoordinatorParts},
-    incoming_hints::IncomingHints,
-    promises::Promises,
-    watched_keys::WatchedKeys,
+    clock::HybridClock, coordinator::Coordinator, incoming_hints::IncomingHints,
+    network::LiveNetwork, promises::Promises, replica::LocalReplica, watched_keys::WatchedKeys,
 };
 use ringd_rpc::{names, peers::Peers};
 use ringd_storage::Store;
@@ -226,14 +223,9 @@ pub(crate) fn accept_peers(
     }
     let own = (node.identity.clone(), store.clone());
     peers.set_written(Arc::new(move || written(&own.0, &own.1)));
-    let server = PeerServer {
-        marks: peers.marks(),
-        process: Arc::new(node.facts.process()),
-        node: Arc::downgrade(node),
+    let replica = LocalReplica {
         node_id: node.facts.id.clone(),
         identity: node.identity.clone(),
-        encryption: node.encryption.clone(),
-        events: node.events.clone(),
         lifecycle: node.lifecycle.clone(),
         store: store.clone(),
         topology: node.topology.clone(),
@@ -244,6 +236,14 @@ pub(crate) fn accept_peers(
         own_writes: Arc::default(),
         clock: HybridClock::of_this_node(node.identity.clock_bound()),
         grace_ms: repair_settings(node).grace_ms(),
+    };
+    let server = PeerServer {
+        replica,
+        marks: peers.marks(),
+        process: Arc::new(node.facts.process()),
+        node: Arc::downgrade(node),
+        encryption: node.encryption.clone(),
+        events: node.events.clone(),
         gossip,
         formation: FormationParts {
             seeds: node.seeds.clone(),
@@ -286,12 +286,7 @@ pub(crate) fn gossip_parts(
 
 /// Starts everything that needs gossip.
 fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> {
-    let Opened {
-        store,
-        peers,
-        server,
-        ..
-    } = &opened;
+    let Opened { peers, server, .. } = &opened;
     peers.set_address_book(Arc::new(GossipAddresses {
         gossip: gossip.clone(),
         ring: RingAddresses(node.topology.clone()),
@@ -303,24 +298,17 @@ fn run(node: &SharedNode, opened: Opened, gossip: GossipHandle) -> Arc<Running> 
         stop: node.stop.clone(),
     });
     node.jobs.spawn_worker("topology", topology);
-    let coordinator = Coordinator::start(CoordinatorParts {
-        node_id: node.facts.id.clone(),
-        identity: node.identity.clone(),
-        lifecycle: node.lifecycle.clone(),
-        store: store.clone(),
-        topology: node.topology.clone(),
+    let network = LiveNetwork {
         gossip: gossip.clone(),
         peers: peers.clone(),
-        events: node.events.clone(),
-        clock: server.clock.clone(),
-        promises: server.promises.clone(),
-        incoming_hints: server.incoming_hints.clone(),
-        watched: server.watched.clone(),
-        jobs: server.jobs.clone(),
-        own_writes: server.own_writes.clone(),
-        repair: repair_settings(node),
-        stop: node.stop.clone(),
-    });
+    };
+    let coordinator = Coordinator::start(
+        server.replica.clone(),
+        Arc::new(network),
+        node.events.clone(),
+        repair_settings(node),
+        node.stop.clone(),
+    );
     let running = Arc::new(Running {
         opened,
         gossip,

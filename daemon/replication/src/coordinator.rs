@@ -10,6 +10,9 @@
 //! - [`combining`] queues the writes of a key, and combines writes that wait together.
 //! - [`driver`] sends the messages, and keeps the time.
 //! - [`protocol`] decides, without I/O.
+//!
+//! Requests enter through [`Coordinator`]. Reads, renewals, listings and backups continue in [`reads`], [`expiry`],
+//! [`listing`] and [`records`].
 
 mod combining;
 mod driver;
@@ -18,6 +21,7 @@ mod expiry;
 mod jobs;
 mod listing;
 pub mod protocol;
+mod reads;
 mod records;
 #[cfg(test)]
 #[path = "../tests/coordinator_simulation/mod.rs"]
@@ -29,11 +33,7 @@ use std::{
     time::Duration,
 };
 
-use ringd_base::{events::Events, identity::IdentityStore, jobs::Jobs, lifecycle::LifecycleHandle};
-use ringd_gossip::GossipHandle;
-use ringd_rpc::peers::Peers;
-use ringd_storage::Store;
-use ringd_topology::TopologyHandle;
+use ringd_base::events::Events;
 use ringmaster_shared::{
     api::{
         data::{Consistency, ReplicaView},
@@ -45,25 +45,24 @@ use ringmaster_shared::{
     topology::Topology,
     version::{Record, Value, VersionVector},
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{
-    combining::key_queue::{self, WaitingWrites},
-    driver::{cluster_time::ClusterTime, reading, replica_selector::ReplicaSelector},
+    combining::{Caller, Queues, batches, key_queue},
+    driver::{
+        actor_changes::UnresolvedWrites, cluster_time::ClusterTime, reading,
+        replica_selector::ReplicaSelector,
+    },
     expiry::ExpiryCounters,
-    protocol::{request::SIBLINGS_WARN, unresolved::UnresolvedWrites},
+    protocol::request::SIBLINGS_WARN,
 };
 use super::{
     anti_entropy::AntiEntropy,
-    clock::HybridClock,
     context::ReplicationContext,
     hints::Hints,
-    incoming_hints::IncomingHints,
-    key_locks::KeyLocks,
-    network::{LiveNetwork, Network},
+    network::Network,
     promise_repair,
-    promises::Promises,
     replica::LocalReplica,
     settings::RepairSettings,
     tombstones::{self, Collector},
@@ -72,12 +71,11 @@ use super::{
         self, Scans,
         data_recovery::{BlockedRecovery, DataRecovery},
     },
-    watched_keys::WatchedKeys,
 };
 
 pub(crate) use self::error::{interrupted, names_with_reasons};
 pub use self::{
-    combining::{batch_parts::batch_parts, chains::Updated},
+    combining::{batches::batch_parts, chains::Updated},
     error::ReplicationError,
     expiry::ExpiryStats,
     listing::{ListRequest, Listing, end_of_folder},
@@ -90,7 +88,7 @@ pub use self::{
 
 /// Concurrent client operations; more are refused.
 const OPERATIONS_MAX: usize = 4096;
-/// Keys that leave a batch run alone, so many at a time.
+/// Concurrency for keys that fall back to single requests.
 pub const SINGLES_AT_ONCE: usize = 16;
 /// KiB of records held in memory by background tasks that complete replicas after the client was
 /// answered.
@@ -105,7 +103,7 @@ pub struct WriteOutcome {
     pub slowest: Option<NodeId>,
     pub failed: Vec<NodeId>,
     pub quorum_achieved: bool,
-    /// The stored record. After a shared round it is that of a later write.
+    /// The stored record. For a coalesced write, it is that of a later one.
     pub record: Arc<Record>,
     /// The client's next context.
     pub context: VersionVector,
@@ -120,8 +118,6 @@ pub struct WriteOutcome {
 pub type WriteResult = Result<WriteOutcome, ReplicationError>;
 pub type ReadResult = Result<ReadOutcome, ReplicationError>;
 
-type Ended = Box<dyn FnOnce(&WriteResult) + Send>;
-
 #[derive(Debug, Clone)]
 pub struct ReadOutcome {
     pub partition: PartitionId,
@@ -132,31 +128,6 @@ pub struct ReadOutcome {
     pub quorum_achieved: bool,
     /// Merged from all responses; without siblings when no replica holds the key.
     pub record: Arc<Record>,
-}
-
-pub struct CoordinatorParts {
-    pub node_id: NodeId,
-    pub identity: IdentityStore,
-    pub lifecycle: LifecycleHandle,
-    pub store: Store,
-    pub topology: TopologyHandle,
-    pub gossip: GossipHandle,
-    pub peers: Peers,
-    pub events: Events,
-    /// Shared with the server for other nodes.
-    pub clock: HybridClock,
-    /// Shared with the server for other nodes.
-    pub promises: Promises,
-    /// Shared with the server for other nodes.
-    pub incoming_hints: IncomingHints,
-    /// Shared with the server for other nodes.
-    pub watched: WatchedKeys,
-    /// Shared with the server for other nodes.
-    pub jobs: Jobs,
-    /// Shared with the server for other nodes.
-    pub own_writes: Arc<KeyLocks>,
-    pub repair: RepairSettings,
-    pub stop: CancellationToken,
 }
 
 /// Cheap to clone.
@@ -189,7 +160,7 @@ struct Inner {
     ctx: Arc<ReplicationContext>,
     hints: Hints,
     unresolved: UnresolvedWrites,
-    waiting: WaitingWrites,
+    queues: Queues,
     selector: ReplicaSelector,
     time: ClusterTime,
     expiries: ExpiryCounters,
@@ -204,30 +175,7 @@ struct Inner {
 impl Coordinator {
     /// Also starts the background tasks: hint replay, anti-entropy, the sweep, tombstone removal, bootstrap of
     /// gained partitions and re-replication of lost data.
-    pub fn start(parts: CoordinatorParts) -> Self {
-        let replica = LocalReplica {
-            node_id: parts.node_id,
-            identity: parts.identity,
-            store: parts.store,
-            topology: parts.topology,
-            lifecycle: parts.lifecycle,
-            clock: parts.clock,
-            promises: parts.promises,
-            incoming_hints: parts.incoming_hints,
-            watched: parts.watched,
-            jobs: parts.jobs,
-            own_writes: parts.own_writes,
-            grace_ms: parts.repair.grace_ms(),
-        };
-        let network = LiveNetwork {
-            gossip: parts.gossip,
-            peers: parts.peers,
-        };
-        let network = Arc::new(network);
-        Self::over(replica, network, parts.events, parts.repair, parts.stop)
-    }
-
-    pub fn over(
+    pub fn start(
         replica: LocalReplica,
         network: Arc<dyn Network>,
         events: Events,
@@ -246,7 +194,7 @@ impl Coordinator {
             unresolved: UnresolvedWrites::of_this_node(&ctx.replica.identity),
             ctx,
             hints,
-            waiting: WaitingWrites::default(),
+            queues: Queues::default(),
             selector: ReplicaSelector::new(),
             time: ClusterTime::default(),
             expiries: ExpiryCounters::default(),
@@ -281,13 +229,29 @@ impl Coordinator {
         ended: impl FnOnce(&WriteResult) + Send + 'static,
     ) -> WriteResult {
         let slot = self.inner.admit()?;
-        let ended: Ended = Box::new(move |outcome| {
+        let (caller, answer) = Caller::new(move |result| {
             drop(slot);
-            ended(outcome);
+            ended(result);
         });
-        let result = key_queue::write(&self.inner, request, ended).await;
+        key_queue::write(&self.inner, request, caller);
+        let result = answer.await;
         self.inner.note_written(&result);
         result
+    }
+
+    /// Applies an update atomically, and at most once. It continues when the caller stops waiting.
+    pub async fn update(
+        &self,
+        key: Key,
+        update: Arc<dyn Update>,
+        timeout: Duration,
+    ) -> Result<Updated, ReplicationError> {
+        let slot = self.inner.admit()?;
+        // such a cluster also holds elections
+        self.check_deadlines_accepted()?;
+        let (caller, answer) = Caller::new(|_| drop(slot));
+        key_queue::update(&self.inner, key, update, timeout, caller);
+        answer.await
     }
 
     /// As [`Self::write_then`] for each of these writes, with one message for each replica and phase. Their keys
@@ -299,7 +263,7 @@ impl Coordinator {
     ) -> Result<Vec<WriteResult>, ReplicationError> {
         let (slot, inner) = (self.inner.admit()?, self.inner.clone());
         let writing = tokio::spawn(async move {
-            let results = key_queue::write_batch(&inner, requests).await;
+            let results = batches::write(&inner, requests).await;
             drop(slot);
             ended(&results);
             results
@@ -313,7 +277,10 @@ impl Coordinator {
 
     pub async fn read(&self, key: Key, consistency: Consistency, timeout: Duration) -> ReadResult {
         let slot = self.inner.admit()?;
-        let result = reading::read(self.inner.clone(), key, consistency, timeout).await;
+        let result = self
+            .inner
+            .read(&key, consistency, Instant::now() + timeout)
+            .await;
         drop(slot);
         self.inner.note_read(&result);
         result
@@ -330,8 +297,11 @@ impl Coordinator {
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
         let _slot = self.inner.admit()?;
-        let results =
-            reading::read_batch(self.inner.clone(), keys, consistency, None, timeout).await?;
+        let until = Instant::now() + timeout;
+        let results = self
+            .inner
+            .read_each(&keys, consistency, None, until)
+            .await?;
         for result in results.iter().flatten() {
             self.inner.note_read(result);
         }
@@ -346,8 +316,10 @@ impl Coordinator {
         keys: Vec<Key>,
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        let inner = self.inner.clone();
-        reading::read_batch(inner, keys, Consistency::Quorum, Some(replica), timeout).await
+        let (replica, until) = (Some(replica), Instant::now() + timeout);
+        self.inner
+            .read_each(&keys, Consistency::Quorum, replica, until)
+            .await
     }
 
     /// As [`Self::read_including`], but the records keep their due values.
@@ -357,7 +329,15 @@ impl Coordinator {
         keys: Vec<Key>,
         timeout: Duration,
     ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        reading::read_without_expiry(self.inner.clone(), keys, Some(replica), timeout).await
+        let until = Instant::now() + timeout;
+        reading::read(
+            &self.inner,
+            &keys,
+            Consistency::Quorum,
+            Some(replica),
+            until,
+        )
+        .await
     }
 
     pub(crate) fn context(&self) -> &ReplicationContext {

@@ -9,7 +9,6 @@ use ringd_gossip::{
     encryption::joining::{self, JoinCheck},
     view_diff,
 };
-use ringd_replication::replica::LocalReplica;
 use ringd_rpc::{
     accept::{Handler, handshake::Caller},
     frames::{MemberState, RefusalCode, Request, Response, ViewDigest},
@@ -45,36 +44,15 @@ const READ_COST: Duration = Duration::from_micros(30);
 static MEMBER_PERMITS: Semaphore = Semaphore::const_new(32);
 static OTHER_PERMITS: Semaphore = Semaphore::const_new(16);
 
-/// A [`PeerServer`] with what it needs to serve replica requests.
-pub struct Dispatch {
-    node: Arc<PeerServer>,
-    replica: LocalReplica,
-}
+/// The handler of one connection.
+pub struct Dispatch(pub Arc<PeerServer>);
 
 impl Dispatch {
-    pub fn new(node: Arc<PeerServer>) -> Self {
-        let replica = LocalReplica {
-            node_id: node.node_id.clone(),
-            identity: node.identity.clone(),
-            store: node.store.clone(),
-            topology: node.topology.clone(),
-            lifecycle: node.lifecycle.clone(),
-            clock: node.clock.clone(),
-            promises: node.promises.clone(),
-            incoming_hints: node.incoming_hints.clone(),
-            watched: node.watched.clone(),
-            jobs: node.jobs.clone(),
-            own_writes: node.own_writes.clone(),
-            grace_ms: node.grace_ms,
-        };
-        Self { node, replica }
-    }
-
     /// Refuses requests that this caller may not send now.
     fn refusal(&self, caller: &Caller, request: &Request) -> Option<Response> {
-        let ours = self.node.identity.cluster_id();
-        let ours = ours.filter(|_| self.node.is_admitted());
-        let lifecycle = self.node.lifecycle.get();
+        let ours = self.0.replica.identity.cluster_id();
+        let ours = ours.filter(|_| self.0.is_admitted());
+        let lifecycle = self.0.replica.lifecycle.get();
         refusal(lifecycle, ours.as_ref(), caller, request).or_else(|| self.too_old(caller, request))
     }
 
@@ -84,7 +62,7 @@ impl Dispatch {
         if is_current || matches!(request, Request::Ping | Request::Formation(_)) {
             return None;
         }
-        let format = self.node.topology.current()?.record_format();
+        let format = self.0.replica.topology.current()?.record_format();
         (caller.record_format < format).then(|| {
             let id = caller.node_id.clone();
             refused(
@@ -101,7 +79,7 @@ impl Handler for Dispatch {
             return refusal;
         }
         // Rare requests are boxed: their state would enlarge the future of every write.
-        let node = &self.node;
+        let node = &self.0;
         match request {
             Request::Ping => Response::Pong,
             Request::Join { member, proof } => {
@@ -116,15 +94,15 @@ impl Handler for Dispatch {
                 Box::pin(node.change_keys(caller, &encrypted)).await
             }
             Request::FetchTopology => Response::Topology {
-                topology: node.topology.current().map(|t| (*t).clone()),
+                topology: node.replica.topology.current().map(|t| (*t).clone()),
             },
             Request::PushTopology { topology } => {
-                let ours = node.identity.cluster_id();
+                let ours = node.replica.identity.cluster_id();
                 Box::pin(node.adopt(ours.as_ref(), topology)).await
             }
             Request::TopologyProgress { epoch } => node.progress(epoch),
             Request::Register(request) => {
-                Response::Register(Box::pin(node.topology.register(request)).await)
+                Response::Register(Box::pin(node.replica.topology.register(request)).await)
             }
             Request::Observe { marks } => node.observe(&marks),
             Request::Figures => node.figures(),
@@ -136,11 +114,12 @@ impl Handler for Dispatch {
                 max_bytes,
             } => {
                 let scan = self
+                    .0
                     .replica
                     .serve_paced_scan(epoch, partition, after, max_bytes);
                 for_caller(caller, Box::pin(scan).await)
             }
-            request => for_caller(caller, self.replica.serve(epoch, request).await),
+            request => for_caller(caller, self.0.replica.serve(epoch, request).await),
         }
     }
 
@@ -148,7 +127,7 @@ impl Handler for Dispatch {
         if !lists_all_members(request) {
             return None;
         }
-        let ours = self.node.identity.cluster_id();
+        let ours = self.0.replica.identity.cluster_id();
         let is_member = caller.cluster.is_some() && caller.cluster == ours;
         Some(if is_member {
             &MEMBER_PERMITS
@@ -164,9 +143,9 @@ impl Handler for Dispatch {
         ) {
             return None;
         }
-        self.node.jobs.clients().served(READ_COST);
+        self.0.replica.jobs.clients().served(READ_COST);
         self.refusal(caller, request)
-            .or_else(|| self.replica.read_now(epoch, request))
+            .or_else(|| self.0.replica.read_now(epoch, request))
             .map(|response| for_caller(caller, response))
     }
 }
@@ -216,8 +195,8 @@ impl PeerServer {
     /// a higher generation. Admits nothing.
     fn answer_earlier_process(&self, member: &MemberState, heard_of: Generation) -> Response {
         let (Some(cluster_id), Some(topology), Some(gossip)) = (
-            self.identity.cluster_id(),
-            self.topology.current(),
+            self.replica.identity.cluster_id(),
+            self.replica.topology.current(),
             self.gossip(),
         ) else {
             return not_ready();
@@ -259,13 +238,13 @@ impl PeerServer {
 
     async fn welcome(&self, member: MemberState, directory: Option<DirectoryId>) -> Response {
         let own = self.gossip().map(|gossip| gossip.generation());
-        let generation = own.unwrap_or_else(|| self.identity.generation());
-        if let Some(refusal) = duplicate_id(&self.node_id, generation, &member) {
+        let generation = own.unwrap_or_else(|| self.replica.identity.generation());
+        if let Some(refusal) = duplicate_id(&self.replica.node_id, generation, &member) {
             return refusal;
         }
         let (Some(cluster_id), Some(topology), Some(gossip)) = (
-            self.identity.cluster_id(),
-            self.topology.current(),
+            self.replica.identity.cluster_id(),
+            self.replica.topology.current(),
             self.gossip(),
         ) else {
             return not_ready();
@@ -280,9 +259,9 @@ impl PeerServer {
             };
         }
         let local = LocalPeer {
-            node_id: self.node_id.clone(),
+            node_id: self.replica.node_id.clone(),
             generation,
-            directory: Some(self.identity.directory()),
+            directory: Some(self.replica.identity.directory()),
             tls: self.tls.clone(),
         };
         // a ring member may return without UDP, which gossip then reports
@@ -309,11 +288,11 @@ impl PeerServer {
     }
 
     async fn change_keys(&self, caller: &Caller, encrypted: &[u8]) -> Response {
-        let Some(cluster) = self.identity.cluster_id() else {
+        let Some(cluster) = self.replica.identity.cluster_id() else {
             return not_ready();
         };
         let encryption = self.encryption.as_ref();
-        let here = (cluster.as_str(), &self.node_id);
+        let here = (cluster.as_str(), &self.replica.node_id);
         keys::apply_remote_change(encryption, &self.events, here, &caller.node_id, encrypted).await
     }
 
@@ -329,7 +308,7 @@ impl PeerServer {
     /// Whether the cluster has admitted this process. A node that merges into another cluster has its ID before
     /// that; members may take it for an earlier process, and push it their ring.
     fn is_admitted(&self) -> bool {
-        self.gossip().is_some() || self.topology.current().is_some()
+        self.gossip().is_some() || self.replica.topology.current().is_some()
     }
 
     fn figures(&self) -> Response {
@@ -359,14 +338,14 @@ impl PeerServer {
             let reason = format!("the topology belongs to cluster {}", topology.cluster_id);
             return refused(RefusalCode::WrongCluster, reason);
         }
-        match self.topology.adopt(topology).await {
+        match self.replica.topology.adopt(topology).await {
             Ok(_) => Response::Done,
             Err(error) => refused(RefusalCode::Storage, format!("{error:#}")),
         }
     }
 
     fn progress(&self, epoch: Epoch) -> Response {
-        let (settled_epoch, filled) = self.topology.progress(epoch);
+        let (settled_epoch, filled) = self.replica.topology.progress(epoch);
         Response::Progress {
             settled_epoch,
             filled,

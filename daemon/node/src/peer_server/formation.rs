@@ -49,16 +49,18 @@ impl PeerServer {
         let response = match request {
             FormationRequest::Standing => FormationResponse::Standing(Box::new(self.standing())),
             FormationRequest::Support { claim, .. } => {
-                let identity = self.identity.clone();
+                let identity = self.replica.identity.clone();
                 let asked = claim.clone();
                 let written = tokio::task::spawn_blocking(move || identity.support(asked)).await;
                 match written {
                     Ok(Ok(Some(in_force))) if in_force == claim => FormationResponse::Agreed,
                     Ok(Ok(Some(other))) => declined(format!(
                         "{} supports the founding claim of {} at {}",
-                        self.node_id, other.founder, other.address
+                        self.replica.node_id, other.founder, other.address
                     )),
-                    Ok(Ok(None)) => declined(format!("{} belongs to a cluster", self.node_id)),
+                    Ok(Ok(None)) => {
+                        declined(format!("{} belongs to a cluster", self.replica.node_id))
+                    }
                     Ok(Err(error)) => {
                         declined(format!("cannot write the identity file: {error:#}"))
                     }
@@ -83,31 +85,33 @@ impl PeerServer {
         let mut seeds = self.formation.seeds.borrow().clone();
         seeds.truncate(ADDRESSES_MAX);
         Standing {
-            node_id: self.node_id.clone(),
-            generation: self.identity.generation(),
-            cluster_id: self.identity.cluster_id(),
+            node_id: self.replica.node_id.clone(),
+            generation: self.replica.identity.generation(),
+            cluster_id: self.replica.identity.cluster_id(),
             vacant: self.is_vacant(),
             seeds,
-            claim: self.identity.founding_claim(),
+            claim: self.replica.identity.founding_claim(),
         }
     }
 
     /// Whether this node is the only member of its cluster and stores no data. Such a cluster can
     /// be abandoned.
     fn is_vacant(&self) -> bool {
-        let ring = self.topology.current();
+        let ring = self.replica.topology.current();
         let alone = ring.is_some_and(|ring| {
-            ring.members.len() == 1 && ring.contains(&self.node_id) && ring.transition.is_none()
+            ring.members.len() == 1
+                && ring.contains(&self.replica.node_id)
+                && ring.transition.is_none()
         });
         let members = self.gossip().map(|gossip| gossip.members());
         let others = members.iter().flat_map(|members| members.iter());
         let joining = others
-            .filter(|m| m.state.id != self.node_id && m.state.status.is_reachable())
+            .filter(|m| m.state.id != self.replica.node_id && m.state.status.is_reachable())
             .count();
         alone
             && joining == 0
-            && self.store.stats().keys == 0
-            && self.store.pending_hints().is_empty()
+            && self.replica.store.stats().keys == 0
+            && self.replica.store.pending_hints().is_empty()
     }
 
     /// Checks that the sender holds a gossip key, if encryption is on.
@@ -122,7 +126,10 @@ impl PeerServer {
         seeds.retain(|seed| ringd_base::address::is_address(seed));
         seeds.truncate(MERGE_SEEDS_MAX);
         if !self.is_vacant() {
-            return declined(format!("{} holds data or has other members", self.node_id));
+            return declined(format!(
+                "{} holds data or has other members",
+                self.replica.node_id
+            ));
         }
         if seeds.is_empty() {
             return declined("no valid seed address".into());
@@ -136,7 +143,10 @@ impl PeerServer {
         };
         match self.formation.orders.try_send(order) {
             Ok(()) => FormationResponse::Agreed,
-            Err(_) => declined(format!("{} is busy with another order", self.node_id)),
+            Err(_) => declined(format!(
+                "{} is busy with another order",
+                self.replica.node_id
+            )),
         }
     }
 }

@@ -21,6 +21,7 @@ use ringd_replication::{
     clock::HybridClock,
     incoming_hints::IncomingHints,
     promises::Promises,
+    replica::LocalReplica,
     testing::lab::{TestCluster, settled},
     watched_keys::WatchedKeys,
 };
@@ -104,7 +105,7 @@ impl TestNode {
         .expect("starts");
         node.enter(Stage::Running(Arc::new(Running {
             opened: Opened {
-                store: self.server.store.clone(),
+                store: self.server.replica.store.clone(),
                 peers: self.peers.clone(),
                 server: self.server.clone(),
                 lookup: None,
@@ -177,15 +178,10 @@ async fn start_node_in(
     let topology = TopologyHandle::new(identity.clone(), events.clone()).expect("starts");
     let store = StoreConfig::for_tests(data_dir.path(), 16);
     let (store, _) = Store::open(store).expect("opens");
-    let server = Arc::new(PeerServer {
-        process: Arc::default(),
-        node: std::sync::Weak::new(),
-        marks: Arc::default(),
+    let replica = LocalReplica {
         node_id: id(name),
         topology: topology.clone(),
         identity: identity.clone(),
-        encryption: encryption.clone(),
-        events: events.clone(),
         lifecycle: LifecycleHandle::new(Lifecycle::Serving),
         store,
         clock: HybridClock::default(),
@@ -195,6 +191,14 @@ async fn start_node_in(
         jobs: Jobs::default(),
         own_writes: Arc::default(),
         grace_ms: 600_000,
+    };
+    let server = Arc::new(PeerServer {
+        replica,
+        process: Arc::default(),
+        node: std::sync::Weak::new(),
+        marks: Arc::default(),
+        encryption: encryption.clone(),
+        events: events.clone(),
         gossip: watch::channel(Some(handle.clone())).1,
         formation: FormationParts::for_tests(),
         tls: None,

@@ -1,13 +1,16 @@
 //! Join requests to a whole server without gossip: valid ones are answered with `NotReady`.
 
-use ringd_base::{jobs::Jobs, time::unix_ms};
+use ringd_base::{jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_gossip::encryption::Verify;
-use ringd_replication::testing::id;
+use ringd_replication::{
+    clock::HybridClock, incoming_hints::IncomingHints, promises::Promises, testing::id,
+};
 use ringd_rpc::{
     accept::{Handler, handshake::Caller},
     frames::{MemberState, RefusalCode, Request, Response},
 };
 use ringd_storage::StoreConfig;
+use ringd_topology::TopologyHandle;
 use ringmaster_shared::{
     id::ClusterId,
     member::{Lifecycle, Load, MemberStatus, RingStamp},
@@ -39,15 +42,10 @@ impl TestServer {
         };
         let (store, _) = Store::open(StoreConfig::for_tests(directory.path(), 16)).expect("opens");
         let promises = Promises::of_this_node(&identity);
-        let server = PeerServer {
-            process: Arc::default(),
-            node: std::sync::Weak::new(),
-            marks: Arc::default(),
+        let replica = LocalReplica {
             node_id,
-            encryption: (!keys.is_empty()).then(|| Encryption::for_tests(keys, on, 1)),
             topology: TopologyHandle::new(identity.clone(), events.clone()).expect("starts"),
             identity,
-            events: events.clone(),
             lifecycle: LifecycleHandle::new(Lifecycle::Serving),
             store,
             clock: HybridClock::default(),
@@ -57,6 +55,14 @@ impl TestServer {
             jobs: Jobs::default(),
             own_writes: Arc::default(),
             grace_ms: 600_000,
+        };
+        let server = PeerServer {
+            replica,
+            process: Arc::default(),
+            node: std::sync::Weak::new(),
+            marks: Arc::default(),
+            encryption: (!keys.is_empty()).then(|| Encryption::for_tests(keys, on, 1)),
+            events: events.clone(),
             gossip: tokio::sync::watch::channel(None).1,
             formation: FormationParts::for_tests(),
             tls: None,
@@ -64,7 +70,7 @@ impl TestServer {
         };
         let node = Arc::new(server);
         Self {
-            dispatch: Dispatch::new(Arc::clone(&node)),
+            dispatch: Dispatch(Arc::clone(&node)),
             node,
             events,
             _directory: directory,
@@ -191,7 +197,7 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
         let others = places(None, request).expect("bounded");
         assert_eq!(places(Some(cluster("1")), request), Some(others));
     }
-    let ours = server.node.identity.set_cluster(cluster("1"));
+    let ours = server.node.replica.identity.set_cluster(cluster("1"));
     ours.expect("written");
     for request in &long {
         let members = places(Some(cluster("1")), request).expect("bounded");
@@ -210,7 +216,7 @@ async fn members_and_strangers_have_separate_limits_for_large_responses() {
 async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
     let server = TestServer::with_keys(&[]);
     let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
-    let identity = &server.node.identity;
+    let identity = &server.node.replica.identity;
     identity.set_cluster(cluster.clone()).expect("stored");
     let caller = Caller {
         node_id: id("member"),
@@ -222,7 +228,7 @@ async fn a_process_that_is_not_admitted_answers_no_probe_of_its_cluster() {
         record_format: ringmaster_shared::version::RecordFormat::LATEST,
     };
     let member = RingMember {
-        id: server.node.node_id.clone(),
+        id: server.node.replica.node_id.clone(),
         address: "localhost:1".into(),
         zone: "default".into(),
     };

@@ -5,6 +5,7 @@
 //! share; their own steps, and the work left after the client has its answer, are in [`writing`]
 //! and [`reading`]. Except for the locks of keys, no lock is held across an await.
 
+pub mod actor_changes;
 mod calls;
 pub mod cluster_time;
 pub mod gather;

@@ -56,7 +56,7 @@ pub enum ReplicationError {
     NotServing(String),
     #[error("too many concurrent requests for this key or node")]
     TooBusy,
-    /// See [`unresolved`](super::unresolved).
+    /// See [`unresolved`](super::protocol::unresolved).
     #[error(
         "too many recent writes of this key through this node had an unknown outcome; nothing was stored: write through another node, or retry in a few minutes"
     )]

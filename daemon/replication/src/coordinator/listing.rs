@@ -225,8 +225,7 @@ impl Inner {
         key: Key,
         deadline: Instant,
     ) -> Result<Presence, ReplicationError> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match reading::read(self.clone(), key.clone(), Consistency::Quorum, left).await {
+        match self.read(&key, Consistency::Quorum, deadline).await {
             Ok(outcome) => Ok(outcome.record.presence()),
             Err(ReplicationError::ReadOnly { .. }) => {
                 // rare, so boxed: its state would enlarge the future of every check
@@ -244,8 +243,7 @@ impl Inner {
     ) -> Result<Presence, ReplicationError> {
         // first, so that the read finds every renewal that was acknowledged by this time
         let now = self.ask_time(deadline).await?.earlier;
-        let left = deadline.saturating_duration_since(Instant::now());
-        let mut results = reading::read_without_expiry(self.clone(), [key], None, left).await?;
+        let mut results = reading::read(self, &[key], Consistency::Quorum, None, deadline).await?;
         let outcome = results.pop().flatten().ok_or_else(interrupted)??;
         Ok(match outcome.record.presence() {
             Presence::Until(at) if at <= now => Presence::Absent,

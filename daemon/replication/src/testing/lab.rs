@@ -37,9 +37,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     clock::HybridClock,
     context::ReplicationContext,
-    coordinator::{
-        Condition, Coordinator, ReadOutcome, ReplicationError, WriteOutcome, WriteRequest,
-    },
+    coordinator::{Coordinator, ReadOutcome, ReplicationError, WriteOutcome, WriteRequest},
     incoming_hints::IncomingHints,
     network::{Call, Network},
     promises::Promises,
@@ -399,7 +397,7 @@ impl TestCluster {
         self.wires.attach(&replica);
         let network = Arc::new(TestNetwork(self.wires.clone()));
         let stop = self.stop.child_token();
-        let coordinator = Coordinator::over(
+        let coordinator = Coordinator::start(
             replica.clone(),
             network,
             events.clone(),
@@ -541,16 +539,7 @@ impl TestCluster {
 
 /// A write without context or condition.
 pub fn plain(k: &str, value: Option<Value>) -> WriteRequest {
-    WriteRequest {
-        key: key(k),
-        value,
-        context: None,
-        condition: Condition::Always,
-        consistency: Consistency::Quorum,
-        timeout: Duration::from_secs(10),
-        time: None,
-        keeps_deadline: false,
-    }
+    WriteRequest::plain(key(k), value, PATIENCE)
 }
 
 pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {

@@ -3,6 +3,7 @@
 
 mod batches;
 mod bulk_reads;
+mod coalescing;
 mod damage;
 mod elections;
 mod expiry;
@@ -11,7 +12,6 @@ mod mixed_writes;
 mod repairing;
 pub(super) mod ring_changes;
 mod serving;
-mod shared_rounds;
 mod tombstones;
 mod updates;
 mod watches;

@@ -131,14 +131,14 @@ fn elections_decide_each_version_once() {
 }
 
 #[test]
-fn writes_that_wait_for_the_key_share_rounds() {
+fn writes_that_wait_for_the_key_are_coalesced() {
     let mut shared = 0;
     for seed in 0..1000 {
         let end = Simulation::with_hot_key(seed).run();
         assert_eq!(fault(&end), None, "seed {seed}");
         shared += end.counters.shared;
     }
-    assert!(shared > 100, "only {shared} writes shared a round");
+    assert!(shared > 100, "only {shared} writes were coalesced");
     let fails = |seed| fault(&Simulation::with_hot_key(seed).run()).is_some();
     assert!(while_broken("shared-late", || (0..5000).any(fails)));
 }

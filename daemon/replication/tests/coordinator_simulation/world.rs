@@ -1,9 +1,9 @@
 //! The simulated cluster: nodes with clocks and stores, messages, operations and faults.
 
 mod changes;
+mod key_queue;
 mod messages;
 mod operations;
-mod shared_rounds;
 mod verdict;
 mod writes;
 
@@ -18,10 +18,9 @@ use ringmaster_shared::{
     version::{Dot, Record, VersionVector},
 };
 
-use self::shared_rounds::Waiting;
 use super::replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id};
 use crate::coordinator::{
-    combining::shared_round::OpenRounds,
+    combining::key_queue::places::{Places, Ticket},
     protocol::{
         messages::{FailureKind, ReplicaRequest},
         operation::WriteOperation,
@@ -87,13 +86,13 @@ struct Op {
     sharing: Sharing,
 }
 
-/// What a write has to do with a shared round.
+/// The role of a write in its place in the key's queue.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Sharing {
     #[default]
     None,
     /// It waits for the lock, and others may join it.
-    Leads,
+    Leads(Ticket),
     /// Another write decides its outcome.
     Follows,
     /// It is stored, and supersedes these.
@@ -179,7 +178,7 @@ struct Node {
     /// The write that holds the key's lock, and those that wait for it.
     holder: Option<OpId>,
     queue: VecDeque<OpId>,
-    open_rounds: OpenRounds<Waiting>,
+    places: Places<OpId>,
 }
 
 impl Node {
@@ -196,7 +195,7 @@ impl Node {
             unresolved: UnresolvedDots::default(),
             holder: None,
             queue: VecDeque::new(),
-            open_rounds: OpenRounds::default(),
+            places: Places::default(),
         }
     }
 
@@ -231,7 +230,7 @@ pub struct Counters {
     pub losses: usize,
     pub equal_rounds: usize,
     pub late_writes: usize,
-    /// Acknowledged writes that a later one of their round superseded.
+    /// Acknowledged writes that a later one of their place superseded.
     pub shared: usize,
 }
 
@@ -402,7 +401,7 @@ impl Simulation {
         self.nodes[node].up = false;
         self.nodes[node].queue.clear();
         self.nodes[node].holder = None;
-        self.nodes[node].open_rounds = OpenRounds::default();
+        self.nodes[node].places = Places::default();
         for id in 0..self.ops.len() {
             let op = &mut self.ops[id];
             if op.home != node {

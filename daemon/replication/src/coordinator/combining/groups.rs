@@ -1,6 +1,6 @@
-//! Runs the writes that have the locks of their keys, in [`groups`].
+//! Runs the writes that have the locks of their keys, in groups that share their messages: see [`division`].
 //!
-//! The first write spawns a task. That lets the tasks run which are ready already, and then takes all queued writes.
+//! The first write that is queued spawns a task, `run_queued`. That lets the tasks run which are ready already, and then takes all queued writes.
 //! So a lone write waits for no other, and groups grow with the load.
 
 mod division;
@@ -26,15 +26,15 @@ use crate::coordinator::{
 };
 
 /// Gets the result of a write, after its lock is released.
-pub type OnEnd = Box<dyn FnOnce(WriteResult) + Send>;
+type Reply = oneshot::Sender<WriteResult>;
 
-pub struct Grouping {
-    queued: Mutex<Vec<(Profile, (Locked, OnEnd))>>,
+pub struct GroupQueue {
+    queued: Mutex<Vec<(Profile, (Locked, Reply))>>,
     /// For the writes of jobs that continue alone. They may hold large records, and have passed no admission control.
     background_singles: Semaphore,
 }
 
-impl Default for Grouping {
+impl Default for GroupQueue {
     fn default() -> Self {
         Self {
             queued: Mutex::default(),
@@ -43,7 +43,14 @@ impl Default for Grouping {
     }
 }
 
-pub fn start(inner: &Arc<Inner>, write: Locked, source: Source, deadline: Instant, on_end: OnEnd) {
+/// Queues the write at once. It continues when the caller stops waiting.
+pub fn run(
+    inner: &Arc<Inner>,
+    write: Locked,
+    source: Source,
+    deadline: Instant,
+) -> impl Future<Output = WriteResult> + use<> {
+    let (reply, result) = oneshot::channel();
     let request = &write.request;
     let profile = Profile {
         kind: Kind {
@@ -54,31 +61,19 @@ pub fn start(inner: &Arc<Inner>, write: Locked, source: Source, deadline: Instan
         deadline,
         bytes: request.key.as_str().len() + request.value.as_ref().map_or(0, Value::len),
     };
-    let mut queued = inner.waiting.grouping.queued.lock();
-    queued.push((profile, (write, on_end)));
+    let mut queued = inner.queues.groups.queued.lock();
+    queued.push((profile, (write, reply)));
     let is_first = queued.len() == 1;
     drop(queued);
     if is_first {
         tokio::spawn(run_queued(Arc::clone(inner)));
     }
-}
-
-/// As [`start`]. The write continues when the caller stops waiting.
-pub async fn run(
-    inner: &Arc<Inner>,
-    write: Locked,
-    source: Source,
-    deadline: Instant,
-) -> WriteResult {
-    let (answer, result) = oneshot::channel();
-    let on_end = Box::new(move |result| drop(answer.send(result)));
-    start(inner, write, source, deadline, on_end);
-    result.await.unwrap_or_else(|_| Err(interrupted()))
+    async { result.await.unwrap_or_else(|_| Err(interrupted())) }
 }
 
 async fn run_queued(inner: Arc<Inner>) {
     yield_now().await;
-    let queued = std::mem::take(&mut *inner.waiting.grouping.queued.lock());
+    let queued = std::mem::take(&mut *inner.queues.groups.queued.lock());
     let mut groups = division::divide(queued).into_iter();
     let own = groups.next();
     for (first, group) in groups {
@@ -90,23 +85,23 @@ async fn run_queued(inner: Arc<Inner>) {
 }
 
 /// Answers each write when it ends, and then serves the remaining replicas.
-async fn run_group(inner: Arc<Inner>, first: Profile, group: Vec<(Locked, OnEnd)>) {
-    let waiting = group.into_iter().map(|(write, end)| (write, Some(end)));
-    let (locked, mut ends): (Vec<_>, Vec<_>) = waiting.unzip();
+async fn run_group(inner: Arc<Inner>, first: Profile, group: Vec<(Locked, Reply)>) {
+    let waiting = group.into_iter().map(|(write, reply)| (write, Some(reply)));
+    let (locked, mut replies): (Vec<_>, Vec<_>) = waiting.unzip();
     let source = first.kind.source;
     let mut writes = match Writes::new(Arc::clone(&inner), locked, source, first.deadline) {
         Ok(writes) => writes,
         Err(error) => {
-            for on_end in ends.into_iter().flatten() {
-                on_end(Err(error.clone()));
+            for reply in replies.into_iter().flatten() {
+                let _ = reply.send(Err(error.clone()));
             }
             return;
         }
     };
-    let report = |at: usize, ending| match (ends[at].take(), ending) {
-        (Some(on_end), Ending::Ended(result)) => on_end(result),
-        (Some(on_end), Ending::Alone(alone)) => {
-            tokio::spawn(run_alone(Arc::clone(&inner), source, alone, on_end));
+    let report = |at: usize, ending| match (replies[at].take(), ending) {
+        (Some(reply), Ending::Ended(result)) => drop(reply.send(result)),
+        (Some(reply), Ending::Alone(alone)) => {
+            tokio::spawn(run_alone(Arc::clone(&inner), source, alone, reply));
         }
         _ => {}
     };
@@ -114,18 +109,18 @@ async fn run_group(inner: Arc<Inner>, first: Profile, group: Vec<(Locked, OnEnd)
     writes.tail().await;
 }
 
-async fn run_alone(inner: Arc<Inner>, source: Source, mut write: Box<Writes>, on_end: OnEnd) {
-    let singles = &inner.waiting.grouping.background_singles;
+async fn run_alone(inner: Arc<Inner>, source: Source, mut write: Box<Writes>, reply: Reply) {
+    let singles = &inner.queues.groups.background_singles;
     let turn = match source {
         // the turns may be taken by keys without a quorum, and clients must not wait for those
         Source::Background => match write.wait_unlocked(singles.acquire()).await {
             Ok(turn) => turn.ok(),
-            Err(error) => return on_end(Err(error)),
+            Err(error) => return drop(reply.send(Err(error))),
         },
         Source::SingleRequests | Source::Batch => None,
     };
     let result = write.run_to_results().await.pop().flatten();
     drop(turn);
-    on_end(result.unwrap_or_else(|| Err(interrupted())));
+    let _ = reply.send(result.unwrap_or_else(|| Err(interrupted())));
     write.tail().await;
 }

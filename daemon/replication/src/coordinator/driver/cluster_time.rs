@@ -74,6 +74,17 @@ impl Inner {
         )
     }
 
+    /// The moment from which a `ttl` counts.
+    pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
+        let time = self.ask_time(until).await?;
+        time.for_deadlines().map_err(|difference| {
+            ReplicationError::NoTime(format!(
+                "only two members report their clocks, and these differ by {} s; correct the wrong one, or start a third member",
+                difference / 1000
+            ))
+        })
+    }
+
     /// A time by which values may be due: the remembered one if there is one.
     pub async fn estimate_time(&self, until: Instant) -> Result<u64, ReplicationError> {
         match self.remembered_time() {

@@ -3,7 +3,7 @@
 //!
 //! A read stores nothing new, so it can restart at any time.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
 use tokio::time::Instant;
@@ -13,7 +13,7 @@ use super::{
     multiplexer::{Input, Source},
 };
 use crate::coordinator::{
-    Inner, ReadOutcome, ReadResult, ReplicationError, interrupted,
+    Inner, ReadOutcome, ReadResult, ReplicationError,
     protocol::{
         messages::FailureKind,
         read::{ReadDone, ReadMachine},
@@ -41,69 +41,21 @@ struct Reads {
     running: usize,
 }
 
-/// Runs one read in the caller's task; remaining read repair continues in the background.
+/// Reads the keys in the caller's task; remaining read repair continues in the background. The records keep their due
+/// values. `None` for one of several keys that has to be read alone.
 pub async fn read(
-    inner: Arc<Inner>,
-    key: Key,
-    consistency: Consistency,
-    timeout: Duration,
-) -> ReadResult {
-    let mut results = read_batch(inner, [key], consistency, None, timeout).await?;
-    // only a key in a batch is ever skipped
-    results.pop().flatten().ok_or_else(interrupted)?
-}
-
-/// As [`read`], for each key. `None` for a key that has to be read alone.
-pub fn read_batch(
-    inner: Arc<Inner>,
-    keys: impl IntoIterator<Item = Key>,
+    inner: &Arc<Inner>,
+    keys: &[Key],
     consistency: Consistency,
     including: Option<NodeId>,
-    timeout: Duration,
-) -> impl Future<Output = Result<Vec<Option<ReadResult>>, ReplicationError>> {
-    run(
-        inner,
-        keys,
-        consistency,
-        including,
-        timeout,
-        DueValues::Remove,
-    )
-}
-
-/// As [`read_batch`] with a quorum, but the records keep their due values, so no replica has to store an expiry.
-pub async fn read_without_expiry(
-    inner: Arc<Inner>,
-    keys: impl IntoIterator<Item = Key>,
-    including: Option<NodeId>,
-    timeout: Duration,
+    deadline: Instant,
 ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-    run(
-        inner,
-        keys,
-        Consistency::Quorum,
-        including,
-        timeout,
-        DueValues::Keep,
-    )
-    .await
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum DueValues {
-    Remove,
-    Keep,
-}
-
-async fn run(
-    inner: Arc<Inner>,
-    keys: impl IntoIterator<Item = Key>,
-    consistency: Consistency,
-    including: Option<NodeId>,
-    timeout: Duration,
-    due: DueValues,
-) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-    let mut driver = Driver::new(inner, keys, Source::Batch, Instant::now() + timeout)?;
+    let mut driver = Driver::new(
+        Arc::clone(inner),
+        keys.iter().cloned(),
+        Source::Batch,
+        deadline,
+    )?;
     if let Some(replica) = &including {
         // so it is one of the quorum, and not asked besides
         driver.reach.order.insert(0, replica.clone());
@@ -115,26 +67,10 @@ async fn run(
         reads.driver.exchange(can_hedge).await;
         reads.take_inputs();
     }
-    let mut results = std::mem::take(&mut reads.results);
-    let driver = &mut reads.driver;
-    driver.cancel_dropped();
-    let has_deadline =
-        |done: &ReadOutcome| done.record.earliest_deadline().is_some() && due == DueValues::Remove;
-    let expiring = results
-        .iter()
-        .flatten()
-        .flatten()
-        .any(has_deadline)
-        .then(|| {
-            let keys: Vec<Key> = driver.multiplexer.keys().cloned().collect();
-            (Arc::clone(&driver.inner), keys, driver.deadline)
-        });
+    let results = std::mem::take(&mut reads.results);
+    reads.driver.cancel_dropped();
     if !reads.driver.calls.is_empty() || reads.driver.multiplexer.has_messages() {
         tokio::spawn(reads.tail());
-    }
-    if let Some((inner, keys, deadline)) = expiring {
-        // boxed: its state would enlarge the future of every read
-        Box::pin(inner.remove_due(keys, &mut results, consistency, deadline)).await;
     }
     Ok(results)
 }

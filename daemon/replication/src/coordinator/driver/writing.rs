@@ -14,6 +14,7 @@ use rand::Rng;
 use ringd_base::{backoff::Backoff, identity::IdentityError};
 use ringmaster_shared::{
     clock::Hlc,
+    key::Key,
     proposal::WriteBallot,
     version::{Dot, Record, VersionVector},
 };
@@ -21,18 +22,17 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{
     Driver, TAIL,
+    actor_changes::ActorChangeError,
     multiplexer::{Input, Source},
 };
 use crate::{
     coordinator::{
         Inner, ReplicationError, WriteOutcome, WriteResult,
-        combining::key_queue::lock_until,
         protocol::{
             in_place::InPlace,
             messages::{FailureKind, ReplicaFailure},
             operation::{Replicas, Step, WriteOperation},
             request::WriteRequest,
-            unresolved::ActorChangeError,
             write::Written,
         },
     },
@@ -45,7 +45,7 @@ const BACKOFF: Backoff = Backoff::from_millis(8, 250);
 
 #[derive(Clone, Copy)]
 pub enum Purpose {
-    /// It takes one dot for itself, and one for each earlier write that shares its round.
+    /// It takes one dot for itself, and one for each earlier write that was coalesced with it.
     Write { dots: u64 },
     /// The request has only a condition.
     Change(InPlace),
@@ -70,6 +70,33 @@ impl Locked {
     /// Whether it makes a new record that depends on the key's value.
     pub fn depends_on_value(&self) -> bool {
         matches!(self.purpose, Purpose::Write { .. }) && self.request.depends_on_value()
+    }
+}
+
+impl Inner {
+    /// Waiting for the key until the deadline counts as too busy, like too many waiters.
+    pub async fn lock_key(
+        &self,
+        key: &Key,
+        deadline: Instant,
+    ) -> Result<KeyGuard, ReplicationError> {
+        let locked = timeout_at(deadline, self.ctx.replica.own_writes.lock(key)).await;
+        let lock = locked.ok().and_then(Result::ok);
+        lock.ok_or(ReplicationError::TooBusy)
+    }
+
+    /// As [`Self::lock_key`], for a write that waits alone.
+    pub async fn lock(
+        &self,
+        request: WriteRequest,
+        purpose: Purpose,
+        deadline: Instant,
+    ) -> Result<Locked, ReplicationError> {
+        Ok(Locked {
+            lock: self.lock_key(&request.key, deadline).await?,
+            request,
+            purpose,
+        })
     }
 }
 
@@ -206,7 +233,9 @@ impl Writes {
         self.keys[0].lock = None;
         let turn = turn.await;
         let driver = &self.driver;
-        let locking = lock_until(&driver.inner, driver.multiplexer.key(0), driver.deadline);
+        let locking = driver
+            .inner
+            .lock_key(driver.multiplexer.key(0), driver.deadline);
         self.keys[0].lock = Some(locking.await?);
         Ok(turn)
     }
@@ -463,7 +492,7 @@ impl Driver {
         Ok((dot, hlc))
     }
 
-    /// See [`unresolved`](crate::coordinator::unresolved).
+    /// See [`unresolved`](crate::coordinator::protocol::unresolved).
     fn note_outcome(&self, at: usize, operation: &WriteOperation) {
         if let Some(state) = operation.dot_state() {
             let key = self.multiplexer.key(at);

@@ -7,9 +7,15 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream};
 use ringd_base::jobs::Job;
 use ringmaster_shared::key::Key;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use crate::coordinator::{Inner, combining::key_queue};
+use crate::coordinator::{
+    Inner, ReplicationError, WriteRequest,
+    driver::{
+        multiplexer::Source,
+        writing::{Purpose, Writes},
+    },
+};
 
 /// A coordinator decides sooner, unless it is gone or keeps being outbid.
 const OLD: Duration = Duration::from_secs(5);
@@ -43,7 +49,7 @@ async fn run(inner: &Arc<Inner>) {
     let finishing = open.into_iter().map(|key| async {
         let _step = jobs.step(Job::OpenProposals).await;
         jobs.advance(Job::OpenProposals, 1, None);
-        if let Err(why) = key_queue::finish_proposal(inner.clone(), key, TIMEOUT).await {
+        if let Err(why) = finish(inner, key).await {
             tracing::debug!("a conditional write is still open: {why}");
         }
     });
@@ -52,4 +58,21 @@ async fn run(inner: &Arc<Inner>) {
         .collect::<()>()
         .await;
     jobs.finish(Job::OpenProposals, None);
+}
+
+/// Finishes the open proposal of a key, and repairs this node's copy.
+async fn finish(inner: &Arc<Inner>, key: Key) -> Result<(), ReplicationError> {
+    let request = WriteRequest::without_client(key);
+    let locked = inner
+        .lock(request, Purpose::Finish, Instant::now() + TIMEOUT)
+        .await?;
+    let deadline = Instant::now() + TIMEOUT;
+    let mut writes = Writes::new(
+        Arc::clone(inner),
+        vec![locked],
+        Source::Background,
+        deadline,
+    )?;
+    let result = writes.run_to_results().await.pop().flatten();
+    result.transpose().map(drop)
 }

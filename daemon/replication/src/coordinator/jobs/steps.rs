@@ -7,7 +7,9 @@ use tokio::time::Instant;
 use super::sweep::Sweep;
 use crate::{
     anti_entropy,
-    coordinator::{Coordinator, ReplicationError, driver::multiplexer::Source},
+    coordinator::{
+        Coordinator, ReplicationError, combining::due_values, driver::multiplexer::Source,
+    },
     testing::lab::PATIENCE,
     transfer,
 };
@@ -29,7 +31,7 @@ impl Coordinator {
     /// One expiry of the sweep, without its short timeout.
     pub(crate) async fn sweep_key(&self, key: Key) -> Result<(), ReplicationError> {
         let until = Instant::now() + PATIENCE;
-        let expiring = self.inner.expire(key, unix_ms(), until, Source::Background);
+        let expiring = due_values::expire(&self.inner, key, unix_ms(), until, Source::Background);
         expiring.await.map(drop)
     }
 

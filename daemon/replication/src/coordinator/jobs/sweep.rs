@@ -1,4 +1,4 @@
-//! Removes expired values in the background, in [groups](super::groups) that share their elections' messages.
+//! Removes expired values in the background, in [groups](crate::coordinator::combining::groups) that share their elections' messages.
 //!
 //! The first reachable replica of a partition sweeps it. Another one takes a page when the oldest due value has stayed
 //! for some seconds, which also repairs its own copy. Two that sweep one key only outbid each other.
@@ -19,7 +19,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::coordinator::{Inner, ReplicationError, driver::multiplexer::Source, interrupted};
+use crate::coordinator::{
+    Inner, ReplicationError, combining::due_values, driver::multiplexer::Source, interrupted,
+};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -114,7 +116,7 @@ impl Sweep {
     async fn expire(&mut self, keys: BTreeSet<Key>, now: u64) {
         let (inner, count, until) = (&self.inner, keys.len() as u64, Instant::now() + TIMEOUT);
         let expire = |key| async move {
-            if let Err(why) = inner.expire(key, now, until, Source::Background).await {
+            if let Err(why) = due_values::expire(inner, key, now, until, Source::Background).await {
                 tracing::debug!("a due value has not expired: {why}");
             }
         };

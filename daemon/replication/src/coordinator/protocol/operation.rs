@@ -4,7 +4,7 @@
 //! - A plain write is a [`WriteMachine`].
 //! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
-//! - An update runs as a conditional write does. Its look reads the value, and it succeeds where that would be refused.
+//! - An update runs as a conditional write does. Its look reads the value. If it changes nothing, it ends as a quorum read.
 //! - A renewal runs as a conditional write does. An expiry needs no look, and ends with the record that a read returns.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
@@ -13,7 +13,7 @@
 
 mod inputs;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
@@ -33,7 +33,7 @@ use super::{
     read::{ReadDone, ReadMachine},
     request::{Condition, Needs, WriteRequest},
     step::{MachineStep, OperationFailure},
-    unresolved::UnresolvedDots,
+    unresolved::{DotState, UnresolvedDots},
     write::{AGAIN_MAX, WriteMachine, Written},
 };
 use crate::rounds;
@@ -78,13 +78,6 @@ pub enum Step {
     Failed(OperationFailure),
 }
 
-/// Whether the dot of a write can be found by later queries: see [`unresolved`](super::unresolved).
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DotState {
-    OnQuorum(Dot),
-    Unresolved(Dot),
-}
-
 /// What an attempt begins with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Start {
@@ -127,20 +120,6 @@ pub struct WriteOperation {
     attempts_left: u32,
 }
 
-/// The request under which an expiry, or the record of another write, is stored.
-pub fn without_client(key: Key) -> WriteRequest {
-    WriteRequest {
-        key,
-        value: None,
-        context: None,
-        condition: Condition::Always,
-        consistency: Consistency::Quorum,
-        timeout: Duration::ZERO,
-        time: None,
-        keeps_deadline: false,
-    }
-}
-
 impl WriteOperation {
     /// Continues with [`Self::attempt`]. `me` is the coordinator.
     pub fn new(request: WriteRequest, replicas: Replicas, me: NodeId) -> Self {
@@ -163,7 +142,7 @@ impl WriteOperation {
         Self {
             election: Some(Box::new(Election::new(None))),
             only_finishes: true,
-            ..Self::new(without_client(key), replicas, me)
+            ..Self::new(WriteRequest::without_client(key), replicas, me)
         }
     }
 
@@ -266,6 +245,7 @@ impl WriteOperation {
         let fate = self.election.as_mut().map(|e| e.fate(&clock));
         match fate {
             Some(Fate::Won) => self.next(Start::Read),
+            Some(Fate::NotProposed) if !holds && self.is_update() => self.next(Start::Read),
             Some(Fate::NotProposed) if !holds => {
                 let present = presence.has_value();
                 self.refuse(OperationFailure::Precondition { clock, present })
@@ -331,7 +311,7 @@ impl WriteOperation {
         let request = if is_own {
             self.request.clone()
         } else {
-            without_client(self.request.key.clone())
+            WriteRequest::without_client(self.request.key.clone())
         };
         let Replicas { needs, reach, .. } = &self.replicas;
         let (machine, step) = WriteMachine::elected(request, record, needs.clone(), reach);
@@ -404,14 +384,15 @@ impl WriteOperation {
             Some(election) => election.refusal(&record),
             None => self.request.refusal(&record),
         };
-        match (refusal, self.is_update()) {
-            (Some(OperationFailure::Precondition { .. }), true) => {
-                return Step::Done(Some(Written::unchanged(record)));
-            }
-            (Some(refusal), _) => return Step::Failed(refusal),
+        if let Some(refusal) = refusal {
+            return Step::Failed(refusal);
+        }
+        if self.request.changes_nothing(&record) {
+            return Step::Done(Some(Written::unchanged(record)));
+        }
+        if self.is_update() {
             // this is common on a busy lock, so only the deadline limits the attempts
-            (None, true) => return self.next(start),
-            (None, false) => {}
+            return self.next(start);
         }
         // Another write has superseded the reason, or the tag lacks only tombstones. Later looks accept this version.
         if let Condition::Exactly(tag) = &mut self.request.condition {

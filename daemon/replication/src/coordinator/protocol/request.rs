@@ -2,7 +2,7 @@
 
 mod condition;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
@@ -15,6 +15,7 @@ use ringmaster_shared::{
 };
 
 pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
+use super::update::Chain;
 
 #[derive(Debug, Clone)]
 pub struct WriteRequest {
@@ -52,6 +53,33 @@ impl Needs {
 }
 
 impl WriteRequest {
+    /// A quorum write without a context or a condition.
+    pub fn plain(key: Key, value: Option<Value>, timeout: Duration) -> Self {
+        Self {
+            key,
+            value,
+            context: None,
+            condition: Condition::Always,
+            keeps_deadline: false,
+            consistency: Consistency::Quorum,
+            timeout,
+            time: None,
+        }
+    }
+
+    /// The write that stores the result of these updates. Their place in the key's queue has its deadline.
+    pub(crate) fn update(key: Key, chain: Arc<Chain>) -> Self {
+        Self {
+            condition: Condition::ChangedBy(chain),
+            ..Self::plain(key, None, Duration::ZERO)
+        }
+    }
+
+    /// The request under which an expiry, or the record of another write, is stored.
+    pub(crate) fn without_client(key: Key) -> Self {
+        Self::plain(key, None, Duration::ZERO)
+    }
+
     pub fn is_update(&self) -> bool {
         matches!(self.condition, Condition::ChangedBy(_))
     }

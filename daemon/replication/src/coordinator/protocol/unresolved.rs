@@ -1,5 +1,5 @@
 //! Tracks writes of this coordinator with an unknown outcome: a replica may hold their dots, or
-//! still receive them, and clients may read them.
+//! still receive them, and clients may read them. Pure.
 //!
 //! A version vector entry `actor -> n` covers all dots up to n. A later write of the same key may
 //! cover an unresolved dot only if it supersedes all versions, or has seen that one. A write with a
@@ -11,70 +11,28 @@
 //!
 //! The list is in memory, and bounded. With too many unresolved writes, or after a process that did not
 //! stop with an empty list, every key counts as unresolved until the actor changes.
-//!
-//! Each actor adds a permanent entry to the version vectors of the keys written under it, and a context
-//! holds only some hundreds. So the actor changes only when a write needs it, and a write that would need
-//! too many changes is refused.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::collections::{BTreeSet, HashMap};
 
-use parking_lot::{Mutex, MutexGuard};
-use ringd_base::{failpoints::broken, identity::IdentityStore};
+use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     id::PartitionId,
     key::{Key, partition_of_hash},
     version::{Actor, Dot},
 };
-use tokio::time::Instant;
-
-use super::operation::DotState;
 
 /// Maximum number of tracked keys.
 const KEYS_MAX: usize = 64 * 1024;
 /// Ranges of keys for which [`QuorumKeys`] is kept. With no more partitions than this, each is within one partition.
 const RANGES: u16 = 256;
-/// Burst of actor changes, and the time after which one more is allowed.
-const CHANGES_MAX: u32 = 32;
-const CHANGE_EVERY: Duration = Duration::from_secs(120);
 
-#[derive(Debug, Default)]
-pub struct UnresolvedWrites {
-    dots: Mutex<UnresolvedDots>,
-    /// Held while the actor is changed.
-    changes: Arc<tokio::sync::Mutex<Changes>>,
+/// Whether the dot of a write can be found by later queries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum DotState {
+    OnQuorum(Dot),
+    Unresolved(Dot),
 }
 
-/// Rate limit of actor changes.
-#[derive(Debug, Default)]
-struct Changes {
-    made: u32,
-    /// Start of the current interval.
-    since: Option<Instant>,
-}
-
-impl Changes {
-    /// Takes one change from the budget; `false` when it is used up.
-    fn take(&mut self, now: Instant) -> bool {
-        let since = *self.since.get_or_insert(now);
-        let elapsed = now.duration_since(since).as_secs() / CHANGE_EVERY.as_secs();
-        let elapsed = u32::try_from(elapsed).unwrap_or(u32::MAX);
-        if elapsed >= self.made {
-            (self.made, self.since) = (0, Some(now));
-        } else {
-            self.made -= elapsed;
-            self.since = Some(since + CHANGE_EVERY * elapsed);
-        }
-        let allowed = self.made < CHANGES_MAX;
-        self.made += u32::from(allowed);
-        allowed
-    }
-}
-
-/// The pure part of [`UnresolvedWrites`].
 #[derive(Debug, Clone, Default)]
 pub struct UnresolvedDots {
     /// The actor of the tracked dots. Dots of earlier actors are safe: no new dot can cover them.
@@ -94,15 +52,6 @@ struct QuorumKeys {
     /// An earlier process may have used the actor.
     every_key: bool,
     ranges: BTreeSet<PartitionId>,
-}
-
-/// Why a write must not take a dot.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ActorChangeError {
-    /// The actor was changed too often recently.
-    TooOften,
-    /// The new actor could not be saved.
-    Storage(String),
 }
 
 impl UnresolvedDots {
@@ -199,52 +148,6 @@ impl UnresolvedDots {
         };
         let kept = self.counters.get(&key.hash());
         self.every_key || kept.is_some_and(|counter| unseen(&dot(counter)))
-    }
-}
-
-impl UnresolvedWrites {
-    pub fn of_this_node(identity: &IdentityStore) -> Self {
-        Self {
-            dots: Mutex::new(UnresolvedDots::after_start(
-                identity.actor(),
-                identity.unresolved_actor().is_some(),
-            )),
-            changes: Arc::default(),
-        }
-    }
-
-    /// Changes the actor of `identity` if a write needs that. The caller holds the key's lock and sets the deadline.
-    pub async fn change_actor_if(
-        &self,
-        identity: &IdentityStore,
-        is_needed: impl Fn(&Actor, &UnresolvedDots) -> bool,
-    ) -> Result<(), ActorChangeError> {
-        if !is_needed(&identity.actor(), &self.dots()) {
-            return Ok(());
-        }
-        let mut budget = self.changes.clone().lock_owned().await;
-        // another write may have changed the actor while this one waited
-        if !is_needed(&identity.actor(), &self.dots()) {
-            return Ok(());
-        }
-        if !budget.take(Instant::now()) {
-            return Err(ActorChangeError::TooOften);
-        }
-        let identity = identity.clone();
-        let renewing = tokio::task::spawn_blocking(move || {
-            let renewed = identity.renew_actor();
-            // held until here even if the caller is gone, so that a stalled disk gets one request
-            drop(budget);
-            renewed
-        });
-        match renewing.await {
-            Ok(renewed) => renewed.map_err(|error| ActorChangeError::Storage(format!("{error:#}"))),
-            Err(error) => Err(ActorChangeError::Storage(error.to_string())),
-        }
-    }
-
-    pub fn dots(&self) -> MutexGuard<'_, UnresolvedDots> {
-        self.dots.lock()
     }
 }
 

@@ -31,7 +31,7 @@ pub fn value_of(record: &Record) -> Option<&Value> {
 /// Updates that take effect directly after each other. Only the last value is stored.
 pub struct Chain {
     updates: Vec<Arc<dyn Update>>,
-    now: u64,
+    pub now: u64,
     /// The latest result of [`Self::values`]: the steps of an election mostly find the same value.
     latest: Mutex<Arc<[Option<Value>]>>,
 }

@@ -16,11 +16,11 @@ use super::{
 use crate::{
     coordinator::{
         WriteRequest,
-        combining::shared_round::earlier_context,
+        combining::coalescing::earlier_context,
         protocol::{
             in_place::{AfterRead, InPlace},
             messages::{FailureKind, ReplicaRequest},
-            operation::{Replicas, Requests, Step, WriteOperation, without_client},
+            operation::{Replicas, Requests, Step, WriteOperation},
             quorum::Reach,
             read::{ReadDone, ReadMachine},
             request::Condition,
@@ -262,7 +262,7 @@ impl Turn<'_> {
         let (request, now) = (self.request(op).0, self.program.time);
         let operation = match op {
             _ if op == Op::Sweep || self.client.is_expiring => WriteOperation::in_place(
-                without_client(key("k")),
+                WriteRequest::without_client(key("k")),
                 InPlace::Expiry { now },
                 replicas(),
                 me,
@@ -287,11 +287,11 @@ impl Turn<'_> {
         self.end(outcome);
     }
 
-    fn shares_round(&self) -> bool {
+    fn is_coalesced(&self) -> bool {
         self.program.ops[..self.client.ended].last() == Some(&Op::Superseded)
     }
 
-    /// What the client of the superseded write knows after the round has stored this.
+    /// What the client of the superseded write knows after the last write has stored this.
     fn superseded_version(&self, stored: &Record) -> Record {
         let mut siblings = stored.siblings.clone();
         siblings[0].dot.counter = u64::from(self.id() - 1) * DOTS_OF_A_WRITE;
@@ -373,7 +373,7 @@ impl Turn<'_> {
                 .reports
                 .push((self.id(), Report::Returned(outcome)));
         }
-        if self.shares_round() {
+        if self.is_coalesced() {
             self.output
                 .reports
                 .push((self.id() - 1, Report::Returned(outcome)));
@@ -460,7 +460,7 @@ impl Turn<'_> {
                         if let Some(fence) = written.fence.filter(|_| self.program.reports_fences) {
                             self.output.reports.push((self.id(), Report::Fence(fence)));
                         }
-                        self.client.last = if self.shares_round() {
+                        self.client.last = if self.is_coalesced() {
                             self.superseded_version(&written.record)
                         } else {
                             (*written.record).clone()
@@ -502,7 +502,7 @@ impl Turn<'_> {
     fn stamp(&mut self, operation: &mut WriteOperation, seen: Hlc) -> Step {
         self.drop_pending();
         let first = u64::from(self.id()) * DOTS_OF_A_WRITE;
-        let dots = 1 + u64::from(self.shares_round());
+        let dots = 1 + u64::from(self.is_coalesced());
         let (client, me) = (&mut *self.client, node_id(self.program.node));
         client.dots += dots;
         assert!(client.dots < DOTS_OF_A_WRITE);

@@ -124,7 +124,7 @@ fn plain_writes_and_reads_are_linearizable() {
 }
 
 #[test]
-fn writes_that_share_a_round_are_linearizable() {
+fn coalesced_writes_are_linearizable() {
     let scenario = Scenario::present(Mixed)
         .client(0, &[Superseded, Put(Always), Read])
         .client(0, &[Superseded, Put(Always)]);

@@ -50,7 +50,7 @@ pub enum Op {
     Delete(When),
     /// Adds an element to the set of this version, and writes it with that context.
     Add(Known, Consistency),
-    /// A plain write of another client. It shares the round of the next operation, and its context is the last one.
+    /// A plain write of another client. It is coalesced with the next operation, and its context is the last one.
     Superseded,
     /// What a replica does about an old proposal.
     Finish,

@@ -162,7 +162,7 @@ impl Simulation {
         if self.nodes[home].holder == Some(id) {
             self.nodes[home].holder = None;
             if let Some(next) = self.nodes[home].queue.pop_front() {
-                self.start_round(next);
+                self.run_place(next);
             }
         }
     }
@@ -181,7 +181,7 @@ impl Simulation {
                 // the write never got the key's lock
                 let home = self.ops[id].home;
                 self.nodes[home].queue.retain(|waiting| *waiting != id);
-                for follower in self.close_round(id) {
+                for follower in self.close_place(id) {
                     self.decide(follower, None, false);
                 }
                 self.decide(id, None, false);

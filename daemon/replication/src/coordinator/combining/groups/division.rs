@@ -1,6 +1,6 @@
 //! Divides the writes that are ready at the same moment into groups. Pure.
 //!
-//! The writes of a group have different keys, and share their messages as the keys of a [batch](super::batch) do.
+//! The writes of a group have different keys, and share their messages as the keys of a client's batch do.
 //! Each has its own state machine and its own result.
 //!
 //! - A group is complete before its first query. Otherwise a write could miss one that was acknowledged before it.

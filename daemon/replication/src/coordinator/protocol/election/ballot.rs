@@ -234,11 +234,18 @@ impl Ballot {
             });
             return MachineStep::Done(Decision::Won(Arc::new(found)));
         }
-        let refusal = election.refusal(&promised.base);
-        let refusal = refusal.filter(|_| !election.may_have_won());
+        let request = election.request.as_ref();
+        let without_write = match election.refusal(&promised.base) {
+            _ if election.may_have_won() => None,
+            Some(refusal) => Some(MachineStep::Failed(refusal)),
+            None if request.is_some_and(|r| r.changes_nothing(&promised.base)) => {
+                Some(MachineStep::Done(Decision::Idle))
+            }
+            None => None,
+        };
         if self.number.is_decided_in(stored) && !broken("decided-round") {
             let outbid = Decision::Outbid(WriteBallot::end_of(stored.decided()));
-            return refusal.map_or(MachineStep::Done(outbid), MachineStep::Failed);
+            return without_write.unwrap_or(MachineStep::Done(outbid));
         }
         let open = open.filter(|open| !open.is_decided_in(stored) || broken("decided-proposals"));
         let open = open.filter(|_| !broken("open-proposals"));
@@ -254,8 +261,8 @@ impl Ballot {
         let Some(request) = &election.request else {
             return MachineStep::Done(Decision::Idle);
         };
-        if let Some(refusal) = refusal {
-            return MachineStep::Failed(refusal);
+        if let Some(step) = without_write {
+            return step;
         }
         if let Some(change) = election.in_place {
             return self.propose_in_place(election, change.apply(&promised.base));

@@ -23,12 +23,12 @@ pub enum Condition {
     Always,
     /// The key has no value: never written, or deleted.
     Absent,
-    /// As `Absent`, but with a [final query](super::final_query) in place of an election. So it can run in a batch.
+    /// As `Absent`, but with a [final query](crate::coordinator::protocol::write::final_query) in place of an election. So it can run in a batch.
     AbsentWithoutElection,
     Present,
     /// A read would return this version: see [`Record::matches`].
     Exactly(VersionVector),
-    /// These [updates](crate::coordinator::update) change the value. The write stores their result.
+    /// These updates change the value. The write stores their result.
     ChangedBy(Arc<Chain>),
 }
 
@@ -74,6 +74,11 @@ impl WriteRequest {
         }
     }
 
+    /// Whether this is an update that leaves `held` as it is. It then succeeds without a new record.
+    pub fn changes_nothing(&self, held: &Record) -> bool {
+        self.is_update() && !self.condition.holds(held)
+    }
+
     /// Why this write is refused for a key that holds `held`, if it is.
     pub fn refusal(&self, held: &Record) -> Option<OperationFailure> {
         let (clock, presence) = (&held.clock, held.presence());
@@ -84,7 +89,7 @@ impl WriteRequest {
         {
             return Some(OperationFailure::MayBeDue { deadline });
         }
-        if !self.condition.holds(held) {
+        if !self.is_update() && !self.condition.holds(held) {
             let (clock, present) = (clock.clone(), presence.has_value());
             return Some(OperationFailure::Precondition { clock, present });
         }

@@ -16,21 +16,19 @@ use crate::{
     testing::{alone, dot_of, id, key, majorities, number, off, record, sibling},
 };
 
-fn at_risk(unresolved: &UnresolvedWrites, epoch: u64, k: &str, seen: &VersionVector) -> bool {
+fn at_risk(unresolved: &UnresolvedDots, epoch: u64, k: &str, seen: &VersionVector) -> bool {
     let actor = dot_of("me", epoch, 1).actor;
-    unresolved
-        .dots()
-        .is_at_risk(&actor, &key(k), |dot| !seen.covers(dot))
+    unresolved.is_at_risk(&actor, &key(k), |dot| !seen.covers(dot))
 }
 
 #[test]
 fn only_unresolved_and_unseen_dots_are_at_risk() {
-    let unresolved = UnresolvedWrites::default();
+    let mut unresolved = UnresolvedDots::default();
     let nothing = VersionVector::default();
     let clock = |counter| alone(sibling(dot_of("me", 5, counter), 1, 1)).clock;
-    unresolved.dots().note(&key("k"), &dot_of("me", 5, 7));
-    unresolved.dots().note(&key("k"), &dot_of("me", 5, 9));
-    unresolved.dots().note(&key("k"), &dot_of("me", 5, 8));
+    unresolved.note(&key("k"), &dot_of("me", 5, 7));
+    unresolved.note(&key("k"), &dot_of("me", 5, 9));
+    unresolved.note(&key("k"), &dot_of("me", 5, 8));
     let cases = [
         (5, "k", nothing.clone(), true),
         (5, "k", clock(8), true),
@@ -42,94 +40,43 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
     for (epoch, k, seen, wants) in cases {
         assert_eq!(at_risk(&unresolved, epoch, k, &seen), wants, "{epoch} {k}");
     }
-    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 8));
+    unresolved.settle(&key("k"), &dot_of("me", 5, 8));
     assert!(
         at_risk(&unresolved, 5, "k", &nothing),
         "9 is still unresolved"
     );
-    unresolved.dots().settle(&key("k"), &dot_of("me", 5, 9));
+    unresolved.settle(&key("k"), &dot_of("me", 5, 9));
     assert!(!at_risk(&unresolved, 5, "k", &nothing));
 }
 
 #[test]
 fn a_new_actor_has_no_unresolved_writes() {
-    let unresolved = UnresolvedWrites::default();
+    let mut unresolved = UnresolvedDots::default();
     let nothing = VersionVector::default();
-    unresolved.dots().note(&key("a"), &dot_of("me", 5, 7));
-    unresolved.dots().note(&key("b"), &dot_of("me", 6, 1));
+    unresolved.note(&key("a"), &dot_of("me", 5, 7));
+    unresolved.note(&key("b"), &dot_of("me", 6, 1));
     // took its dot before the change and ended after it
-    unresolved.dots().note(&key("c"), &dot_of("me", 5, 8));
+    unresolved.note(&key("c"), &dot_of("me", 5, 8));
     let risks = ["a", "b", "c"].map(|k| at_risk(&unresolved, 6, k, &nothing));
     assert_eq!(risks, [false, true, false]);
-    unresolved.dots().settle(&key("b"), &dot_of("me", 5, 9));
+    unresolved.settle(&key("b"), &dot_of("me", 5, 9));
     assert!(at_risk(&unresolved, 6, "b", &nothing));
 }
 
 #[test]
 fn with_too_many_unresolved_writes_every_key_is_at_risk() {
-    let unresolved = UnresolvedWrites::default();
+    let mut unresolved = UnresolvedDots::default();
     let clock = alone(sibling(dot_of("me", 5, u64::MAX), 1, 1)).clock;
     for n in 0..KEYS_MAX as u64 {
-        unresolved
-            .dots()
-            .note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
+        unresolved.note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
     }
     assert!(!at_risk(&unresolved, 5, "more", &VersionVector::default()));
-    unresolved
-        .dots()
-        .note(&key("more"), &dot_of("me", 5, 1 << 40));
+    unresolved.note(&key("more"), &dot_of("me", 5, 1 << 40));
     for k in ["more", "7", "never"] {
         assert!(at_risk(&unresolved, 5, k, &clock), "{k}");
     }
-    unresolved.dots().note(&key("k"), &dot_of("me", 6, 1));
+    unresolved.note(&key("k"), &dot_of("me", 6, 1));
     assert!(!at_risk(&unresolved, 6, "7", &VersionVector::default()));
-}
-
-/// Each actor adds a permanent entry to the version vectors of its keys.
-#[test]
-fn actor_changes_are_rate_limited() {
-    let begin = Instant::now();
-    let mut changes = Changes::default();
-    let taken = (0..100).filter(|_| changes.take(begin)).count();
-    assert_eq!(taken, CHANGES_MAX as usize, "in a row");
-    let mut later = 0;
-    // asked every second for an hour
-    for second in 1..=3600 {
-        later += u32::from(changes.take(begin + Duration::from_secs(second)));
-    }
-    assert_eq!(later, 30, "one every two minutes");
-    let days = begin + Duration::from_secs(3 * 24 * 3600);
-    let taken = (0..100).filter(|_| changes.take(days)).count();
-    assert_eq!(taken, CHANGES_MAX as usize, "the burst does not grow");
-}
-
-/// Writes of other keys continue.
-#[tokio::test(start_paused = true)]
-async fn a_write_that_needs_too_many_actor_changes_is_refused() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let identity = IdentityStore::open(dir.path(), &id("me")).expect("opens");
-    let unresolved = UnresolvedWrites::default();
-    for n in 0..=CHANGES_MAX {
-        let dot = identity.next_dots(1).expect("given");
-        unresolved.dots().note(&key("k"), &dot);
-        let spared = unresolved
-            .change_actor_if(&identity, |actor, dots| {
-                dots.is_at_risk(actor, &key("k"), |_| true)
-            })
-            .await;
-        let wanted = if n < CHANGES_MAX {
-            Ok(())
-        } else {
-            Err(ActorChangeError::TooOften)
-        };
-        assert_eq!(spared, wanted, "{n}");
-    }
-    let other = unresolved
-        .change_actor_if(&identity, |actor, dots| {
-            dots.is_at_risk(actor, &key("other"), |_| true)
-        })
-        .await;
-    assert_eq!(other, Ok(()), "a key without unresolved writes");
 }
 
 fn needs() -> Needs {
@@ -179,16 +126,14 @@ fn retried(
     let before = record("z", 4, 70);
     let lost = dot_of("me", 5, 1);
     let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
-    let unresolved = UnresolvedWrites::default();
-    unresolved.dots().note(&key("k"), &lost);
+    let mut unresolved = UnresolvedDots::default();
+    unresolved.note(&key("k"), &lost);
 
     let mut second = begin(condition, context.cloned());
     for who in ["b", "c"] {
         second.on_response(&id(who), ReplicaResponse::Record(Some(before.clone())));
     }
-    let at_risk = unresolved
-        .dots()
-        .is_at_risk(&lost.actor, &key("k"), |dot| !second.has_seen(dot));
+    let at_risk = unresolved.is_at_risk(&lost.actor, &key("k"), |dot| !second.has_seen(dot));
     assert!(at_risk);
     let own = if new_actor {
         dot_of("me", 6, 1)

@@ -17,7 +17,7 @@ use crate::{
         protocol::{
             in_place::InPlace,
             messages::{FailureKind, ReplicaRequest},
-            operation::{Step, WriteOperation, without_client},
+            operation::{Step, WriteOperation},
             quorum::Reach,
             read::{ReadDone, ReadMachine},
             step::{MachineStep, OperationFailure},
@@ -130,7 +130,7 @@ impl Coordinator {
             let request = WriteRequest {
                 condition,
                 time: Some(0),
-                ..without_client(key("k"))
+                ..WriteRequest::without_client(key("k"))
             };
             WriteOperation::in_place(request, change, replicas(), self.node())
         };

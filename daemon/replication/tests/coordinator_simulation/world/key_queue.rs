@@ -1,53 +1,52 @@
 //! What the driver does with writes that wait for the key.
 
-use std::time::Duration;
+use std::{sync::LazyLock, time::Duration};
 
 use ringd_base::failpoints::broken;
+use tokio::time::Instant;
 
 use super::*;
-use crate::coordinator::combining::shared_round::{Role, earlier_context};
+use crate::{
+    coordinator::combining::{coalescing::earlier_context, key_queue::places::Kind},
+    testing::key,
+};
 
-#[derive(Debug)]
-pub struct Waiting(OpId, WriteRequest);
-
-impl AsRef<WriteRequest> for Waiting {
-    fn as_ref(&self) -> &WriteRequest {
-        &self.1
-    }
-}
+/// Tick zero of all simulations.
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 impl Simulation {
     pub(super) fn wait_for_lock(&mut self, id: OpId) {
         let op = &mut self.ops[id];
         let home = &mut self.nodes[op.home];
-        let mut request = request(op);
         // so that writes join for a third of their patience
-        request.timeout = Duration::from_millis(PATIENCE * 3);
-        let now = Duration::from_millis(self.now);
-        op.sharing = match home.open_rounds.wait(Waiting(id, request), now) {
-            Role::Leader(_) => Sharing::Leads,
-            Role::Follower => Sharing::Follows,
-            Role::Alone(_) => Sharing::None,
-        };
-        if op.sharing != Sharing::Follows {
+        let timeout = Duration::from_millis(PATIENCE * 3);
+        let (kind, now) = (
+            Kind::of(&request(op)),
+            *START + Duration::from_millis(self.now),
+        );
+        let opened = home.places.enter(&key("k"), kind, now, timeout, id);
+        op.sharing = opened.map_or(Sharing::Follows, Sharing::Leads);
+        if opened.is_some() {
             home.queue.push_back(id);
         }
     }
 
-    /// The followers of this write.
-    pub(super) fn close_round(&mut self, id: OpId) -> Vec<OpId> {
+    /// The writes that have joined the place of this one.
+    pub(super) fn close_place(&mut self, id: OpId) -> Vec<OpId> {
         let op = &mut self.ops[id];
-        if std::mem::take(&mut op.sharing) != Sharing::Leads {
+        let Sharing::Leads(ticket) = std::mem::take(&mut op.sharing) else {
             return Vec::new();
-        }
-        let followers = self.nodes[op.home].open_rounds.close(&request(op));
-        followers.into_iter().map(|waiting| waiting.0).collect()
+        };
+        self.nodes[op.home]
+            .places
+            .close(&key("k"), ticket)
+            .split_off(1)
     }
 
     /// A write that has waited gets the lock.
-    pub(super) fn start_round(&mut self, first: OpId) {
+    pub(super) fn run_place(&mut self, first: OpId) {
         let mut writes = vec![first];
-        writes.extend(self.close_round(first));
+        writes.extend(self.close_place(first));
         let last = writes.pop().expect("at least the first");
         self.ops[first].sharing = Sharing::Follows;
         self.ops[last].sharing = Sharing::Supersedes(writes);
@@ -62,12 +61,15 @@ impl Simulation {
             return;
         }
         let home = self.ops[id].home;
-        let leads = |waiting: &OpId| self.ops[*waiting].sharing == Sharing::Leads;
+        let leads = |waiting: &OpId| {
+            let op = &self.ops[*waiting];
+            matches!(op.sharing, Sharing::Leads(_)) && !request(op).must_keep_unseen()
+        };
         let Some(at) = self.nodes[home].queue.iter().position(leads) else {
             return;
         };
         let leader = self.nodes[home].queue.remove(at).expect("just found");
-        let late = [self.superseded(id), vec![leader], self.close_round(leader)];
+        let late = [self.superseded(id), vec![leader], self.close_place(leader)];
         self.ops[leader].sharing = Sharing::Follows;
         self.ops[id].sharing = Sharing::Supersedes(late.concat());
     }
@@ -80,9 +82,9 @@ impl Simulation {
     }
 
     pub(super) fn give_earlier_contexts(&mut self, last: OpId, stored: &Record) {
-        for (places, id) in (1..).zip(self.superseded(last).into_iter().rev()) {
+        for (distance, id) in (1..).zip(self.superseded(last).into_iter().rev()) {
             self.counters.shared += 1;
-            let context = earlier_context(stored, places).without_decision();
+            let context = earlier_context(stored, distance).without_decision();
             self.contexts[self.ops[id].client] = Some(context);
         }
     }

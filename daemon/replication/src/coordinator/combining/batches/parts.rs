@@ -49,22 +49,15 @@ pub fn batch_parts<T>(writes: Vec<(T, WriteRequest)>) -> Vec<Vec<(T, WriteReques
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_shared::api::data::Consistency;
+    use std::time::Duration;
 
     use super::*;
-    use crate::coordinator::protocol::request::Condition;
 
     /// The indexes in each part, for writes of these keys and sizes.
     fn parts_of(writes: &[(&str, usize)]) -> Vec<Vec<usize>> {
-        let request = |(key, bytes): &(&str, usize)| WriteRequest {
-            key: Key::new(key).expect("valid"),
-            value: Some(Value::Raw(vec![0; *bytes].into())),
-            context: None,
-            condition: Condition::Always,
-            consistency: Consistency::Quorum,
-            timeout: std::time::Duration::ZERO,
-            time: None,
-            keeps_deadline: false,
+        let request = |(key, bytes): &(&str, usize)| {
+            let value = Value::Raw(vec![0; *bytes].into());
+            WriteRequest::plain(Key::new(key).expect("valid"), Some(value), Duration::ZERO)
         };
         let parts = batch_parts(writes.iter().map(request).enumerate().collect());
         let indexes = |part: Vec<(usize, _)>| part.into_iter().map(|(at, _)| at).collect();

@@ -111,7 +111,7 @@ async fn writes_whose_leader_does_not_get_the_lock_are_refused() {
 }
 
 #[tokio::test]
-async fn a_write_joins_no_round_that_has_begun() {
+async fn a_write_joins_no_place_that_has_begun() {
     let lab = three();
     let lock = lab.node("a").replica.own_writes.try_lock(&key("k"));
     let leader = begin(&lab, put(1));

@@ -1,0 +1,80 @@
+//! Writes the keys of a client's batch.
+//!
+//! A batch waits for no lock, so it cannot deadlock, and holds up no key for another one. It writes the keys that are
+//! free together, and then the others as single writes.
+
+mod parts;
+mod turns;
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, stream};
+use tokio::time::Instant;
+
+pub use self::{parts::batch_parts, turns::Turns};
+use super::{Caller, key_queue};
+use crate::coordinator::{
+    Inner, ReplicationError, SINGLES_AT_ONCE, WriteRequest, WriteResult,
+    driver::{
+        multiplexer::Source,
+        writing::{Locked, Purpose, Writes},
+    },
+};
+
+/// Writes each key, and returns the results in their order. The keys differ, and the timeouts are equal.
+pub async fn write(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
+    let mut results = if inner.ctx.replica.jobs.clients().has_single_writes() {
+        let write = |some| write_free_keys(inner, some);
+        inner.queues.turns.write(&requests, write).await
+    } else {
+        write_free_keys(inner, &requests).await
+    };
+    let others = results.iter_mut().zip(requests);
+    let others = others.filter(|(result, _)| result.is_none());
+    stream::iter(others)
+        .for_each_concurrent(SINGLES_AT_ONCE, |(result, request)| async move {
+            let (caller, answer) = Caller::new(|_| {});
+            key_queue::write(inner, request, caller);
+            *result = Some(answer.await);
+        })
+        .await;
+    results.into_iter().flatten().collect()
+}
+
+/// `None` for the requests that were left out, skipped by a replica, or have met a value that may be due.
+async fn write_free_keys(
+    inner: &Arc<Inner>,
+    requests: &[WriteRequest],
+) -> Vec<Option<WriteResult>> {
+    let mut results = vec![None; requests.len()];
+    let Some(first) = requests.first() else {
+        return results;
+    };
+    let time = inner.remembered_time();
+    let lock = |(at, request): (usize, &WriteRequest)| {
+        let is_alike = request.value.is_some() == first.value.is_some();
+        if !is_alike || request.needs_election() {
+            return None;
+        }
+        let locked = Locked {
+            lock: inner.ctx.replica.own_writes.try_lock(&request.key)?,
+            request: WriteRequest {
+                time,
+                ..request.clone()
+            },
+            purpose: Purpose::Write { dots: 1 },
+        };
+        Some((at, locked))
+    };
+    let (places, locked): (Vec<_>, Vec<_>) = requests.iter().enumerate().filter_map(lock).unzip();
+    // each single write reports why this failed
+    let deadline = Instant::now() + first.timeout;
+    let Ok(mut writes) = Writes::new(Arc::clone(inner), locked, Source::Batch, deadline) else {
+        return results;
+    };
+    for (at, result) in places.into_iter().zip(writes.run_to_results().await) {
+        results[at] = result.filter(|r| !matches!(r, Err(ReplicationError::MayBeDue { .. })));
+    }
+    tokio::spawn(writes.tail());
+    results
+}

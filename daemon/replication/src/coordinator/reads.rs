@@ -1,0 +1,112 @@
+//! Reads keys for clients and watches. No result has a value that is due: the read expires or hides it first.
+
+use std::{slice, sync::Arc};
+
+use futures_util::{StreamExt, stream};
+use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
+use tokio::time::Instant;
+
+use super::{
+    Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE,
+    combining::due_values,
+    driver::{multiplexer::Source, reading},
+    interrupted,
+    protocol::in_place::AfterRead,
+};
+
+fn deadline_of(result: &ReadResult) -> Option<u64> {
+    result.as_ref().ok()?.record.earliest_deadline()
+}
+
+impl Inner {
+    pub async fn read(
+        self: &Arc<Self>,
+        key: &Key,
+        consistency: Consistency,
+        until: Instant,
+    ) -> ReadResult {
+        let mut results = self
+            .read_each(slice::from_ref(key), consistency, None, until)
+            .await?;
+        // only one of several keys is ever skipped
+        results.pop().flatten().ok_or_else(interrupted)?
+    }
+
+    /// `None` for a key that has to be read alone. `including` must be among the replicas that answer.
+    pub async fn read_each(
+        self: &Arc<Self>,
+        keys: &[Key],
+        consistency: Consistency,
+        including: Option<NodeId>,
+        until: Instant,
+    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+        let mut results = reading::read(self, keys, consistency, including, until).await?;
+        if results
+            .iter()
+            .flatten()
+            .any(|result| deadline_of(result).is_some())
+        {
+            // boxed: its state would enlarge the future of every read
+            Box::pin(self.remove_due(keys, &mut results, consistency, until)).await;
+        }
+        Ok(results)
+    }
+
+    /// Takes the values that are due out of the results of reads.
+    async fn remove_due(
+        self: &Arc<Self>,
+        keys: &[Key],
+        results: &mut [Option<ReadResult>],
+        consistency: Consistency,
+        until: Instant,
+    ) {
+        let first = results.iter().flatten().filter_map(deadline_of).min();
+        let time = match self.remembered_time() {
+            Some(now) if first > Some(now) => return,
+            Some(now) if consistency == Consistency::One => Ok(now),
+            None if consistency == Consistency::One => Ok(self.time_to_show()),
+            _ => self.ask_time(until).await.map(|time| time.earlier),
+        };
+        let mut expiring = Vec::new();
+        for (key, result) in keys.iter().zip(results) {
+            let Some(result) = result
+                .as_mut()
+                .filter(|result| deadline_of(result).is_some())
+            else {
+                continue;
+            };
+            match (&time, &mut *result) {
+                (Ok(now), Ok(found)) => match AfterRead::of(&found.record, consistency, *now) {
+                    AfterRead::Answer => {}
+                    AfterRead::Hide(record) => found.record = Arc::new(record),
+                    AfterRead::Expire => {
+                        expiring.push(self.expire_for_read(key.clone(), *now, until, result));
+                    }
+                },
+                (Err(error), _) => *result = Err(error.clone()),
+                (Ok(_), Err(_)) => {}
+            }
+        }
+        stream::iter(expiring)
+            .buffer_unordered(SINGLES_AT_ONCE)
+            .collect::<()>()
+            .await;
+    }
+
+    async fn expire_for_read(
+        self: &Arc<Self>,
+        key: Key,
+        now: u64,
+        until: Instant,
+        result: &mut ReadResult,
+    ) {
+        match (
+            due_values::expire(self, key, now, until, Source::SingleRequests).await,
+            &mut *result,
+        ) {
+            (Ok(record), Ok(found)) => found.record = record,
+            (Err(error), _) => *result = Err(error),
+            (Ok(_), Err(_)) => {}
+        }
+    }
+}
