@@ -12,6 +12,7 @@ mod audit;
 mod background;
 mod body;
 mod browser_guard;
+mod client_connection;
 mod data;
 mod error;
 mod events;

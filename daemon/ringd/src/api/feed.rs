@@ -32,12 +32,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     body::busy,
+    client_connection::sending_half::SendingHalf,
     error::{ApiError, ApiResult},
     login::Permit,
     query::{NoParameters, Query},
-    server::SendingHalf,
+    state::SharedApi,
 };
-use crate::api::state::SharedApi;
 use session::Session;
 
 /// A frame that is not sent within this time ends the feed.

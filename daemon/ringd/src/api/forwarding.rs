@@ -36,11 +36,12 @@ use utoipa::openapi::OpenApi;
 
 use self::hop::{Hop, Target};
 use super::{
-    data::{batch, wait},
+    body::answer_write,
+    data::{batch, service::serves, wait},
     error::{ApiResult, not_serving},
-    framing::Waited,
+    recording::Waited,
+    state::ApiState,
 };
-use crate::api::{body::answer_write, state::ApiState};
 
 /// Between two searches for a node that serves.
 const BACKOFF: Backoff = Backoff::from_millis(25, 400);
@@ -128,15 +129,6 @@ impl Forwarder {
         answer.extensions_mut().insert(Waited(waited));
         Forwarded::Answered(answer)
     }
-}
-
-/// Whether this node accepts client requests.
-pub fn serves(node: &Node) -> bool {
-    let open = matches!(
-        node.lifecycle.get(),
-        Lifecycle::Serving | Lifecycle::Recovering
-    );
-    open && node.running().is_some()
 }
 
 pub enum Forwarded {

@@ -30,7 +30,7 @@ use super::{
     error::ApiError,
     forwarding::{Forwarded, Forwarder},
     login::Login,
-    recording::{Arrival, Recording},
+    recording::{Arrival, Recording, Waited},
 };
 
 const REQUEST_ID: HeaderName = HeaderName::from_static(HEADER_REQUEST_ID);
@@ -49,10 +49,6 @@ pub struct Frame {
     pub login: Option<Login>,
     pub forwarder: Option<Forwarder>,
 }
-
-/// An extension of a response: how long its client asked the node to wait. That is no latency.
-#[derive(Clone, Copy)]
-pub struct Waited(pub Duration);
 
 pub fn wrap(routes: Router, frame: Arc<Frame>) -> Router {
     routes

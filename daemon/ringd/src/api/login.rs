@@ -22,7 +22,7 @@ use ringd_rpc::accept::PEER_PATH;
 use ringmaster_shared::error::ErrorCode;
 use utoipa::openapi::{OpenApi, path::Operation, security::SecurityRequirement};
 
-use super::{data::key, error::ApiError, server::ClientConnection};
+use super::{client_connection::ClientConnection, data::key, error::ApiError};
 
 /// Name of the security scheme in the `OpenAPI` document.
 pub const SCHEME: &str = "token";

@@ -32,17 +32,16 @@ use ringmaster_shared::{
 };
 use serde::Deserialize;
 
-use super::{data::key, error::ApiError, login::Permit};
+use super::{client_connection::CONNECTED_FROM, data::key, error::ApiError, login::Permit};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
 pub const SLOW: Duration = Duration::from_millis(SLOW_MS);
 const AGENT_BYTES_MAX: usize = 32;
 
-tokio::task_local! {
-    /// Of the connection that this task serves. As an extension of each request, it would cost a read 2 % more.
-    pub static CONNECTED_FROM: IpAddr;
-}
+/// An extension of a response: how long its client asked the node to wait. That is no latency.
+#[derive(Clone, Copy)]
+pub struct Waited(pub Duration);
 
 /// An extension of a response: the keys of a batch, each with its error.
 #[derive(Clone)]

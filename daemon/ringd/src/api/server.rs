@@ -6,7 +6,6 @@ mod next_head;
 mod redis_port;
 mod refusals;
 mod refused_nodes;
-mod sending_half;
 mod stalling;
 
 use std::{
@@ -45,21 +44,21 @@ use tokio_util::{io::InspectReader, sync::CancellationToken, task::TaskTracker};
 use tower::{Service, util::BoxCloneSyncService};
 
 use super::{
+    client_connection::{
+        CONNECTED_FROM,
+        sending_half::{Half, SendingHalf},
+    },
     data::{wait, watch},
     error::ApiError,
-    recording::CONNECTED_FROM,
 };
 use connection_slots::ConnectionSlots;
 use entrance::Entrance;
 use next_head::HeadTimer;
 use refusals::Refusals;
 use refused_nodes::RefusedNodes;
-use sending_half::Half;
 use stalling::Stalling;
 
 pub use connection_slots::ConnectionSlot;
-pub use entrance::ClientConnection;
-pub use sending_half::SendingHalf;
 
 /// Pause after a failed accept: file descriptors are used up, and some will be free again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -19,6 +19,7 @@ use ringmaster_shared::{
     error::ErrorCode,
     id::ClusterId,
     key::Key,
+    member::Lifecycle,
     version::{Value, VersionVector},
 };
 
@@ -28,6 +29,15 @@ use crate::api::error::{ApiError, ApiResult, not_serving};
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
 pub const RAW_SUFFIX: &str = ".raw";
+
+/// Whether this node accepts client requests.
+pub fn serves(node: &Node) -> bool {
+    let open = matches!(
+        node.lifecycle.get(),
+        Lifecycle::Serving | Lifecycle::Recovering
+    );
+    open && node.running().is_some()
+}
 
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {

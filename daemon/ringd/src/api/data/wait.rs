@@ -25,9 +25,8 @@ use super::{
 };
 use crate::api::{
     error::{ApiError, ApiResult},
-    framing::Waited,
     query::{self, Query},
-    recording::client_of,
+    recording::{Waited, client_of},
     state::Api,
 };
 

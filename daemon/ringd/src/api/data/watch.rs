@@ -32,10 +32,9 @@ use self::{events::Format, watching::Interruptions};
 use super::{key, service::DataService};
 use crate::api::{
     error::{ApiError, ApiResult},
-    framing::Waited,
     login,
     query::Query,
-    recording::client_of,
+    recording::{Waited, client_of},
     state::SharedApi,
 };
 

@@ -26,8 +26,9 @@ use super::{
 };
 use crate::api::{
     body::busy,
+    client_connection::ClientConnection,
     error::{ApiError, ApiResult, not_serving},
-    server::{ClientConnection, ConnectionSlot},
+    server::ConnectionSlot,
 };
 
 /// Of requests, and of a reply: the connection itself takes about as much memory.

@@ -6,17 +6,10 @@ use hyper::{Request, body::Incoming};
 use ringd_rpc::{accept::PEER_PATH, tls::Admitted};
 use ringmaster_shared::{api::HEADER_FORWARDED_BY, error::ErrorCode};
 
-use crate::api::error::ApiError;
+use crate::api::{client_connection::ClientConnection, error::ApiError};
 
 /// Load balancers often check in plain HTTP only.
 const PROBES: [&str; 2] = ["/healthz", "/readyz"];
-
-/// Where a request comes from.
-#[derive(Debug, Clone, Copy)]
-pub struct ClientConnection {
-    pub from: SocketAddr,
-    pub is_encrypted: bool,
-}
 
 /// What the client of a connection has proved.
 pub enum Entrance {

@@ -15,9 +15,12 @@ use tokio::{
 };
 use tokio_util::{either::Either, sync::CancellationToken};
 
-use super::{Acceptor, ClientConnection, ConnectionSlot, Server, Stalling, WRITE_STALL};
+use super::{Acceptor, ConnectionSlot, Server, Stalling, WRITE_STALL};
 use crate::{
-    api::redis::{Connection, RedisApi, Transport},
+    api::{
+        client_connection::ClientConnection,
+        redis::{Connection, RedisApi, Transport},
+    },
     run::bind,
 };
 

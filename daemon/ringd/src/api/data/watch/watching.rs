@@ -11,11 +11,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::events;
 use crate::api::{
-    data::service::DataService,
+    client_connection::sending_half::SendingHalf,
+    data::service::{DataService, serves},
     error::{ApiError, ApiResult, not_serving},
-    forwarding::serves,
     login::Permit,
-    server::SendingHalf,
     state::Api,
 };
 

@@ -1,0 +1,17 @@
+//! What handlers know of the connection on which their request came.
+
+pub mod sending_half;
+
+use std::net::{IpAddr, SocketAddr};
+
+/// Where a request comes from.
+#[derive(Debug, Clone, Copy)]
+pub struct ClientConnection {
+    pub from: SocketAddr,
+    pub is_encrypted: bool,
+}
+
+tokio::task_local! {
+    /// Of the connection that this task serves. As an extension of each request, it would cost a read 2 % more.
+    pub static CONNECTED_FROM: IpAddr;
+}
