@@ -25,7 +25,7 @@ pub use self::{
     decoder::Decoder,
     handshake::Identity,
     pipeline::{Following, Pipeline},
-    program::{Access, Job, Program},
+    program::{Access, Job, Plan, Program},
     reply::{Protocol, REPLY_BYTES_MAX, Reply},
     scan::Scan,
     session::{Action, Login, Port, Session},

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringmaster_shared::{key::Key, version::Value};
+use ringmaster_shared::{key::Key, topology::Topology, version::Value};
 
 use crate::{
     command::Command,
@@ -51,6 +51,14 @@ pub enum Access {
     Update,
 }
 
+/// How the coordinator runs a program on one key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Plan {
+    Read,
+    PlainWrite,
+    Update,
+}
+
 pub struct Outcome {
     pub value: Option<Value>,
     pub reply: Reply,
@@ -67,6 +75,15 @@ impl Program {
             _ if self.may_run(Command::may_store_value) => Access::Update,
             _ if self.may_run(|command| !command.only_reads()) => Access::Delete,
             _ => Access::Read,
+        }
+    }
+
+    pub fn plan(&self, topology: Option<&Topology>) -> Plan {
+        match self.access() {
+            Access::Read => Plan::Read,
+            // without anchors, plain writes and elections have no common order
+            Access::Overwrite if topology.is_some_and(|t| t.accepts_anchors) => Plan::PlainWrite,
+            Access::Overwrite | Access::Delete | Access::Update => Plan::Update,
         }
     }
 

@@ -1,12 +1,13 @@
-//! The arguments of `SCAN`, and its glob patterns. A match takes one step for each byte of the key.
+//! The arguments of `SCAN`, its pages, and its glob patterns. A match takes one step for each byte of the key.
 
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use ringmaster_shared::{id::PartitionId, key::KEY_MAX_BYTES};
 
 use crate::{
     error::{Error, Result, shown},
+    reply::Reply,
     table::{integer, keyword},
 };
 
@@ -57,6 +58,24 @@ impl Scan {
             prefix,
             rest,
         })
+    }
+
+    /// The partitions to list next, when those before `next` had `listed` keys; `None` ends the page. A page has whole
+    /// partitions of the ring's `count`, and takes twice as many in each step.
+    pub fn next_partitions(
+        &self,
+        next: PartitionId,
+        listed: usize,
+        count: PartitionId,
+    ) -> Option<Range<PartitionId>> {
+        let is_open = next < count && listed < self.count;
+        is_open.then(|| next..next.saturating_add(next - self.cursor + 1).min(count))
+    }
+
+    /// The reply for a page that has ended before the partition `next`.
+    pub fn reply(keys: Vec<Reply>, next: PartitionId, count: PartitionId) -> Reply {
+        let cursor = if next < count { next } else { 0 };
+        Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)])
     }
 
     pub fn matches(&self, key: &str) -> bool {

@@ -4,9 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::{TryFutureExt, future::join_all};
 use ringd_node::{Node, access::tokens::Need};
-use ringd_redis::{Access, Job, Program, REPLY_BYTES_MAX, Reply, Scan};
+use ringd_redis::{Access, Job, Pipeline, Plan, Program, REPLY_BYTES_MAX, Reply, Scan};
 use ringd_replication::coordinator::{
-    Condition, ListRequest, ReadOutcome, SINGLES_AT_ONCE, Update, WriteRequest, value_of,
+    ListRequest, ReadOutcome, SINGLES_AT_ONCE, Update, WriteRequest, value_of,
 };
 use ringmaster_shared::{
     api::data::{BATCH_MAX, Consistency::Quorum},
@@ -88,50 +88,47 @@ impl Work {
     }
 }
 
+/// One program, or several of a pipeline.
 #[derive(Debug)]
-struct AsUpdate(Arc<Program>);
+pub struct AsUpdate(pub Pipeline);
+
+impl AsUpdate {
+    fn of(job: &Job) -> Arc<Self> {
+        Arc::new(Self(Pipeline(vec![Arc::clone(&job.program)])))
+    }
+}
 
 impl Update for AsUpdate {
     fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        self.0.value_after(held, now)
+        self.0.run(held, now).0
     }
 
     fn only_deletes(&self) -> bool {
-        self.0.access() == Access::Delete
+        self.0.0.iter().all(|p| p.access() == Access::Delete)
     }
 
     fn may_set_deadline(&self) -> bool {
-        self.0.may_set_deadline()
+        self.0.0.iter().any(|p| p.may_set_deadline())
     }
 }
 
 async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<Answer> {
-    // without anchors, plain writes and elections have no common order
-    let has_anchors = || {
-        service
-            .node()
-            .topology
-            .current()
-            .is_some_and(|t| t.accepts_anchors)
-    };
-    let written = match job.program.access() {
-        Access::Read => {
+    let program = &job.program;
+    let plan = program.plan(service.node().topology.current().as_deref());
+    let written = match plan {
+        Plan::Read => {
             return Ok(after_read(
                 service,
-                &job.program,
+                program,
                 &service.read(key, Quorum).await?,
             ));
         }
-        Access::Overwrite if has_anchors() => overwrite(service, &job.program, key).await,
-        Access::Overwrite | Access::Delete | Access::Update => {
-            let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
-            let updated = service.update(key, update, job.bytes).await;
+        Plan::PlainWrite => overwrite(service, program, key).await,
+        Plan::Update => {
+            let updated = service.update(key, AsUpdate::of(job), job.bytes).await;
             updated.map(|updated| Answer {
                 waited: updated.waited,
-                ..job
-                    .program
-                    .reply(updated.found.as_ref(), updated.now)
-                    .into()
+                ..program.reply(updated.found.as_ref(), updated.now).into()
             })
         }
     };
@@ -158,16 +155,11 @@ async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> A
     } else {
         0
     };
-    let request = WriteRequest {
-        key: key.clone(),
-        value: program.value_after(None, now),
-        context: None,
-        condition: Condition::Always,
-        keeps_deadline: false,
-        consistency: Quorum,
-        timeout: service.timeout(),
-        time: None,
-    };
+    let request = WriteRequest::plain(
+        key.clone(),
+        program.value_after(None, now),
+        service.timeout(),
+    );
     let written = service.write(request).await?;
     Ok(Answer {
         slowest: written.slowest,
@@ -182,7 +174,7 @@ async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Repl
         .node()
         .admission
         .enter_batch(job.keys.len().min(BATCH_MAX), 0)?;
-    let update = Arc::new(AsUpdate(Arc::clone(&job.program)));
+    let update = AsUpdate::of(job);
     let (mut replies, mut may_have_deleted) = (Vec::new(), false);
     for keys in job.keys.chunks(SINGLES_AT_ONCE) {
         let delete = |key| {
@@ -218,15 +210,13 @@ async fn read_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>
     Ok(replies.all)
 }
 
-/// Lists whole partitions, twice as many in each round, until it has read enough keys.
 async fn scan(service: &DataService<'_>, scan: &Scan) -> ApiResult<Answer> {
     let topology = service.node().topology.current();
     let end = topology
         .ok_or_else(|| not_serving(service.node()))?
         .partition_count();
     let (mut next, mut listed, mut keys) = (scan.cursor, 0, Replies::default());
-    while next < end && listed < scan.count {
-        let partitions = next..next.saturating_add(next - scan.cursor + 1).min(end);
+    while let Some(partitions) = scan.next_partitions(next, listed, end) {
         next = partitions.end;
         let mut request = ListRequest {
             prefix: scan.prefix.clone(),
@@ -246,14 +236,9 @@ async fn scan(service: &DataService<'_>, scan: &Scan) -> ApiResult<Answer> {
             }
         }
     }
-    let cursor = if next < end { next } else { 0 };
-    let reply = Reply::Array(vec![
-        Reply::text(cursor.to_string()),
-        Reply::Array(keys.all),
-    ]);
     Ok(Answer {
         listed,
-        ..reply.into()
+        ..Scan::reply(keys.all, next, end).into()
     })
 }
 

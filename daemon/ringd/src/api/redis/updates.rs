@@ -4,32 +4,13 @@ use std::{sync::Arc, time::Instant};
 
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Following, Job, Pipeline};
-use ringd_replication::coordinator::Update;
-use ringmaster_shared::version::Value;
 
-use super::execute::{Answer, failed_write};
+use super::execute::{Answer, AsUpdate, failed_write};
 use crate::api::{
     data::service::DataService,
     error::ApiResult,
     login::{self, Permit},
 };
-
-#[derive(Debug)]
-struct AsUpdate(Pipeline);
-
-impl Update for AsUpdate {
-    fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        self.0.run(held, now).0
-    }
-
-    fn only_deletes(&self) -> bool {
-        false
-    }
-
-    fn may_set_deadline(&self) -> bool {
-        self.0.0.iter().any(|program| program.may_set_deadline())
-    }
-}
 
 /// Returns the answers of those that have run, which include `first`. An error applies to all.
 pub async fn run(
