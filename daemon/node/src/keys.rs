@@ -8,7 +8,6 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::Context;
-use futures_util::{StreamExt, stream};
 use ringd_base::{events::Events, time::unix_ms};
 use ringd_gossip::{
     claim,
@@ -27,11 +26,10 @@ use ringmaster_shared::{
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::{Node, SharedNode};
+use crate::{Node, SharedNode, survey};
 
 /// For one node to answer, which includes syncing its keyring to disk.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
-const AT_ONCE: usize = 32;
 /// No valid encrypted command is longer.
 const COMMAND_BYTES_MAX: usize = 1024;
 
@@ -130,11 +128,7 @@ pub async fn query_keyrings(node: &Node) -> Vec<MemberKeyring> {
         members.iter().map(|m| &m.state.id),
         &own.node,
     );
-    let mut keyrings: Vec<MemberKeyring> = stream::iter(others)
-        .map(|(id, status)| ask(node, id, status))
-        .buffer_unordered(AT_ONCE)
-        .collect()
-        .await;
+    let mut keyrings = survey::all(others, |(id, status)| ask(node, id, status)).await;
     keyrings.extend(unseen);
     keyrings.push(own);
     keyrings.sort_by(|a, b| a.node.cmp(&b.node));
@@ -263,24 +257,19 @@ async fn apply_everywhere(
         Err(why) => return vec![outcome(me.clone(), KeyOutcome::Refused, Some(why))],
     };
     let others = keyrings.into_iter().filter(|h| h.node != *me);
-    let mut outcomes: Vec<NodeKeyOutcome> = stream::iter(others)
-        .map(|member| {
-            let ours = &ours;
-            async move {
-                let id = member.node.clone();
-                let (what, message) = match member.state {
-                    Err(Missing::Down(why) | Missing::NoAnswer(why)) => {
-                        (KeyOutcome::Unreachable, Some(why))
-                    }
-                    Err(Missing::NoKeyring(why)) => (KeyOutcome::Refused, Some(why)),
-                    Ok(state) => send_change(node, encryption, &id, &state, ours, change).await,
-                };
-                outcome(id, what, message)
+    let ours = &ours;
+    let mut outcomes = survey::all(others.collect(), |member| async move {
+        let id = member.node.clone();
+        let (what, message) = match member.state {
+            Err(Missing::Down(why) | Missing::NoAnswer(why)) => {
+                (KeyOutcome::Unreachable, Some(why))
             }
-        })
-        .buffer_unordered(AT_ONCE)
-        .collect()
-        .await;
+            Err(Missing::NoKeyring(why)) => (KeyOutcome::Refused, Some(why)),
+            Ok(state) => send_change(node, encryption, &id, &state, ours, change).await,
+        };
+        outcome(id, what, message)
+    })
+    .await;
     outcomes.push(own);
     outcomes.sort_by(|a, b| a.node_id.cmp(&b.node_id));
     outcomes

@@ -18,6 +18,7 @@ pub mod restart;
 pub mod stage;
 pub mod start;
 pub mod status;
+pub mod survey;
 pub mod testing;
 pub mod usage;
 

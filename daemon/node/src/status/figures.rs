@@ -9,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{StreamExt, stream};
 use ringd_base::time::unix_ms;
 use ringd_gossip::MemberView;
 use ringd_replication::is_reachable;
@@ -19,17 +18,14 @@ use ringmaster_shared::{
     id::NodeId,
     topology::Topology,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::{Node, SharedNode, stage::Running};
+use crate::{
+    Node, SharedNode,
+    stage::Running,
+    survey::{self, ANSWER_TIME},
+};
 
-/// For one member to answer.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
-/// For all members together.
-const SURVEY_TIME: Duration = Duration::from_millis(1500);
-const AT_ONCE: usize = 64;
-/// Members that are asked for one client, those asked longest ago first.
-const SURVEY_MAX: usize = 256;
 /// Between two requests of a busy node, and between those to one member.
 const TURN: Duration = Duration::from_secs(1);
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
@@ -52,7 +48,8 @@ pub(crate) struct KnownFigures {
 }
 
 impl KnownFigures {
-    /// At most `most` of the reachable members that were not asked within `age`. Drops what is known of former ones.
+    /// At most `most` of the reachable members that were not asked within `age`, those asked longest ago first.
+    /// Drops what is known of former ones.
     fn take_due(
         &mut self,
         members: &[MemberView],
@@ -104,10 +101,8 @@ async fn reports(node: &Node) -> BTreeMap<NodeId, Report> {
         let due = node
             .figures
             .lock()
-            .take_due(&members, own, Duration::ZERO, SURVEY_MAX);
-        let survey = stream::iter(due).for_each_concurrent(AT_ONCE, |id| ask(node, &running, id));
-        // the answers that came in time count
-        let _ = timeout(SURVEY_TIME, survey).await;
+            .take_due(&members, own, Duration::ZERO, survey::MEMBERS_MAX);
+        survey::in_time(due, |id| ask(node, &running, id)).await;
     }
     let mut reports = BTreeMap::from([(own.clone(), own_report(node))]);
     for (id, (report, at)) in &node.figures.lock().reports {

@@ -6,7 +6,6 @@
 
 use std::{collections::HashSet, net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
 use ringd_base::list;
 use ringd_gossip::view_diff;
 use ringd_rpc::{
@@ -16,15 +15,13 @@ use ringd_rpc::{
 use ringmaster_shared::{id::NodeId, member::MemberStatus};
 use tokio::time::{sleep, timeout};
 
-use crate::{Node, SharedNode, stage::Running};
+use crate::{Node, SharedNode, stage::Running, survey};
 
 /// Longer than DNS caches of Kubernetes keep an address. Without a limit, one member with a broken resolver would keep
 /// every node that restarts from being ready.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const SURVEY_PAUSE: Duration = Duration::from_millis(200);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Members asked at a time.
-const AT_ONCE: usize = 16;
 
 pub(crate) enum Reached {
     /// With the members that have connected to this process.
@@ -67,8 +64,7 @@ pub(crate) async fn wait(node: SharedNode, running: Arc<Running>) {
             // Each member probes a process that is new to it, so none has to be asked to connect.
             let mut due = unconfirmed(&node, &running, &confirmed);
             due.retain(|id| node.reached.lock().has_connected(id));
-            let asked = stream::iter(due).map(|id| confirm(&node, &running, id));
-            let answers: Vec<_> = asked.buffer_unordered(AT_ONCE).collect().await;
+            let answers = survey::all(due, |id| confirm(&node, &running, id)).await;
             confirmed.extend(answers.into_iter().flatten());
             // a node without a quorum may not have found the members yet
             if !node.lacks_all_quorums() && unconfirmed(&node, &running, &confirmed).is_empty() {

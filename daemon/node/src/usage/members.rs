@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures_util::{StreamExt, stream};
 use ringd_rpc::{
     frames::{Request, Response},
     peers::{Class, PeerError},
@@ -16,10 +15,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{Scope, load::ClientFilter, locks, size_sample, top};
-use crate::{Node, SharedNode, stage::Running};
+use crate::{Node, SharedNode, stage::Running, survey};
 
-/// Members that are asked at the same time.
-const CONCURRENCY: usize = 64;
 /// A member does not begin a report that it could not start within this time.
 const TURN_WAIT: Duration = Duration::from_secs(3);
 
@@ -69,13 +66,12 @@ pub(super) async fn ask<T: DeserializeOwned>(
     questions: Vec<(NodeId, Question)>,
     time: Duration,
 ) -> Answers<T> {
-    let asking = stream::iter(questions).map(|(id, question)| async move {
+    let asking = survey::all(questions, |(id, question)| async move {
         let json = ask_one(node, running, &id, question, time).await;
         (id, json)
     });
-    let mut asking = asking.buffer_unordered(CONCURRENCY);
     let (mut reports, mut missing) = (BTreeMap::new(), BTreeMap::new());
-    while let Some((id, json)) = asking.next().await {
+    for (id, json) in asking.await {
         match json.and_then(|json| serde_json::from_str(&json).or(Err(Absence::Unreachable))) {
             Ok(report) => drop(reports.insert(id, report)),
             Err(absence) => drop(missing.insert(id, absence)),

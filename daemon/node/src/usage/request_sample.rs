@@ -9,7 +9,7 @@
 use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
 use rand::{Rng, SeedableRng, rngs::SmallRng};
-use ringmaster_shared::api::top::{Load, WINDOW_SECONDS};
+use ringmaster_shared::api::top::{Load, Operation, WINDOW_SECONDS};
 
 use super::Client;
 
@@ -37,6 +37,39 @@ pub struct Access<'a> {
     /// At least 1.
     pub keys: f32,
     pub bytes: f32,
+}
+
+impl<'a> Access<'a> {
+    /// A whole request. `listed` are the keys that a listing has read.
+    pub fn of(
+        operation: Operation,
+        key: Option<&'a str>,
+        is_refused: bool,
+        listed: u64,
+        bytes: u64,
+    ) -> Self {
+        Self {
+            key,
+            is_listing: operation == Operation::List,
+            is_write: operation.is_write(),
+            is_refused,
+            requests: 1.0,
+            keys: listed.max(1) as f32,
+            bytes: bytes as f32,
+        }
+    }
+
+    /// The share of one of the request's `count` keys.
+    #[must_use]
+    pub fn part(self, key: &'a str, count: usize) -> Self {
+        let share = 1.0 / count as f32;
+        Self {
+            key: Some(key),
+            requests: share,
+            bytes: self.bytes * share,
+            ..self
+        }
+    }
 }
 
 /// An [`Access`] and its client, with their texts in [`Second::text`].

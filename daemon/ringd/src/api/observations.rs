@@ -1,46 +1,33 @@
 //! `GET /api/v1/observations`: asks the members how they see each other.
 //!
-//! However many clients ask, the members are queried at most once in half a second (see `survey_cache.rs`), at
-//! most [`OBSERVERS_MAX`] of them, and all within [`SURVEY_TIME`]. A member that does not answer is
+//! However many clients ask, the members are queried at most once in half a second (see `survey_cache.rs`), and
+//! within the limits of [`survey::in_time`]. A member that does not answer is
 //! listed with the reason. `assemble.rs` (pure) builds the response.
 
 pub mod assemble;
-
-use std::time::Duration;
 
 use axum::{
     Json,
     extract::State,
     response::{IntoResponse, Response},
 };
-use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use ringd_base::plural::plural;
 use ringd_gossip::{
     MemberView,
     view_diff::{self, PeerView},
 };
-use ringd_node::{Node, SharedNode};
+use ringd_node::{Node, SharedNode, survey};
 use ringd_rpc::{
     frames::{Request as PeerRequest, Response as PeerResponse, ViewDigest},
     peers::Class,
 };
 use ringmaster_shared::{api::membership::ObservationsResponse, id::NodeId};
 use serde::Deserialize;
-use tokio::time::timeout_at;
 
 use super::query::Query;
 use crate::api::state::SharedApi;
 use assemble::{ObserverAnswer, Shown, Survey, choose};
-
-/// For one member to answer.
-const OBSERVE_TIME: Duration = Duration::from_millis(500);
-/// For all members together.
-const SURVEY_TIME: Duration = Duration::from_millis(1500);
-/// Members asked at the same time.
-const OBSERVE_AT_ONCE: usize = 64;
-/// Members queried in one survey, at most.
-const OBSERVERS_MAX: usize = 256;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -75,16 +62,8 @@ pub async fn observations(
 async fn ask_all(node: &Node) -> Survey {
     let views = node.snapshot().members(&node.facts, node.ring_stamp());
     let marks = view_diff::digest_of(&views);
-    let chosen = choose(&views, &node.facts.id, OBSERVERS_MAX);
-    let deadline = tokio::time::Instant::now() + SURVEY_TIME;
-    let mut asked = stream::iter(chosen.asked.clone())
-        .map(|id| ask(node, id, &views, &marks))
-        .buffer_unordered(OBSERVE_AT_ONCE);
-    let mut answers = Vec::new();
-    while let Ok(Some(answer)) = timeout_at(deadline, asked.next()).await {
-        answers.push(answer);
-    }
-    drop(asked);
+    let chosen = choose(&views, &node.facts.id, survey::MEMBERS_MAX);
+    let answers = survey::in_time(chosen.asked.clone(), |id| ask(node, id, &views, &marks)).await;
     Survey::new(
         node.facts.id.clone(),
         views.clone(),
@@ -101,7 +80,7 @@ async fn ask(node: &Node, id: NodeId, views: &[MemberView], marks: &ViewDigest) 
             let request = PeerRequest::Observe { marks: marks_sent };
             let answer = running
                 .peers
-                .call(&id, Class::Control, 0, request, OBSERVE_TIME)
+                .call(&id, Class::Control, 0, request, survey::ANSWER_TIME)
                 .await;
             answer
                 .map_err(|error| error.to_string())

@@ -36,7 +36,7 @@ use super::{client_connection::CONNECTED_FROM, data::key, error::ApiError, login
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const COORDINATOR: HeaderName = HeaderName::from_static(HEADER_COORDINATOR);
-pub const SLOW: Duration = Duration::from_millis(SLOW_MS);
+const SLOW: Duration = Duration::from_millis(SLOW_MS);
 const AGENT_BYTES_MAX: usize = 32;
 
 /// An extension of a response: how long its client asked the node to wait. That is no latency.
@@ -53,22 +53,29 @@ pub struct Listed(pub u64);
 
 /// An extension of a response: what a slow read or write waited for.
 #[derive(Clone, Default)]
-struct Delay {
-    replica: Option<NodeId>,
-    queued: Duration,
+pub struct Delay {
+    pub replica: Option<NodeId>,
+    pub queued: Duration,
 }
 
-/// Explains an operation that `began` long ago, and was `queued` behind other writes of its key for a part of that.
+impl Delay {
+    /// `None` for an operation that was not slow. It was `queued` behind other writes of its key for a part of its time.
+    pub fn of(took: Duration, slowest: Option<&NodeId>, queued: Duration) -> Option<Self> {
+        (took > SLOW).then(|| Self {
+            replica: slowest.filter(|_| queued < took / 2).cloned(),
+            queued,
+        })
+    }
+}
+
 pub fn note_delay(
     response: &mut Response,
     began: Instant,
     slowest: Option<&NodeId>,
     queued: Duration,
 ) {
-    let took = began.elapsed();
-    if took > SLOW {
-        let replica = slowest.filter(|_| queued < took / 2).cloned();
-        response.extensions_mut().insert(Delay { replica, queued });
+    if let Some(delay) = Delay::of(began.elapsed(), slowest, queued) {
+        response.extensions_mut().insert(delay);
     }
 }
 
@@ -205,24 +212,13 @@ impl Recording {
         let sent = response.body().size_hint().lower();
         let mut key = request.key();
         let mut keys = extensions.get().map_or(1, |Listed(keys)| *keys);
-        let whole = Access {
-            key: key.as_deref(),
-            is_listing: operation == Operation::List,
-            is_write: operation.is_write(),
-            is_refused: refusal.is_some(),
-            requests: 1.0,
-            keys: keys.max(1) as f32,
-            bytes: received.saturating_add(sent) as f32,
-        };
+        let bytes = received.saturating_add(sent);
+        let whole = Access::of(operation, key.as_deref(), refusal.is_some(), keys, bytes);
         let now_s = unix_ms() / 1000;
         if let Some(BatchKeys(batch)) = extensions.get().filter(|BatchKeys(b)| !b.is_empty()) {
-            let share = 1.0 / batch.len() as f32;
             let accesses = batch.iter().map(|(key, error)| Access {
-                key: Some(key),
                 is_refused: error.is_some_and(is_refusal),
-                requests: share,
-                bytes: whole.bytes * share,
-                ..whole
+                ..whole.part(key, batch.len())
             });
             self.recorder.count(now_s, client, accesses);
             let refused = batch.iter().find(|(_, e)| e.is_some_and(is_refusal));

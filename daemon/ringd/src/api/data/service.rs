@@ -86,12 +86,11 @@ impl<'a> DataService<'a> {
         let timeout = self.node.config.limits.request_timeout;
         let outcome = self.coordinator().read(key.clone(), level, timeout).await;
         self.count(Kind::Get, began, outcome.as_ref().err());
-        match &outcome {
-            // larger values take longer on an idle node too
-            Ok(done) => slot.ended(began.elapsed() / size_factor(&done.record.siblings)),
-            Err(ReplicationError::Deadline { .. }) => slot.ended(began.elapsed()),
-            Err(_) => {}
-        }
+        // larger values take longer on an idle node too
+        let took = began.elapsed();
+        let excused =
+            |done: &ReadOutcome| took.saturating_sub(took / size_factor(&done.record.siblings));
+        release(slot, took, [&outcome], excused);
         outcome.map_err(|error| self.refusal(key, error))
     }
 
@@ -107,12 +106,7 @@ impl<'a> DataService<'a> {
         let began = Instant::now();
         let key = request.key.clone();
         // the slot is taken until the write has ended, even if the client disconnects before
-        let ended = move |outcome: &Result<WriteOutcome, _>| match outcome {
-            // waiting for other writes of the same key says nothing about the load
-            Ok(done) => slot.ended(began.elapsed().saturating_sub(done.waited)),
-            Err(ReplicationError::Deadline { .. }) => slot.ended(began.elapsed()),
-            Err(_) => drop(slot),
-        };
+        let ended = move |result: &WriteResult| release(slot, began.elapsed(), [result], waited);
         let outcome = self.coordinator().write_then(request, ended).await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome.map_err(|error| self.refusal(&key, error))
@@ -127,27 +121,28 @@ impl<'a> DataService<'a> {
     ) -> ApiResult<Updated> {
         let (slot, began) = (self.enter(bytes)?, Instant::now());
         let outcome = self.update_admitted(key, update).await;
-        match &outcome {
-            // its chain is slow on an idle node too
-            Ok(done) if done.found.as_ref().map_or(0, Value::len) > bytes.max(LARGE_BYTES) => {}
-            Ok(done) => slot.ended(began.elapsed().saturating_sub(done.waited)),
-            Err(error) if error.code() == ErrorCode::DeadlineExceeded => {
-                slot.ended(began.elapsed());
-            }
-            Err(_) => {}
+        // the chain of a large value is slow on an idle node too
+        let is_large =
+            |done: &Updated| done.found.as_ref().map_or(0, Value::len) > bytes.max(LARGE_BYTES);
+        if !outcome.as_ref().is_ok_and(is_large) {
+            release(slot, began.elapsed(), [&outcome], |done| done.waited);
         }
-        outcome
+        Ok(outcome?)
     }
 
-    /// For one of several keys that share an admission slot.
-    pub async fn update_admitted(&self, key: &Key, update: Arc<dyn Update>) -> ApiResult<Updated> {
+    /// As [`Self::update`], for one of several keys that share an admission slot.
+    pub async fn update_admitted(
+        &self,
+        key: &Key,
+        update: Arc<dyn Update>,
+    ) -> Result<Updated, ReplicationError> {
         let began = Instant::now();
-        let outcome = self
+        let updating = self
             .coordinator()
-            .update(key.clone(), update, self.timeout())
-            .await;
+            .update(key.clone(), update, self.timeout());
+        let outcome = updating.await;
         self.count(Kind::Put, began, outcome.as_ref().err());
-        Ok(outcome?)
+        outcome
     }
 
     /// For the commands of a client that have shared an update with its first.
@@ -182,10 +177,7 @@ impl<'a> DataService<'a> {
             .coordinator()
             .renew(key.clone(), condition, deadline, self.timeout());
         let outcome = renewing.await;
-        if tells_load(&outcome) {
-            let waited = outcome.as_ref().map_or(Duration::ZERO, |done| done.waited);
-            slot.ended(began.elapsed().saturating_sub(waited));
-        }
+        release(slot, began.elapsed(), [&outcome], waited);
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome.map_err(|error| match error {
             ReplicationError::Precondition { present: false, .. } => {
@@ -207,10 +199,9 @@ impl<'a> DataService<'a> {
             .coordinator()
             .read_batch(keys.to_vec(), level, self.timeout());
         let results = reading.await?;
-        // skipped keys and quick refusals say nothing about the load
-        if results.iter().flatten().any(tells_load) {
-            slot.ended(began.elapsed());
-        }
+        release(slot, began.elapsed(), results.iter().flatten(), |_| {
+            Duration::ZERO
+        });
         let answered = results.iter().flatten();
         self.count_all(Kind::Get, began, answered.map(|r| r.as_ref().err()));
         let judge = |(result, key): (Option<ReadResult>, &Key)| {
@@ -229,12 +220,7 @@ impl<'a> DataService<'a> {
         let slot = self.node.admission.enter_batch(requests.len(), bytes)?;
         let began = Instant::now();
         let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
-        let ended = move |results: &[WriteResult]| {
-            let waited = results.iter().flatten().map(|done| done.waited).max();
-            if results.iter().any(tells_load) {
-                slot.ended(began.elapsed().saturating_sub(waited.unwrap_or_default()));
-            }
-        };
+        let ended = move |results: &[WriteResult]| release(slot, began.elapsed(), results, waited);
         let results = self.coordinator().write_batch_then(requests, ended).await?;
         self.count_all(Kind::Put, began, results.iter().map(|r| r.as_ref().err()));
         let judge = |(result, key): (WriteResult, &Key)| result.map_err(|e| self.refusal(key, e));
@@ -299,9 +285,27 @@ pub fn token(cluster: &ClusterId, key: &Key, seen: &VersionVector) -> String {
     context::encode(cluster, key, &seen.clone().without_decision())
 }
 
-/// Whether the time of an operation with this result shows how busy the node is.
-fn tells_load<T>(result: &Result<T, ReplicationError>) -> bool {
-    matches!(result, Ok(_) | Err(ReplicationError::Deadline { .. }))
+/// Frees the slot of a request, and reports its time to admission control, without the part that is `excused`. A quick
+/// refusal says nothing about the load, and is not reported.
+fn release<'r, T: 'r>(
+    slot: AdmissionSlot,
+    took: Duration,
+    results: impl IntoIterator<Item = &'r Result<T, ReplicationError>>,
+    excused: impl Fn(&T) -> Duration,
+) {
+    let excused = results.into_iter().filter_map(|result| match result {
+        Ok(done) => Some(excused(done)),
+        Err(ReplicationError::Deadline { .. }) => Some(Duration::ZERO),
+        Err(_) => None,
+    });
+    if let Some(excused) = excused.max() {
+        slot.ended(took.saturating_sub(excused));
+    }
+}
+
+/// Waiting for other writes of the same key says nothing about the load.
+fn waited(done: &WriteOutcome) -> Duration {
+    done.waited
 }
 
 /// Whether the client asked for something that the key does not allow, which another node would say as well.

@@ -180,7 +180,7 @@ async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Repl
         let delete = |key| {
             service
                 .update_admitted(key, update.clone())
-                .map_err(failed_write)
+                .map_err(|error| failed_write(error.into()))
         };
         let results = join_all(keys.iter().map(delete)).await;
         may_have_deleted |= results.iter().any(|result| match result {

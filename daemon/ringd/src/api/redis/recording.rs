@@ -18,7 +18,7 @@ use super::{
 };
 use crate::api::{
     error::{ApiError, ApiResult},
-    recording::SLOW,
+    recording::Delay,
 };
 
 /// In the metrics, whose `method` is the command.
@@ -70,23 +70,20 @@ pub fn record(
     };
     let (operation, bytes) = (operation(work), received + reply.map_or(0, Reply::size));
     let listed = result.as_ref().map_or(0, |answer| answer.listed);
-    let share = 1.0 / keys.len() as f32;
-    let accesses = keys.iter().map(|key| usage::Access {
-        key: Some(key),
-        is_listing: operation == Operation::List,
-        is_write: operation.is_write(),
-        is_refused: result.is_err(),
-        requests: share,
-        keys: listed.max(1) as f32,
-        bytes: bytes as f32 * share,
-    });
+    let whole = usage::Access::of(
+        operation,
+        None,
+        result.is_err(),
+        listed as u64,
+        bytes as u64,
+    );
+    let accesses = keys.iter().map(|key| whole.part(key, keys.len()));
     node.recorder.count(unix_ms() / 1000, client, accesses);
     let (waited_for, queued) = match result {
-        Ok(_) if took <= SLOW => return,
-        Ok(answer) if answer.waited < took / 2 => {
-            (answer.slowest.iter().cloned().collect(), answer.waited)
-        }
-        Ok(answer) => (Vec::new(), answer.waited),
+        Ok(answer) => match Delay::of(took, answer.slowest.as_ref(), answer.waited) {
+            Some(delay) => (Vec::from_iter(delay.replica), delay.queued),
+            None => return,
+        },
         Err(error) => (error.missing_replicas(), Duration::ZERO),
     };
     node.recorder.log(LoggedRequest {
