@@ -21,6 +21,8 @@ pub mod quorum;
 pub mod signals;
 pub mod text;
 pub mod time;
+#[cfg(feature = "tokens-file")]
+pub mod tokens_file;
 pub mod topology;
 pub mod variables;
 pub mod version;

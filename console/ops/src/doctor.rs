@@ -7,7 +7,6 @@
 mod access_rules;
 mod backlog_rules;
 mod case;
-mod catalogue;
 mod cluster_rules;
 pub mod code;
 mod commands;

@@ -244,7 +244,7 @@ impl EventCode {
 
 #[cfg(test)]
 mod tests {
-    use std::{env, fmt::Write, fs, path::Path};
+    use std::fmt::Write;
 
     use utoipa::PartialSchema;
 
@@ -255,22 +255,8 @@ mod tests {
 
     #[test]
     fn events_page() {
-        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-        let path = docs.join("reference/events.md");
-        let page = fs::read_to_string(&path).expect("the page can be read");
-        let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");
-        let (_, after) = rest.split_once(END).expect("a line that ends the part");
-        let expected = format!("{before}{BEGIN}\n{}\n{END}{after}", table());
-        if env::var_os("UPDATE_DOCS").is_some() {
-            fs::write(&path, expected).expect("the page can be written");
-        } else {
-            assert!(
-                page == expected,
-                "docs/reference/events.md is out of date: run UPDATE_DOCS=1 cargo test -p {} \
-                 events_page",
-                env!("CARGO_PKG_NAME")
-            );
-        }
+        let text = format!("\n{}", table());
+        test_base::pages::check_generated("reference/events.md", BEGIN, END, &text);
     }
 
     /// The schema lists all codes, so a new one cannot be missed.

@@ -1,6 +1,7 @@
 //! Test support that needs none of the project's programs or crates, so that any unit test may depend on it.
 
 pub mod openssl;
+pub mod pages;
 pub mod port;
 pub mod process;
 pub mod registry;

@@ -1,4 +1,4 @@
-//! The stable codes of findings, and the checks that they fail. `catalogue.rs` explains each code.
+//! The stable codes of findings, and the checks that they fail. `docs/reference/findings.md` explains each code.
 
 use serde::Serialize;
 use strum::{Display, EnumIter, IntoStaticStr};
@@ -170,5 +170,37 @@ impl Code {
             self,
             Self::ConsoleDisconnected | Self::ConsoleFallback | Self::ConsoleSeesOne
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strum::IntoEnumIterator;
+
+    use super::*;
+
+    #[test]
+    fn the_findings_page_explains_each_code_and_names_its_check() {
+        let page = std::fs::read_to_string(test_base::pages::path("reference/findings.md"));
+        let page = page.expect("the page can be read");
+        let row = |line: &str| {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            assert!(!cells[3].is_empty() && !cells[4].is_empty(), "{line}");
+            [cells[1].to_owned(), cells[2].to_owned()]
+        };
+        let rows = page.lines().filter(|line| line.starts_with("| `"));
+        let expected = |code: Code| {
+            let check = code.reminder().or(code.check());
+            [
+                format!("`{code}`"),
+                check.map_or(String::new(), |c| format!("`{c}`")),
+            ]
+        };
+        let mut codes: Vec<Code> = Code::iter().collect();
+        codes.sort_by_key(|code| <&str>::from(*code));
+        assert_eq!(
+            Vec::from_iter(rows.map(row)),
+            Vec::from_iter(codes.into_iter().map(expected))
+        );
     }
 }

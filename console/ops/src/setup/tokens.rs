@@ -2,17 +2,19 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::civil::Date;
-use ringmaster_shared::{id::NodeId, text};
-use serde::{Deserialize, Serialize};
+use ring::digest::{SHA256, digest};
+use ringmaster_shared::{
+    text,
+    tokens_file::{self, Entry, PREFIX},
+};
+use serde::Serialize;
 
 use super::{read, refuse, sha256};
 use crate::staged::{self, Rights};
 
-/// It lets people and scanners recognise a token.
-const PREFIX: &str = "ringmaster_";
 /// The file holds only hashes.
 pub(super) const RIGHTS: Rights = Rights::AtMost(0o644);
 
@@ -29,9 +31,8 @@ pub struct Grant {
 }
 
 /// A token as the file describes it.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct Entry {
+#[derive(Serialize)]
+struct Table {
     sha256: String,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     operate: bool,
@@ -48,10 +49,9 @@ pub fn create(file: &Path, grant: &Grant) -> anyhow::Result<String> {
     let _lock = staged::lock(staged::parent(&staged::target_of(file)?))?;
     let old = read(file)?.unwrap_or_default();
     let (shown, name) = (file.display(), &grant.name);
-    if parse::<toml::Table>(&old)
-        .with_context(|| shown.to_string())?
-        .contains_key(name)
-    {
+    let text = text::decode(&old).with_context(|| shown.to_string())?;
+    let tables = tokens_file::tables(text).with_context(|| shown.to_string())?;
+    if tables.contains_key(name) {
         return refuse(format!(
             "{shown} already has the token {name}. To replace it, create another one under a new name, and \
              remove the table of {name} when no client uses it"
@@ -70,58 +70,21 @@ fn token(random: [u8; 32]) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(random))
 }
 
-fn parse<T: serde::de::DeserializeOwned>(file: &[u8]) -> anyhow::Result<T> {
-    let text = text::decode(file)?;
-    // the library quotes the file, which may hold a token or a key by mistake
-    toml::from_str(text).map_err(|error| {
-        let before = error.span().and_then(|span| text.get(..span.start));
-        let line = before.unwrap_or_default().matches('\n').count() + 1;
-        anyhow::anyhow!(
-            "line {line} does not belong in a tokens file: TOML with a table for each client, which has sha256, \
-             operate, read, write and expires"
-        )
-    })
+/// The tokens of a file, or why a node would refuse it. Errors show no token.
+pub(super) fn entries(file: &[u8]) -> anyhow::Result<Vec<Entry>> {
+    Ok(tokens_file::parse(text::decode(file)?)?)
 }
 
-/// The tokens of a file by their names, or why a node would refuse the file. Errors show no token.
-pub(super) fn entries(file: &[u8]) -> anyhow::Result<BTreeMap<String, Entry>> {
-    let entries: BTreeMap<String, Entry> = parse(file)?;
-    let mut names = BTreeMap::new();
-    for (name, entry) in &entries {
-        ensure!(
-            NodeId::new(name).is_ok() && !name.starts_with(PREFIX),
-            "the name of a client is 1 to 64 letters, digits, '-', '_' or '.', and not its token"
-        );
-        let hash = entry.sha256.to_ascii_lowercase();
-        let is_hash = hash.len() == 64 && hash.bytes().all(|digit| digit.is_ascii_hexdigit());
-        ensure!(is_hash, "[{name}]: sha256 needs 64 hexadecimal digits");
-        let is_day = |day: &toml::Value| {
-            day.as_datetime()
-                .is_some_and(|day| day.date.is_some() && day.time.is_none())
-        };
-        ensure!(
-            entry.expires.as_ref().is_none_or(is_day),
-            "[{name}]: expires is a day without quotes, such as 2027-06-30"
-        );
-        if let Some(other) = names.insert(hash, name) {
-            anyhow::bail!("{other} and {name} have the same token");
-        }
-    }
-    Ok(entries)
-}
-
-pub(super) fn accepts(entries: &BTreeMap<String, Entry>, token: &str) -> bool {
-    let hash = sha256(token.as_bytes());
-    entries
-        .values()
-        .any(|entry| entry.sha256.eq_ignore_ascii_case(&hash))
+pub(super) fn accepts(entries: &[Entry], token: &str) -> bool {
+    let hash = digest(&SHA256, token.as_bytes());
+    entries.iter().any(|entry| entry.hash == hash.as_ref())
 }
 
 /// The file with one more table at its end.
 pub(super) fn with_entry(old: &[u8], token: &str, grant: &Grant) -> anyhow::Result<Vec<u8>> {
     let text = text::decode(old)?;
     let expires = grant.expires.map(|day| day.to_string().parse());
-    let entry = Entry {
+    let entry = Table {
         sha256: sha256(token.as_bytes()),
         operate: grant.operate,
         read: grant.read.clone(),
@@ -201,6 +164,6 @@ mod tests {
             assert!(!entry.contains_key("operate"));
             assert_eq!(read.contains_key("c"), old.contains('c'));
         }
-        assert!(parse::<toml::Table>(b"[a").is_err());
+        assert!(entries(b"[a").is_err());
     }
 }

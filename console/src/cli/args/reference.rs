@@ -1,6 +1,6 @@
 //! Writes the part of `docs/reference/cli.md` that lists the verbs and flags of `ringmaster`.
 
-use std::{env, ffi::OsStr, fmt::Write, fs, path::Path};
+use std::{ffi::OsStr, fmt::Write};
 
 use clap::{Arg, ArgAction, Command, CommandFactory, builder::PossibleValue};
 
@@ -9,24 +9,10 @@ const END: &str = "<!-- End of the verbs of ringmaster -->\n";
 
 #[test]
 fn cli_page() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let path = docs.join("reference/cli.md");
-    let page = fs::read_to_string(&path).expect("the page can be read");
-    let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");
-    let (_, after) = rest.split_once(END).expect("a line that ends the part");
     let root = super::Cli::command();
     let mut text = table(&root);
     verbs(&root, "", &mut text);
-    let expected = format!("{before}{BEGIN}{text}\n{END}{after}");
-    if env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, expected).expect("the page can be written");
-    } else {
-        assert!(
-            page == expected,
-            "docs/reference/cli.md is out of date: run UPDATE_DOCS=1 cargo test -p {} cli_page",
-            env!("CARGO_PKG_NAME")
-        );
-    }
+    test_base::pages::check_generated("reference/cli.md", BEGIN, END, &text);
 }
 
 /// A heading for each verb, with its help and its arguments.

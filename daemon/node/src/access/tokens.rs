@@ -1,50 +1,27 @@
-//! The tokens file: who may do what. Pure.
+//! The tokens of a node, and what each may do. Pure.
 //!
-//! It has a table for each token, with the hash of the token and its rights. The hash is looked up, so no secret
-//! is compared byte by byte. Tokens are long and random, so a slow hash would protect nothing.
+//! The hash of a token is looked up, so no secret is compared byte by byte. Tokens are long and random, so a slow hash
+//! would protect nothing.
 
 use std::{
     collections::{BTreeSet, HashMap},
     sync::Arc,
 };
 
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use jiff::Timestamp;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
-use ringmaster_shared::api::health::ExpiringToken;
-use thiserror::Error;
+use ringmaster_shared::{
+    api::health::ExpiringToken,
+    tokens_file::{self, Entry, Hash, Rights, TokensError},
+};
 use tokio_util::sync::CancellationToken;
-use toml::{Table, Value, value::Datetime};
 
 use super::expiry::is_token_reported;
 use crate::status::uniform::{fingerprint, set};
 
-/// Far more than a cluster has clients.
-const TOKENS_MAX: usize = 10_000;
 /// The summary of more tokens names none of them, as it is part of every status.
 const NAMED_MAX: usize = 32;
-const NAME_MAX: usize = 64;
-/// With which each token begins.
-const PREFIX: &str = "ringmaster_";
-
-/// No message shows any of the file but names of clients: a token may be in the wrong place.
-#[derive(Debug, PartialEq, Eq, Error)]
-pub enum TokensError {
-    #[error("line {0} is not valid TOML")]
-    Syntax(usize),
-    #[error("it has no token: `ringmaster token create` adds one")]
-    Empty,
-    #[error("it has more than {TOKENS_MAX} tokens")]
-    TooMany,
-    #[error(
-        "the name of a client is 1 to {NAME_MAX} letters, digits, '-', '_' or '.', and not its token"
-    )]
-    Name,
-    #[error("[{name}]: {why}")]
-    Table { name: String, why: &'static str },
-    #[error("{0} and {1} have the same token")]
-    Twice(String, String),
-}
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,54 +50,10 @@ pub struct Token {
     pub revoked: CancellationToken,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Rights {
-    /// Everything, other rights included.
-    operate: bool,
-    /// Prefixes of keys.
-    read: Vec<String>,
-    /// Prefixes of keys; includes reading.
-    write: Vec<String>,
-}
-
-/// The content of one table.
-#[derive(Default)]
-struct Entry {
-    hash: Option<Hash>,
-    rights: Rights,
-    expires: Option<Timestamp>,
-}
-
-/// SHA-256 of a token.
-type Hash = [u8; 32];
-
 #[derive(Debug, Default)]
 pub struct Tokens {
     by_hash: HashMap<Hash, Arc<Token>>,
     summary: String,
-}
-
-impl Rights {
-    /// Each right once, without those that another one includes.
-    fn canonical(&self) -> BTreeSet<String> {
-        if self.operate {
-            return ["operate".to_owned()].into();
-        }
-        let writes = shortest(&self.write);
-        let mut reads = shortest(self.read.iter().chain(&self.write));
-        reads.retain(|prefix| !writes.contains(prefix));
-        let reads = reads.iter().map(|prefix| format!("read {prefix}"));
-        let writes = writes.iter().map(|prefix| format!("write {prefix}"));
-        reads.chain(writes).collect()
-    }
-}
-
-/// The prefixes that do not begin with another one.
-fn shortest<'a>(prefixes: impl IntoIterator<Item = &'a String>) -> Vec<&'a String> {
-    let mut sorted = Vec::from_iter(prefixes);
-    sorted.sort();
-    sorted.dedup_by(|later, kept| later.starts_with(kept.as_str()));
-    sorted
 }
 
 impl Token {
@@ -163,39 +96,22 @@ impl Token {
 
 impl Tokens {
     pub fn parse(text: &str, written: Timestamp) -> Result<Self, TokensError> {
-        let tables: Table = text.parse().map_err(|e: toml::de::Error| {
-            let before = e.span().map_or(0, |span| span.start.min(text.len()));
-            TokensError::Syntax(text[..before].matches('\n').count() + 1)
-        })?;
-        if tables.is_empty() {
+        let entries = tokens_file::parse(text)?;
+        if entries.is_empty() {
             return Err(TokensError::Empty);
         }
-        if tables.len() > TOKENS_MAX {
-            return Err(TokensError::TooMany);
-        }
-        let mut by_hash: HashMap<Hash, Arc<Token>> = HashMap::new();
-        for (name, table) in tables {
-            if !is_name(&name) {
-                return Err(TokensError::Name);
-            }
-            let missing = "sha256 is missing";
-            let entry = entry(table).and_then(|entry| Ok((entry.hash.ok_or(missing)?, entry)));
-            let (hash, entry) = entry.map_err(|why| TokensError::Table {
-                name: name.clone(),
-                why,
-            })?;
+        let token = |entry: Entry| {
             let token = Token {
-                name: name.clone(),
+                name: entry.name,
                 rights: entry.rights,
                 valid_from: written,
                 expires: entry.expires,
                 last_refused: Mutex::default(),
                 revoked: CancellationToken::new(),
             };
-            if let Some(other) = by_hash.insert(hash, Arc::new(token)) {
-                return Err(TokensError::Twice(other.name.clone(), name));
-            }
-        }
+            (entry.hash, Arc::new(token))
+        };
+        let by_hash: HashMap<_, _> = entries.into_iter().map(token).collect();
         let mut summary = set(by_hash.iter().map(|(hash, token)| token.summary(hash)));
         if by_hash.len() > NAMED_MAX {
             summary = format!("*:{}", fingerprint(summary.as_bytes()));
@@ -258,74 +174,6 @@ impl Tokens {
             }
         }
     }
-}
-
-fn is_name(name: &str) -> bool {
-    let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(fits) && !name.starts_with(PREFIX)
-}
-
-fn entry(table: Value) -> Result<Entry, &'static str> {
-    let Value::Table(table) = table else {
-        return Err("it has to be a table");
-    };
-    let mut entry = Entry::default();
-    for (key, value) in table {
-        match key.as_str() {
-            "sha256" => {
-                let hash = value.as_str().and_then(hash);
-                entry.hash = Some(hash.ok_or("sha256 has to be 64 hexadecimal digits")?);
-            }
-            "operate" => {
-                entry.rights.operate = value.as_bool().ok_or("operate has to be true or false")?;
-            }
-            "read" => {
-                entry.rights.read = prefixes(value).ok_or("read has to be a list of prefixes")?;
-            }
-            "write" => {
-                entry.rights.write = prefixes(value).ok_or("write has to be a list of prefixes")?;
-            }
-            "expires" => {
-                let end = value.as_datetime().and_then(end_of_day);
-                entry.expires = Some(end.ok_or("expires has to be a date, such as 2027-06-30")?);
-            }
-            _ => return Err("it may have only sha256, operate, read, write and expires"),
-        }
-    }
-    Ok(entry)
-}
-
-fn hash(text: &str) -> Option<Hash> {
-    let mut hash = Hash::default();
-    if text.len() != 2 * hash.len() || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (at, byte) in hash.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
-    }
-    Some(hash)
-}
-
-fn prefixes(value: Value) -> Option<Vec<String>> {
-    let Value::Array(prefixes) = value else {
-        return None;
-    };
-    let prefixes = prefixes.into_iter().map(|prefix| match prefix {
-        Value::String(prefix) => Some(prefix),
-        _ => None,
-    });
-    prefixes.collect()
-}
-
-/// Midnight (UTC) after the day.
-fn end_of_day(day: &Datetime) -> Option<Timestamp> {
-    let (Some(date), None, None) = (day.date, day.time, day.offset) else {
-        return None;
-    };
-    let year = i16::try_from(date.year).ok()?;
-    let date = Date::new(year, date.month.cast_signed(), date.day.cast_signed()).ok()?;
-    let midnight = date.tomorrow().ok()?.to_zoned(TimeZone::UTC).ok()?;
-    Some(midnight.timestamp())
 }
 
 #[cfg(test)]

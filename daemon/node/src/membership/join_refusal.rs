@@ -269,7 +269,7 @@ impl fmt::Display for JoinRefusal {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, env, fs, path::Path};
+    use std::collections::BTreeSet;
 
     use ringd_gossip::testing::id;
 
@@ -379,22 +379,10 @@ mod tests {
 
     #[test]
     fn runbook_page() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/runbook.md");
-        let page = fs::read_to_string(&path).expect("the page can be read");
-        let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");
-        let (_, after) = rest.split_once(END).expect("a line that ends the part");
         let row =
             |refusal: &JoinRefusal| format!("  | `{}` | {} |\n", refusal.code(), refusal.remedy());
         let rows: String = all().iter().map(row).collect();
-        let expected =
-            format!("{before}{BEGIN}\n  | code | do |\n  |---|---|\n{rows}\n{END}{after}");
-        if env::var_os("UPDATE_DOCS").is_some() {
-            return fs::write(&path, expected).expect("the page can be written");
-        }
-        assert!(
-            page == expected,
-            "the runbook is out of date: run UPDATE_DOCS=1 cargo test -p {} runbook_page",
-            env!("CARGO_PKG_NAME")
-        );
+        let text = format!("\n  | code | do |\n  |---|---|\n{rows}");
+        test_base::pages::check_generated("operations/runbook.md", BEGIN, END, &text);
     }
 }

@@ -137,7 +137,7 @@ fn create_token(dir: &Path, file: &str, grant: &Grant) -> anyhow::Result<()> {
     let (path, list) = (dir.join(file), dir.join(TOKENS));
     let known = read(&list)?.unwrap_or_default();
     let entries = tokens::entries(&known).with_context(|| cannot("read", &list))?;
-    let has_name = entries.contains_key(&grant.name);
+    let has_name = entries.iter().any(|entry| entry.name == grant.name);
     let token = match read(&path)? {
         Some(token) => text::decode(&token)
             .with_context(|| cannot("read", &path))?

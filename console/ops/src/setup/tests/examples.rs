@@ -251,7 +251,7 @@ fn init_refuses_what_would_make_a_second_cluster_or_a_broken_one() {
     site.refuses("named ~", || init::run(&unexpanded, Timestamp::now()));
     for (secret, added, why) in [
         ("ring/keyring", "oops\n", "line 2"),
-        ("ring/tokens.toml", "wirte = ['']\n", "does not belong"),
+        ("ring/tokens.toml", "wirte = ['']\n", "may have only sha256"),
         ("ring/tokens.toml", "[x]\n", "[x]: sha256"),
         ("ring/admin.token", "x", "would refuse"),
     ] {

@@ -1,6 +1,6 @@
 //! Writes the tables of `docs/reference/configuration.md`.
 
-use std::{env, fmt::Write, fs, path::Path};
+use std::fmt::Write;
 
 use super::{SETTINGS, Setting};
 
@@ -10,21 +10,7 @@ const WRITES: &str = "a String takes everything";
 
 #[test]
 fn configuration_page() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    let path = docs.join("reference/configuration.md");
-    let page = fs::read_to_string(&path).expect("the page can be read");
-    let (before, rest) = page.split_once(BEGIN).expect("a line that begins the part");
-    let (_, after) = rest.split_once(END).expect("a line that ends the part");
-    let expected = format!("{before}{BEGIN}{}\n{END}{after}", tables());
-    if env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, expected).expect("the page can be written");
-    } else {
-        assert!(
-            page == expected,
-            "docs/reference/configuration.md is out of date: run UPDATE_DOCS=1 cargo test -p {} configuration_page",
-            env!("CARGO_PKG_NAME")
-        );
-    }
+    test_base::pages::check_generated("reference/configuration.md", BEGIN, END, &tables());
 }
 
 /// One table for each heading.

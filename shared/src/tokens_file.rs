@@ -1,0 +1,179 @@
+//! The tokens file, which nodes read and the console extends: a table for each token, with its hash and its permissions.
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use thiserror::Error;
+use toml::{Table, Value, value::Datetime};
+
+/// Far more than a cluster has clients.
+const TOKENS_MAX: usize = 10_000;
+const NAME_MAX: usize = 64;
+/// Each token begins with it, so that people and scanners recognise one.
+pub const PREFIX: &str = "ringmaster_";
+
+/// No message shows any of the file but names of clients: a token may be in the wrong place.
+#[derive(Debug, PartialEq, Eq, Error)]
+pub enum TokensError {
+    #[error("line {0} is not valid TOML")]
+    Syntax(usize),
+    #[error("it has no token: `ringmaster token create` adds one")]
+    Empty,
+    #[error("it has more than {TOKENS_MAX} tokens")]
+    TooMany,
+    #[error(
+        "the name of a client is 1 to {NAME_MAX} letters, digits, '-', '_' or '.', and not its token"
+    )]
+    Name,
+    #[error("[{name}]: {why}")]
+    Table { name: String, why: &'static str },
+    #[error("{0} and {1} have the same token")]
+    Twice(String, String),
+}
+
+/// SHA-256 of a token.
+pub type Hash = [u8; 32];
+
+/// The content of one table.
+#[derive(Debug)]
+pub struct Entry {
+    pub name: String,
+    pub hash: Hash,
+    pub rights: Rights,
+    /// The first moment at which it is not valid.
+    pub expires: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Rights {
+    /// Everything, other rights included.
+    pub operate: bool,
+    /// Prefixes of keys.
+    pub read: Vec<String>,
+    /// Prefixes of keys; includes reading.
+    pub write: Vec<String>,
+}
+
+impl Rights {
+    /// Each right once, without those that another one includes.
+    pub fn canonical(&self) -> BTreeSet<String> {
+        if self.operate {
+            return ["operate".to_owned()].into();
+        }
+        let writes = shortest(&self.write);
+        let mut reads = shortest(self.read.iter().chain(&self.write));
+        reads.retain(|prefix| !writes.contains(prefix));
+        let reads = reads.iter().map(|prefix| format!("read {prefix}"));
+        let writes = writes.iter().map(|prefix| format!("write {prefix}"));
+        reads.chain(writes).collect()
+    }
+}
+
+/// The prefixes that do not begin with another one.
+fn shortest<'a>(prefixes: impl IntoIterator<Item = &'a String>) -> Vec<&'a String> {
+    let mut sorted = Vec::from_iter(prefixes);
+    sorted.sort();
+    sorted.dedup_by(|later, kept| later.starts_with(kept.as_str()));
+    sorted
+}
+
+/// The tables of a file, unchecked.
+pub fn tables(text: &str) -> Result<Table, TokensError> {
+    text.parse().map_err(|e: toml::de::Error| {
+        let before = e.span().and_then(|span| text.get(..span.start));
+        TokensError::Syntax(before.unwrap_or_default().matches('\n').count() + 1)
+    })
+}
+
+/// The tokens of a file. It may have none.
+pub fn parse(text: &str) -> Result<Vec<Entry>, TokensError> {
+    let tables = tables(text)?;
+    if tables.len() > TOKENS_MAX {
+        return Err(TokensError::TooMany);
+    }
+    let (mut entries, mut names) = (Vec::new(), HashMap::new());
+    for (name, table) in tables {
+        if !is_name(&name) {
+            return Err(TokensError::Name);
+        }
+        let entry = entry(&name, table).map_err(|why| TokensError::Table { name, why })?;
+        if let Some(other) = names.insert(entry.hash, entry.name.clone()) {
+            return Err(TokensError::Twice(other, entry.name));
+        }
+        entries.push(entry);
+    }
+    Ok(entries)
+}
+
+fn is_name(name: &str) -> bool {
+    let fits = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(fits) && !name.starts_with(PREFIX)
+}
+
+fn entry(name: &str, table: Value) -> Result<Entry, &'static str> {
+    let Value::Table(table) = table else {
+        return Err("it has to be a table");
+    };
+    let (mut sha256, mut rights, mut expires) = (None, Rights::default(), None);
+    for (key, value) in table {
+        match key.as_str() {
+            "sha256" => {
+                let hash = value.as_str().and_then(hash);
+                sha256 = Some(hash.ok_or("sha256 has to be 64 hexadecimal digits")?);
+            }
+            "operate" => {
+                rights.operate = value.as_bool().ok_or("operate has to be true or false")?;
+            }
+            "read" => {
+                rights.read = prefixes(value).ok_or("read has to be a list of prefixes")?;
+            }
+            "write" => {
+                rights.write = prefixes(value).ok_or("write has to be a list of prefixes")?;
+            }
+            "expires" => {
+                let end = value.as_datetime().and_then(end_of_day);
+                expires = Some(end.ok_or("expires has to be a date, such as 2027-06-30")?);
+            }
+            _ => return Err("it may have only sha256, operate, read, write and expires"),
+        }
+    }
+    Ok(Entry {
+        name: name.to_owned(),
+        hash: sha256.ok_or("sha256 is missing")?,
+        rights,
+        expires,
+    })
+}
+
+fn hash(text: &str) -> Option<Hash> {
+    let mut hash = Hash::default();
+    if text.len() != 2 * hash.len() || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
+        return None;
+    }
+    for (at, byte) in hash.iter_mut().enumerate() {
+        *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).ok()?;
+    }
+    Some(hash)
+}
+
+fn prefixes(value: Value) -> Option<Vec<String>> {
+    let Value::Array(prefixes) = value else {
+        return None;
+    };
+    let prefixes = prefixes.into_iter().map(|prefix| match prefix {
+        Value::String(prefix) => Some(prefix),
+        _ => None,
+    });
+    prefixes.collect()
+}
+
+/// Midnight (UTC) after the day.
+fn end_of_day(day: &Datetime) -> Option<Timestamp> {
+    let (Some(date), None, None) = (day.date, day.time, day.offset) else {
+        return None;
+    };
+    let year = i16::try_from(date.year).ok()?;
+    let date = Date::new(year, date.month.cast_signed(), date.day.cast_signed()).ok()?;
+    let midnight = date.tomorrow().ok()?.to_zoned(TimeZone::UTC).ok()?;
+    Some(midnight.timestamp())
+}
