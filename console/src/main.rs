@@ -6,6 +6,10 @@ mod demo;
 mod exit;
 #[cfg(test)]
 mod fix_tests;
+#[cfg(test)]
+#[path = "../../tests/fixtures/ops/mod.rs"]
+#[allow(dead_code, unused_imports, reason = "the tests of `ops` use the rest")]
+mod ops_fixture;
 mod output;
 mod signals;
 mod source;

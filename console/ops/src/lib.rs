@@ -3,6 +3,10 @@
 //! Nothing here parses arguments, draws, prints or chooses an exit code. Decisions are pure functions of what the nodes
 //! answered; runners send requests through [`ringmaster_client`] and report their progress as values.
 
+// for the fixtures, which the tests of other crates compile too
+#[cfg(test)]
+extern crate self as ringmaster_ops;
+
 pub mod archive;
 pub mod backup;
 pub mod bulk;
@@ -17,6 +21,8 @@ pub mod diagnosis;
 pub mod doctor;
 pub mod events;
 pub mod failure;
+#[cfg(test)]
+#[path = "../../../tests/fixtures/ops/mod.rs"]
 pub mod fixture;
 pub mod format;
 pub mod jobs;

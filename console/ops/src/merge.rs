@@ -68,19 +68,19 @@ pub struct Plan {
 #[derive(Debug, Clone)]
 pub struct Participants {
     /// The remaining cluster and its members.
-    into: MembersResponse,
+    pub into: MembersResponse,
     /// Whether the remaining cluster refuses nodes without certificates.
-    requires_tls: bool,
-    losing: Vec<Losing>,
+    pub requires_tls: bool,
+    pub losing: Vec<Losing>,
 }
 
 /// A node of a losing cluster, as it describes itself.
 #[derive(Debug, Clone)]
-struct Losing {
-    endpoint: String,
-    status: StatusResponse,
-    members: MembersResponse,
-    ring: Vec<RingNode>,
+pub struct Losing {
+    pub endpoint: String,
+    pub status: StatusResponse,
+    pub members: MembersResponse,
+    pub ring: Vec<RingNode>,
 }
 
 impl Losing {
@@ -315,6 +315,5 @@ impl Plan {
     }
 }
 
-pub mod fixture;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,6 @@
 
 pub mod clean;
 mod findings;
-pub mod fixture;
 pub mod gate_timeout;
 pub mod lease;
 pub mod plan;
@@ -124,7 +123,7 @@ mod tests {
     use ringmaster_shared::member::STOPPING_REASON;
 
     use super::*;
-    use crate::procedure::fixture::status;
+    use crate::fixture::procedure::status;
 
     #[test]
     fn a_node_drained_by_an_operator_must_be_resumed() {

@@ -234,8 +234,8 @@ pub async fn keys_of(client: &Client, lines: &KeyLines<'_>, file: &str) -> Resul
 
 #[cfg(test)]
 mod tests {
+    use crate::ops_fixture::client;
     use fake_node::{FakeNode, Reply, document, nobody, refused};
-    use ringmaster_ops::fixture::client;
     use ringmaster_shared::{
         api::{data::BATCH_MAX, feature::DOCUMENT_PATH},
         error::ErrorCode,

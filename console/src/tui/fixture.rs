@@ -1,4 +1,4 @@
-//! States of the dashboard for tests: the clusters of [`ringmaster_ops::fixture`] on its screens.
+//! States of the dashboard for tests: the clusters of `tests/fixtures/ops` on its screens.
 
 pub mod changes;
 mod matrix;
@@ -9,10 +9,11 @@ pub mod shapes;
 pub mod store;
 pub mod top;
 
+use crate::ops_fixture as scenes;
+pub use crate::ops_fixture::*;
 pub use matrix::{matrix, matrix_large, with_dead};
 pub use procedures::{clean_restart, failed_restart, restart_elsewhere};
-pub use ringmaster_ops::fixture::*;
-use ringmaster_ops::{fixture as scenes, link::LinkState};
+use ringmaster_ops::link::LinkState;
 
 use super::{
     app::App,

@@ -15,5 +15,4 @@ pub mod list;
 pub mod permissions;
 pub mod plural;
 pub mod secret;
-pub mod testing;
 pub mod time;

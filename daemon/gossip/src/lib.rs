@@ -9,6 +9,10 @@
 //! members are retried forever; no operation waits for a slow peer; a node sends nothing after
 //! [`GossipHandle::announce_stopped`].
 
+// for the fixtures, which the tests of other crates compile too
+#[cfg(test)]
+extern crate self as ringd_gossip;
+
 mod addresses;
 pub mod claim;
 mod codec;
@@ -36,6 +40,8 @@ mod driver_tests;
 #[cfg(test)]
 #[path = "../tests/simulation/mod.rs"]
 mod simulation;
+#[cfg(test)]
+#[path = "../../../tests/fixtures/gossip.rs"]
 pub mod testing;
 
 use std::{

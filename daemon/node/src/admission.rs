@@ -199,7 +199,7 @@ fn sentence(refusal: AdmissionRefusal) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::id;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -226,7 +226,7 @@ impl Node {
         self.stage.load().running().cloned()
     }
 
-    pub(crate) fn enter(&self, stage: Stage) {
+    pub fn enter(&self, stage: Stage) {
         self.stage.store(Arc::new(stage));
     }
 

@@ -3,6 +3,10 @@
 //! [`Node`] exists as long as the port is open. [`start`] takes it through its [`stage`]s: store, cluster, gossip,
 //! coordinator. The binary adds the HTTP API and decides when to stop.
 
+// for the fixtures, which the tests of other crates compile too
+#[cfg(test)]
+extern crate self as ringd_node;
+
 pub mod access;
 pub mod admission;
 mod build_info;
@@ -10,6 +14,8 @@ pub mod config;
 pub mod container;
 pub mod data_dir;
 pub mod discovery;
+#[cfg(test)]
+mod fixtures;
 mod handle;
 pub mod keys;
 pub mod membership;
@@ -19,6 +25,8 @@ pub mod stage;
 pub mod start;
 pub mod status;
 pub mod survey;
+#[cfg(test)]
+#[path = "../../../tests/fixtures/node.rs"]
 pub mod testing;
 pub mod usage;
 

@@ -10,7 +10,7 @@ pub mod entry;
 pub mod formation;
 pub(crate) mod join_refusal;
 pub mod merge;
-pub(crate) mod next_step;
+pub mod next_step;
 pub mod processes;
 pub(crate) mod remembered;
 pub(crate) mod seed_contact;

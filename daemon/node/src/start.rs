@@ -210,7 +210,7 @@ fn known(node: &SharedNode, seeds: Vec<String>) -> Known {
 }
 
 /// Other nodes can connect from here on.
-pub(crate) fn accept_peers(
+pub fn accept_peers(
     node: &SharedNode,
     store: &Store,
     arrived: &ReceivedDatagrams,
@@ -256,7 +256,7 @@ pub(crate) fn accept_peers(
     (peers, Arc::new(server))
 }
 
-pub(crate) fn gossip_parts(
+pub fn gossip_parts(
     node: &SharedNode,
     opened: &Opened,
     socket: UdpSocket,

@@ -5,14 +5,24 @@
 //! - `tombstones` removes tombstones that no replica needs any longer.
 //! - `watch` follows keys and prefixes for clients.
 
+// for the fixtures, which the tests of other crates compile too
+#[cfg(test)]
+extern crate self as ringd_replication;
+
 pub mod anti_entropy;
 pub mod clock;
 mod context;
 pub mod coordinator;
+#[cfg(test)]
+#[path = "../../../tests/fixtures/gossip.rs"]
+pub mod gossip_fixtures;
 pub mod hints;
 pub mod incoming_hints;
 pub mod key_locks;
 pub mod network;
+#[cfg(test)]
+#[path = "../tests/passive_cluster/mod.rs"]
+mod passive_cluster;
 mod promise_repair;
 pub mod promises;
 mod reach;
@@ -20,12 +30,14 @@ pub mod replica;
 mod replica_client;
 mod rounds;
 pub mod settings;
+#[cfg(test)]
+#[path = "../../../tests/fixtures/replication/mod.rs"]
 pub mod testing;
 #[cfg(test)]
 #[path = "../tests/cluster/mod.rs"]
 pub(crate) mod tests;
 pub mod tombstones;
-mod traffic;
+pub mod traffic;
 pub mod transfer;
 pub mod watch;
 pub mod watched_keys;

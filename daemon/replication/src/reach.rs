@@ -59,7 +59,8 @@ fn lifecycle_reason(lifecycle: Lifecycle) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view};
+    use crate::gossip_fixtures::member_view;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -7,6 +7,8 @@ mod api;
 mod child_reaper;
 mod cli;
 mod exec;
+#[cfg(test)]
+mod fixtures;
 mod logging;
 mod parent_watch;
 mod run;

@@ -36,8 +36,11 @@ mod sizes;
 mod space;
 mod summary;
 mod table;
+mod test_hooks;
 mod threads;
 
+#[cfg(test)]
+#[path = "../../../tests/fixtures/storage.rs"]
 pub mod testing;
 #[cfg(test)]
 #[path = "../tests/store/mod.rs"]

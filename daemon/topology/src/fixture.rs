@@ -6,7 +6,7 @@ use ringmaster_shared::{
     topology::{RingMember, Topology},
 };
 
-pub(super) use ringd_base::testing::{cluster, id};
+pub(super) use test_base::ids::{cluster, id};
 
 pub(super) const PARTITIONS: u16 = 16;
 

@@ -1,5 +1,7 @@
-//! Test support that needs none of the project's programs or crates, so that any unit test may depend on it.
+//! Test support that needs none of the project's programs, and of its crates only `shared`, so that any unit test may depend on it.
 
+pub mod ids;
+pub mod memo;
 pub mod openssl;
 pub mod pages;
 pub mod port;

@@ -87,7 +87,7 @@ mod tests {
     use ringmaster_shared::{api::ring::ring_response, member::Lifecycle};
 
     use super::*;
-    use crate::{fixture, procedure::fixture::status};
+    use crate::fixture::{self, procedure::status};
 
     const RIGHT: i64 = 1_000_000_000;
 

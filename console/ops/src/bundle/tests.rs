@@ -78,7 +78,7 @@ async fn a_node_counts_once_however_its_address_is_spelled() {
     let view = answers(&fixture::healthy().cluster).remove(0).cluster;
     let member = view.expect("a view");
     let mut stranger = member.clone();
-    stranger.status.cluster.cluster_id = crate::merge::fixture::OTHER.to_owned();
+    stranger.status.cluster.cluster_id = crate::fixture::merge::OTHER.to_owned();
     let mut nodes = Vec::new();
     for view in [member.clone(), member, stranger] {
         nodes.push(FakeNode::start(move |_, _| ok(&view)).await);

@@ -91,7 +91,7 @@ mod tests {
     use ringmaster_shared::member::MemberStatus;
 
     use super::*;
-    use crate::procedure::fixture::{cut, id, snapshot};
+    use crate::fixture::procedure::{cut, id, snapshot};
 
     #[test]
     fn a_cut_path_prevents_a_change() {

@@ -10,10 +10,8 @@ use tokio::{
     time::timeout,
 };
 
-use super::{
-    fixture::{remaining, states, survey_of},
-    *,
-};
+use super::*;
+use crate::fixture::merge::{remaining, states, survey_of};
 use crate::fixture::{self, id};
 
 #[test]

@@ -176,7 +176,7 @@ mod tests {
     use ringmaster_shared::member::MemberStatus;
 
     use super::*;
-    use crate::procedure::fixture::{CLUSTER, cut, heard, id, members, snapshot};
+    use crate::fixture::procedure::{CLUSTER, cut, heard, id, members, snapshot};
 
     #[test]
     fn the_newest_ring_bootstraps_then_the_lowest_id() {

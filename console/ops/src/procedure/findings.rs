@@ -33,7 +33,7 @@ fn is_obstacle(finding: &Finding) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::procedure::fixture::snapshot;
+    use crate::fixture::procedure::snapshot;
 
     #[test]
     fn nodes_that_take_no_writes_may_restart() {

@@ -292,10 +292,8 @@ pub(super) fn not_back(snapshot: &Snapshot, node: &NodeId, old: Generation) -> O
 
 #[cfg(test)]
 mod tests {
-    use super::{
-        super::fixture::{cut, heard, id, snapshot},
-        *,
-    };
+    use super::*;
+    use crate::fixture::procedure::{cut, heard, id, snapshot};
 
     #[test]
     fn a_node_stops_until_a_new_process_answers() {

@@ -58,7 +58,7 @@ fn is_back(before: &Snapshot, now: &Snapshot, node: &NodeId) -> Gate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::procedure::fixture::{id, snapshot};
+    use crate::fixture::procedure::{id, snapshot};
 
     #[test]
     fn a_node_is_back_when_the_peers_that_answer_see_its_new_process() {

@@ -2,7 +2,7 @@ use super::{
     visibility::{best_view, rank_endpoints},
     *,
 };
-use crate::procedure::fixture::{CLUSTER, heard, id, snapshot};
+use crate::fixture::procedure::{CLUSTER, heard, id, snapshot};
 
 const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
 

@@ -87,7 +87,7 @@ fn keys(sizes: &SizesResponse) -> Table {
 
 #[cfg(test)]
 mod tests {
-    use ringmaster_ops::fixture::usage;
+    use crate::ops_fixture::usage;
 
     use super::*;
 

@@ -186,7 +186,7 @@ mod tests {
                 siblings: false,
                 output: OutputArgs::default(),
             };
-            let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
+            let client = crate::ops_fixture::client(std::slice::from_ref(&node.address));
             let exit = run(&client, &wanted).await;
             assert_eq!(exit.expect("listed"), exit::OK);
             let asked = asked.lock().expect("one thread");

@@ -164,7 +164,7 @@ mod tests {
 
     use super::*;
     use crate::cli::verbs::tests::exit_code;
-    use ringmaster_ops::fixture::{self, id};
+    use crate::{ops_fixture as fixture, ops_fixture::id};
 
     /// Sends an order for `nodes` to a cluster whose only reachable member is node-1, in `lifecycle`.
     async fn ordered(nodes: &[&str], lifecycle: Lifecycle) -> (Exit, Vec<String>) {

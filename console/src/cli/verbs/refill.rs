@@ -96,7 +96,7 @@ mod tests {
 
     use super::*;
     use crate::cli::verbs::tests::exit_code;
-    use ringmaster_ops::fixture::{self, id};
+    use crate::{ops_fixture as fixture, ops_fixture::id};
     use ringmaster_shared::api::admin::OrderResponse;
 
     /// Runs the verb for node-2, with its status modified by `change`; returns the exit code and the

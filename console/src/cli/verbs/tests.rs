@@ -1,8 +1,8 @@
 //! Command lines against scripted nodes.
 
+use crate::ops_fixture::client;
 use clap::Parser;
 use fake_node::{FakeNode, Reply, nobody};
-use ringmaster_ops::fixture::client;
 use serde_json::json;
 
 use super::*;

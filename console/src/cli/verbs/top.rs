@@ -207,8 +207,8 @@ fn logged_requests(top: &TopResponse, now: Timestamp) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use crate::ops_fixture::{usage, utc};
     use fake_node::{FakeNode, document, refused};
-    use ringmaster_ops::fixture::{usage, utc};
     use ringmaster_shared::error::ErrorCode;
 
     use super::*;

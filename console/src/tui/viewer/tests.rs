@@ -1,11 +1,11 @@
 //! A bundle shows what the console showed, and nothing can be done with it.
 
+use crate::ops_fixture::bundle::{answers, bundle_of, looks};
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::{buffer::Buffer, layout::Rect};
 use ringmaster_ops::{
     cluster::{Cluster, Report},
     doctor::{diagnose, verdict::Verdict},
-    fixture::bundle::{answers, bundle_of, looks},
 };
 
 use super::*;

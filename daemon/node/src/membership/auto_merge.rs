@@ -180,8 +180,9 @@ async fn meet_by_gossip(node: &SharedNode, running: &Running, address: &str) {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
+    use test_base::ids::id;
     use tokio::time::Instant;
 
     use super::*;

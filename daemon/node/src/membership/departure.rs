@@ -129,10 +129,11 @@ async fn push_ring(running: &Running, ring: &Topology) {
 
 #[cfg(test)]
 mod tests {
+    use crate::fixtures::gossip::topology;
     use ringd_base::identity::IdentityStore;
-    use ringd_gossip::testing::{id, topology};
     use ringmaster_shared::topology::{ChangeKind, RingMember, Step, Transition};
     use tempfile::TempDir;
+    use test_base::ids::id;
 
     use super::*;
 

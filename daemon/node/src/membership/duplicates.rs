@@ -242,7 +242,8 @@ async fn stop(node: &SharedNode, address: &str, generation: Generation) {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, topology};
+    use crate::fixtures::gossip::topology;
+    use test_base::ids::id;
 
     use super::*;
 

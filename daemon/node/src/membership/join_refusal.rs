@@ -271,7 +271,7 @@ impl fmt::Display for JoinRefusal {
 mod tests {
     use std::collections::BTreeSet;
 
-    use ringd_gossip::testing::id;
+    use test_base::ids::id;
 
     use super::*;
 

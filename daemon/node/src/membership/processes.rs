@@ -48,8 +48,9 @@ pub(crate) async fn remember(node: &Node, running: &Running) {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
+    use test_base::ids::id;
 
     use super::*;
 

@@ -59,8 +59,9 @@ pub fn is_unseen(id: &NodeId, members: &[MemberView], ring: Option<&Topology>) -
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::member::Lifecycle;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -289,7 +289,7 @@ impl WaitReporter {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::topology;
+    use crate::fixtures::gossip::topology;
 
     use super::*;
 

@@ -2,6 +2,8 @@
 
 use std::{net::UdpSocket, sync::Arc};
 
+use crate::fixtures::gossip::{Engine, GENEROUS, cluster, member, quick, topology};
+use crate::fixtures::replication::lab::{TestCluster, settled};
 use axum::{Router, extract::Request as HttpRequest, routing::any};
 use prometheus_client::metrics::histogram::Histogram;
 use ringd_base::{
@@ -15,14 +17,9 @@ use ringd_gossip::{
     GossipHandle, GossipParts,
     claim::INCARNATION_MAX,
     encryption::{Encryption, Verify, joining::Proof},
-    testing::{Engine, GENEROUS, cluster, id, member, quick, topology},
 };
 use ringd_replication::{
-    clock::HybridClock,
-    incoming_hints::IncomingHints,
-    promises::Promises,
-    replica::LocalReplica,
-    testing::lab::{TestCluster, settled},
+    clock::HybridClock, incoming_hints::IncomingHints, promises::Promises, replica::LocalReplica,
     watched_keys::WatchedKeys,
 };
 use ringd_rpc::{
@@ -38,6 +35,7 @@ use ringmaster_shared::{
     member::{Lifecycle, MemberStatus},
     topology::{RingMember, Topology},
 };
+use test_base::ids::id;
 use tokio::{net::TcpListener, sync::watch, task::AbortHandle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 

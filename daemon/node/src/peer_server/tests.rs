@@ -2,9 +2,7 @@
 
 use ringd_base::{jobs::Jobs, lifecycle::LifecycleHandle, time::unix_ms};
 use ringd_gossip::encryption::Verify;
-use ringd_replication::{
-    clock::HybridClock, incoming_hints::IncomingHints, promises::Promises, testing::id,
-};
+use ringd_replication::{clock::HybridClock, incoming_hints::IncomingHints, promises::Promises};
 use ringd_rpc::{
     accept::{Handler, handshake::Caller},
     frames::{MemberState, RefusalCode, Request, Response},
@@ -16,6 +14,7 @@ use ringmaster_shared::{
     member::{Lifecycle, Load, MemberStatus, RingStamp},
     topology::{RingMember, Topology},
 };
+use test_base::ids::id;
 
 use super::*;
 

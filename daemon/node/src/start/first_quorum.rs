@@ -55,8 +55,8 @@ async fn find(
 mod tests {
     use std::sync::Arc;
 
+    use crate::fixtures::gossip::member_view;
     use ringd_base::lifecycle::facts::RingPlace;
-    use ringd_gossip::testing::member_view;
     use ringmaster_shared::member::{Lifecycle, MemberStatus};
     use tokio::time::Instant;
 

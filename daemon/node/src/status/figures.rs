@@ -187,11 +187,12 @@ fn distinct_keys(ring: &Topology, reports: &BTreeMap<NodeId, Report>) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::{
         member::{Lifecycle, MemberStatus},
         topology::{ChangeKind, Step, Transition},
     };
+    use test_base::ids::id;
 
     use super::*;
     use crate::{

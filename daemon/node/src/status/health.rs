@@ -344,11 +344,12 @@ fn of_hints(input: &HealthInput) -> Vec<Finding> {
 mod tests {
     use std::sync::Arc;
 
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::{
         member::RingStamp,
         quorum::{ClusterHealth, PartitionCounts, partition_counts},
     };
+    use test_base::ids::id;
 
     use super::*;
 

@@ -149,7 +149,7 @@ fn read(dir: &Path) -> Option<HistoryResponse> {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::id;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -38,7 +38,8 @@ pub fn offset_message(
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, topology};
+    use crate::fixtures::gossip::topology;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -9,10 +9,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringd_base::{identity::FoundingClaim, testing::Memo};
+use ringd_base::identity::FoundingClaim;
 use ringd_rpc::frames::Standing;
 use ringmaster_shared::id::{ClusterId, NodeId};
 use stateright::{Checker, HasDiscoveries, Model, Property};
+use test_base::memo::Memo;
 
 use super::rules::{Next, Own, SeedAnswer, next, to_ask};
 

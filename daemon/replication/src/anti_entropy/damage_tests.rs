@@ -12,9 +12,10 @@ use ringmaster_shared::{
 
 use super::{compare::Comparison, record_repair::RecordRepair};
 use crate::{
+    passive_cluster::PassiveCluster,
     testing::{
         alone, dot, id, key,
-        lab::{PARTITIONS, PassiveCluster, settled, until},
+        lab::{PARTITIONS, settled, until},
         sibling,
     },
     tests::ring_changes::joining,

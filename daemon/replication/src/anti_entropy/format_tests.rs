@@ -8,10 +8,13 @@ use ringmaster_shared::{
 };
 
 use super::compare::Comparison;
-use crate::testing::{
-    id, key,
-    lab::{PARTITIONS, PassiveCluster, settled},
-    number, record,
+use crate::{
+    passive_cluster::PassiveCluster,
+    testing::{
+        id, key,
+        lab::{PARTITIONS, settled},
+        number, record,
+    },
 };
 
 #[tokio::test]

@@ -11,10 +11,13 @@ use ringmaster_shared::{
 };
 
 use super::compare::{Comparison, Tally};
-use crate::testing::{
-    alone, dot_of, id, key,
-    lab::{PARTITIONS, PassiveCluster, settled},
-    sibling,
+use crate::{
+    passive_cluster::PassiveCluster,
+    testing::{
+        alone, dot_of, id, key,
+        lab::{PARTITIONS, settled},
+        sibling,
+    },
 };
 
 const VALUE_BYTES: usize = 100;

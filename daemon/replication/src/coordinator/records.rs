@@ -141,11 +141,11 @@ fn merge(parts: Vec<Part>) -> RecordPage {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::id;
     use ringmaster_shared::{
         clock::Hlc,
         version::{Actor, Dot, Sibling, Value},
     };
+    use test_base::ids::id;
 
     use super::*;
 

@@ -7,10 +7,13 @@ use ringmaster_shared::{
 
 use super::data_recovery::BlockedRecovery;
 use super::*;
-use crate::testing::{
-    alone, dot, id, key,
-    lab::{PARTITIONS, PassiveCluster, settled},
-    sibling,
+use crate::{
+    passive_cluster::PassiveCluster,
+    testing::{
+        alone, dot, id, key,
+        lab::{PARTITIONS, settled},
+        sibling,
+    },
 };
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];

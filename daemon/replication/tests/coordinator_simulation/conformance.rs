@@ -14,12 +14,9 @@ use ringmaster_shared::{
 use super::replica::{Refusal, Replica, end_of};
 use crate::{
     coordinator::protocol::messages::{FailureKind, ReplicaRequest, ReplicaResponse},
+    passive_cluster::PassiveCluster,
     replica::LocalReplica,
-    testing::{
-        dot, key,
-        lab::{PassiveCluster, settled},
-        number,
-    },
+    testing::{dot, key, lab::settled, number},
 };
 
 const EPOCH: u64 = 1;

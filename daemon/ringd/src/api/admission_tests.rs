@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use crate::fixtures::replication::lab::{TestCluster, Wire, cluster, settled, until};
 use axum::{body::Body, http::Request};
 use ringd_base::{identity::IdentityStore, lifecycle::facts::ProcessPhase};
-use ringd_gossip::testing::id;
 use ringd_node::{
     Build, Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
     restart::orders,
 };
-use ringd_replication::testing::lab::{TestCluster, Wire, cluster, settled, until};
 use ringmaster_shared::member::Lifecycle;
 use tempfile::TempDir;
+use test_base::ids::id;
 use tokio::task::JoinHandle;
 use tower::ServiceExt;
 
@@ -62,7 +62,7 @@ impl Front {
         let node = node.unwrap_or_else(|error| panic!("{error}"));
         node.lifecycle.set(Lifecycle::Serving, None);
         let a = lab.node("a");
-        ringd_node::testing::run_with(&node, a.replica.store.clone(), a.coordinator.clone());
+        crate::fixtures::node::run_with(&node, a.replica.store.clone(), a.coordinator.clone());
         Self {
             lab,
             node,

@@ -325,8 +325,8 @@ fn details(error: ReplicationError) -> Value {
 mod tests {
     use std::collections::BTreeMap;
 
-    use ringd_gossip::testing::id;
     use ringmaster_shared::version::VersionVector;
+    use test_base::ids::id;
 
     use super::*;
 

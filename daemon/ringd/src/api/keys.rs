@@ -127,7 +127,6 @@ fn parse(order: KeysOrder) -> ApiResult<KeyringChange> {
 mod tests {
     use futures_util::FutureExt;
     use ringd_base::identity::IdentityStore;
-    use ringd_gossip::testing::id;
     use ringd_node::{
         Build, Node,
         access::Access,
@@ -135,6 +134,7 @@ mod tests {
         restart::orders,
     };
     use ringmaster_shared::api::keys::KeyringInfo;
+    use test_base::ids::id;
 
     use super::*;
     use crate::api::state::ApiState;

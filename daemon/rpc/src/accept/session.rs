@@ -328,7 +328,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use ringd_base::testing::id;
+    use test_base::ids::id;
     use tokio::io::DuplexStream;
 
     use super::*;

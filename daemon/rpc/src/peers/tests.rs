@@ -8,8 +8,8 @@ use std::{
 };
 
 use axum::{Router, extract::Request as HttpRequest, routing::any};
-use ringd_base::testing::id;
 use ringmaster_shared::{id::DirectoryId, key::Key};
+use test_base::ids::id;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},

@@ -18,9 +18,9 @@
 
 use std::{array, collections::BTreeSet};
 
-use ringd_base::testing::Memo;
 use ringmaster_shared::id::NodeId;
 use stateright::{Checker, HasDiscoveries, Model, Property};
+use test_base::memo::Memo;
 
 use super::*;
 use crate::{

@@ -1,7 +1,7 @@
 use super::*;
-use crate::{
-    fixture::{self, id},
-    merge::fixture::{OTHER, losing, step_of},
+use crate::fixture::{
+    self, id,
+    merge::{OTHER, losing, step_of},
 };
 
 #[test]

@@ -250,9 +250,9 @@ pub fn verified(plan: &Plan, statuses: &[(NodeId, Result<StatusResponse, String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::procedure::{
-        clean::plan,
-        fixture::{id, members, snapshot, status},
+    use crate::{
+        fixture::procedure::{id, members, snapshot, status},
+        procedure::clean::plan,
     };
 
     #[test]

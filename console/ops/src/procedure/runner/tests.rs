@@ -9,12 +9,10 @@ use ringmaster_shared::{
 use serde_json::Value;
 
 use super::*;
-use crate::{
-    fixture::client,
-    procedure::fixture::{
-        fakes::{Fakes, accepted},
-        id, status,
-    },
+use crate::fixture::{
+    client,
+    fakes::{Fakes, accepted},
+    procedure::{id, status},
 };
 
 fn runner(

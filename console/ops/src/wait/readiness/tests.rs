@@ -1,7 +1,7 @@
 use ringmaster_shared::api::ring::ring_response;
 
 use super::*;
-use crate::procedure::fixture::{CLUSTER, id, members, snapshot, topology};
+use crate::fixture::procedure::{CLUSTER, id, members, snapshot, topology};
 
 const OTHER: &str = "d32d7c1e-2f43-4a52-9f7e-3c1de9c0a222";
 

@@ -1,4 +1,4 @@
-use ringmaster_ops::merge::fixture::states;
+use crate::ops_fixture::merge::states;
 use ringmaster_shared::{api::admin::OrderResponse, member::Lifecycle};
 
 use super::*;
@@ -6,7 +6,7 @@ use crate::cli::{
     args::{OutputArgs, Timeout},
     error::exit_of,
 };
-use ringmaster_ops::fixture::{self, id};
+use crate::{ops_fixture as fixture, ops_fixture::id};
 
 /// What a node of the losing cluster does with the order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ enum Then {
 async fn losing(name: &'static str, then: Then) -> fake_node::FakeNode {
     use fake_node::{FakeNode, ok, refused};
 
-    let (status, members) = merge::fixture::losing(name);
+    let (status, members) = crate::ops_fixture::merge::losing(name);
     let ring = fixture::cluster(3).ring.expect("a ring").value;
     let mut since = None;
     FakeNode::start(move |request, body| match request {
@@ -61,7 +61,7 @@ async fn losing(name: &'static str, then: Then) -> fake_node::FakeNode {
 }
 
 async fn staying() -> fake_node::FakeNode {
-    let into = merge::fixture::remaining();
+    let into = crate::ops_fixture::merge::remaining();
     fake_node::FakeNode::start(move |_, _| fake_node::ok(&into)).await
 }
 
@@ -120,7 +120,7 @@ async fn planned(clients: &Clients, wanted: &AdoptArgs) -> Plan {
 
 /// The message about a node that did not merge.
 async fn failure_of(then: Then, patience: Duration) -> String {
-    let clients = ringmaster_ops::fixture::client(&[]).into();
+    let clients = crate::ops_fixture::client(&[]).into();
     let (x, stays) = (losing("x", then).await, staying().await);
     let wanted = adoption(vec![x.address.clone()], &stays.address, patience);
     let mut plan = planned(&clients, &wanted).await;
@@ -140,7 +140,7 @@ async fn a_node_that_declines_is_not_waited_for() {
 
 #[tokio::test]
 async fn no_order_is_sent_if_another_node_answers_there() {
-    let clients = ringmaster_ops::fixture::client(&[]).into();
+    let clients = crate::ops_fixture::client(&[]).into();
     let (x, stays) = (losing("x", Then::Merges).await, staying().await);
     let wanted = adoption(vec![x.address.clone()], &stays.address, Duration::ZERO);
     let mut plan = planned(&clients, &wanted).await;
@@ -157,7 +157,7 @@ async fn no_order_is_sent_if_another_node_answers_there() {
 async fn refusing(name: &'static str) -> fake_node::FakeNode {
     use fake_node::{FakeNode, ok, refused};
 
-    let (status, members) = merge::fixture::losing(name);
+    let (status, members) = crate::ops_fixture::merge::losing(name);
     let ring = fixture::cluster(3).ring.expect("a ring").value;
     FakeNode::start(move |request, _| match request {
         "POST /api/v1/admin/adopt" => {

@@ -14,10 +14,12 @@ use ringmaster_shared::{
 
 use super::*;
 use crate::cli::verbs::tests::exit_code;
-use ringmaster_ops::fixture::{
-    self,
-    changes::{begin, plan_of},
-    id,
+use crate::{
+    ops_fixture as fixture,
+    ops_fixture::{
+        changes::{begin, plan_of},
+        id,
+    },
 };
 use ringmaster_shared::api::ring::RingResponse;
 
@@ -124,7 +126,7 @@ async fn a_timeout_is_a_failure() {
     let endpoints = [node.address.clone()];
     let watch = Watch::new(remove(), 6);
     let outcome = follow(
-        &ringmaster_ops::fixture::client(&endpoints),
+        &crate::ops_fixture::client(&endpoints),
         watch,
         Duration::ZERO,
         Output::Json,

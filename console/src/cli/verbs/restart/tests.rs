@@ -3,9 +3,9 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use crate::ops_fixture::procedure::{id, snapshot, status};
 use fake_node::{FakeNode, ok};
 use futures_util::stream;
-use ringmaster_ops::procedure::fixture::{id, snapshot, status};
 use ringmaster_shared::{
     api::{admin::OrderResponse, ring::ClusterResponse},
     error::ErrorCode,
@@ -60,7 +60,7 @@ async fn a_second_interrupt_does_not_wait_for_the_nodes() {
         heard.recv().await.map(|()| ((), heard))
     });
     let job = Job::Begin(ProcedureKind::CleanRestart);
-    let client = ringmaster_ops::fixture::client(std::slice::from_ref(&node.address));
+    let client = crate::ops_fixture::client(std::slice::from_ref(&node.address));
     let run = carry_out(&client, job, PAUSE, Output::Json, heard);
     let run = tokio::time::timeout(Duration::from_secs(30), run).await;
     let (end, interrupted) = run.expect("it does not wait");

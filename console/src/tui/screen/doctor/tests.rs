@@ -1,6 +1,6 @@
 //! Findings on the doctor's screen and in the panel of the overview.
 
-use ringmaster_ops::fixture::changes::read_only_node;
+use crate::ops_fixture::changes::read_only_node;
 
 use crate::tui::{
     action::ScreenId,

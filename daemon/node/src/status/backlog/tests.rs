@@ -1,4 +1,4 @@
-use ringd_gossip::testing::id;
+use test_base::ids::id;
 
 use super::*;
 

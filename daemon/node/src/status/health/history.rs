@@ -101,11 +101,12 @@ impl HealthHistory {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, member_view, topology};
+    use crate::fixtures::gossip::{member_view, topology};
     use ringmaster_shared::{
         event::Severity,
         member::{Lifecycle, MemberStatus},
     };
+    use test_base::ids::id;
 
     use super::*;
 

@@ -73,8 +73,9 @@ impl QuorumSummary {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::{id, topology};
+    use crate::fixtures::gossip::topology;
     use ringmaster_shared::quorum::partition_counts;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -255,8 +255,8 @@ impl Scrape {
 mod tests {
     use std::time::Duration;
 
-    use ringd_gossip::testing::id;
     use ringmaster_shared::api::health::Usage;
+    use test_base::ids::id;
 
     use super::*;
     use crate::{

@@ -1,7 +1,8 @@
 use std::sync::Arc;
 
-use ringd_gossip::testing::{id, member_view};
+use crate::fixtures::gossip::member_view;
 use ringmaster_shared::member::{Lifecycle, MemberStatus};
+use test_base::ids::id;
 
 use super::*;
 

@@ -51,7 +51,7 @@ pub fn same_members(a: &MembersResponse, b: &MembersResponse) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::member_view;
+    use crate::fixtures::gossip::member_view;
     use ringmaster_shared::{
         api::health::{BacklogKind, FailedRequests, StalledBacklog},
         member::{Lifecycle, MemberStatus},

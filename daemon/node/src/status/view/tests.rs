@@ -1,4 +1,4 @@
-use ringd_gossip::testing::{member_view, topology};
+use crate::fixtures::gossip::{member_view, topology};
 use ringd_rpc::peers::{Pooled, ProbeFailure};
 use ringmaster_shared::quorum::ClusterHealth;
 

@@ -1,7 +1,5 @@
-use ringd_storage::{
-    StoreConfig,
-    testing::{expiring, key, record, tombstone},
-};
+use crate::fixtures::storage::{expiring, key, record, tombstone};
+use ringd_storage::StoreConfig;
 use ringmaster_shared::{clock::Hlc, version::Record};
 
 use super::*;

@@ -283,12 +283,12 @@ pub fn siblings(
 
 #[cfg(test)]
 mod tests {
-    use ringd_gossip::testing::id;
     use ringmaster_shared::{
         api::data::{ReadResponse, WriteResponse},
         clock::Hlc,
         version::{Actor, Dot, Sibling},
     };
+    use test_base::ids::id;
 
     use super::*;
 

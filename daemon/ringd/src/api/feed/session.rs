@@ -105,13 +105,12 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
+    use crate::fixtures::gossip::topology;
+    use crate::fixtures::node::{facts, look};
     use ringd_base::events::Events;
-    use ringd_gossip::testing::{id, topology};
-    use ringd_node::{
-        status::{health::history::HealthHistory, view::build},
-        testing::{facts, look},
-    };
+    use ringd_node::status::{health::history::HealthHistory, view::build};
     use ringmaster_shared::event::EventCode;
+    use test_base::ids::id;
 
     use super::*;
 

@@ -72,14 +72,14 @@ fn a_second_q_quits_for_as_long_as_the_notification_says_so() {
 
 #[test]
 fn the_plan_of_a_merge_ends_the_notification_of_its_request() {
-    let mut app = App::from(ringmaster_ops::fixture::changes::two_clusters());
+    let mut app = App::from(crate::ops_fixture::changes::two_clusters());
     app.read_only = false;
     let asked = typed(&mut app, "8\n");
     let [Effect::PlanMerge(sides)] = &asked[..] else {
         panic!("{asked:?}");
     };
     assert!(toast(&app).starts_with("asking"));
-    let plan = merge::plan(&merge::fixture::survey_of(&["x"])).expect("a plan");
+    let plan = merge::plan(&crate::ops_fixture::merge::survey_of(&["x"])).expect("a plan");
     update(&mut app, Msg::MergePlanned(Sides::clone(sides), Ok(plan)));
     assert!(app.confirm.is_some());
     assert_eq!(toast(&app), "");

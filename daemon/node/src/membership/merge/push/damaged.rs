@@ -170,11 +170,11 @@ fn sentence(missing: &[Key], more: usize, partitions: u16, into: &str, comes_bac
 
 #[cfg(test)]
 mod tests {
+    use crate::fixtures::replication::lab::{cluster, settled};
     use ringd_base::{
         identity::{IdentityStore, MergeRoute},
         lifecycle::facts::ProcessPhase,
     };
-    use ringd_replication::testing::lab::{cluster, settled};
     use ringmaster_shared::version::Actor;
 
     use super::*;

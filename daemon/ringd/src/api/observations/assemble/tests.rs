@@ -1,6 +1,6 @@
 //! Which members are queried in clusters of all sizes, and how the answers are combined.
 
-use ringd_gossip::testing::member_view;
+use crate::fixtures::gossip::member_view;
 use ringmaster_shared::member::{Lifecycle, MemberStatus};
 
 use super::*;

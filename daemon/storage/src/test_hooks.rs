@@ -1,15 +1,9 @@
-//! Records for the tests of this module, and stores for those of others.
+//! What the tests of other crates do to a store. It needs the store's private parts.
 
 use std::{path::Path, time::Duration};
 
-use bytes::Bytes;
 use ringd_base::jobs::Jobs;
-use ringmaster_shared::{
-    clock::Hlc,
-    id::NodeId,
-    key::Key,
-    version::{Actor, Dot, Record, Sibling, Value, VersionVector},
-};
+use ringmaster_shared::{id::NodeId, key::Key};
 
 impl super::StoreConfig {
     /// A small store in a node's data directory, without limits on disk space.
@@ -69,61 +63,4 @@ impl super::Store {
     pub fn unsynced_bodies(&self) -> Vec<u64> {
         self.inner.core.table.records.unsynced_bodies()
     }
-}
-
-pub fn node(name: &str) -> NodeId {
-    NodeId::new(name).expect("valid")
-}
-
-pub fn key(name: &str) -> Key {
-    Key::new(name).expect("valid")
-}
-
-fn written(name: &str, counter: u64, hlc: u64, value: Option<Value>) -> Record {
-    let actor = Actor {
-        node: node(name),
-        epoch: 1,
-    };
-    let covered = VersionVector([(actor.clone(), counter.saturating_sub(1))].into());
-    let dot = Dot { actor, counter };
-    let hlc = Hlc(hlc);
-    Record::after_write(&Record::default(), &covered, Sibling::new(dot, hlc, value))
-}
-
-/// The `counter`-th write of actor `name`, superseding the earlier ones, `len` bytes.
-pub fn record(name: &str, counter: u64, hlc: u64, len: usize) -> Record {
-    let fill = (counter as u8).wrapping_mul(31).wrapping_add(len as u8);
-    let value = Value::Raw(Bytes::from(vec![fill; len]));
-    written(name, counter, hlc, Some(value))
-}
-
-pub fn tombstone(name: &str, counter: u64, hlc: u64) -> Record {
-    written(name, counter, hlc, None)
-}
-
-/// A record with about `actors` actors in its version vector.
-pub fn wide_clock(actors: u64) -> Record {
-    (0..actors).fold(record("a", 1, 10, 10), |wide, n| {
-        wide.merge(&Record {
-            clock: VersionVector(
-                [(
-                    Actor {
-                        node: node(&format!("some-node-{n}")),
-                        epoch: n,
-                    },
-                    n,
-                )]
-                .into(),
-            ),
-            siblings: Vec::new(),
-        })
-    })
-}
-
-/// The record with this deadline for all its values.
-pub fn expiring(mut record: Record, deadline: u64) -> Record {
-    for sibling in &mut record.siblings {
-        sibling.value = sibling.value.as_ref().map(|value| value.until(deadline));
-    }
-    record
 }

@@ -1,19 +1,9 @@
-//! Names and helpers that the tests of all crates use.
+//! Caches results of pure code for model checks, which repeat the same steps in many states.
 
 use std::{collections::HashMap, hash::Hash};
 
 use parking_lot::RwLock;
-use ringmaster_shared::id::{ClusterId, NodeId};
 
-pub fn id(name: &str) -> NodeId {
-    NodeId::new(name).expect("a valid id")
-}
-
-pub fn cluster() -> ClusterId {
-    ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("a valid id")
-}
-
-/// Caches results of pure code for model checks, which repeat the same steps in many states.
 #[derive(Debug)]
 pub struct Memo<K, V>(RwLock<HashMap<K, V>>);
 
