@@ -4,9 +4,10 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{
     Client, Error, Result, endpoint,
-    http::{Access, Names, Transport},
+    http::{Access, Libraries, Names, Transport},
     node::PATIENT_TIMEOUT,
     retry::Retry,
+    tls,
     token::Token,
 };
 
@@ -104,7 +105,11 @@ impl ClientBuilder {
         if addresses.is_empty() {
             return Err(Error::invalid("a client needs at least one endpoint"));
         }
-        let transport = Transport::new(self.access, self.token.transpose()?, NAMES)?;
+        let libraries = Libraries {
+            provider: tls::provider(),
+            pool: None,
+        };
+        let transport = Transport::new(self.access, self.token.transpose()?, NAMES, libraries)?;
         let client = Client::of(transport, &addresses, self.timeout);
         Ok(client.with_retry(Retry::new(self.retry_for)))
     }

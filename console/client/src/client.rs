@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use crate::{
     Consistency, Result,
     endpoint::Endpoints,
-    http::{Access, Names, Transport},
+    http::{Access, Libraries, Names, Transport},
     node::Node,
     race::HEDGE_MS,
     retry::Retry,
@@ -75,9 +75,10 @@ impl Client {
         endpoints: &[String],
         access: &Access,
         names: Names,
+        libraries: Libraries,
         timeout: Duration,
     ) -> Result<Self> {
-        let transport = Transport::new(access.clone(), None, names)?;
+        let transport = Transport::new(access.clone(), None, names, libraries)?;
         Ok(Self::of(transport, endpoints, timeout))
     }
 

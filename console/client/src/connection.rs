@@ -1,4 +1,4 @@
-//! Opens connections to nodes, with or without TLS, for the live feed and for requests that no URL library can send.
+//! Opens connections to nodes, with or without TLS, for the live feed, and explains why one has failed.
 
 use std::{
     error::Error as StdError,
@@ -33,18 +33,21 @@ pub async fn connect(endpoint: &str, tls: Option<&Tls>) -> Result<Box<dyn Stream
         };
         Ok(Box::new(tls.connect(endpoint, tcp).await?))
     };
+    within_connect_timeout(connect).await
+}
+
+pub async fn within_connect_timeout<T>(
+    connect: impl Future<Output = Result<T, ConnectError>>,
+) -> Result<T, ConnectError> {
     let connected = timeout(CONNECT_TIMEOUT, connect).await;
     connected.map_err(|_| io::Error::new(ErrorKind::TimedOut, NO_ANSWER))?
 }
 
 pub fn is_timeout(error: &(dyn StdError + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(error), |&error| error.source());
-    causes.any(|error| {
-        let io = error.downcast_ref::<io::Error>();
-        let http = error.downcast_ref::<reqwest::Error>();
-        io.is_some_and(|error| error.kind() == ErrorKind::TimedOut)
-            || http.is_some_and(reqwest::Error::is_timeout)
-    })
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    causes
+        .filter_map(|error| error.downcast_ref::<io::Error>())
+        .any(|error| error.kind() == ErrorKind::TimedOut)
 }
 
 /// Why a connection or an exchange failed.

@@ -1,25 +1,22 @@
 //! One request to one node. Each has a deadline, and each response a size limit.
 
-use std::{error::Error as StdError, future::ready, path::PathBuf, time::Duration};
+use std::{error::Error as StdError, future::ready, path::PathBuf, sync::Arc, time::Duration};
 
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::{
     Method,
     body::Bytes,
-    header::{AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
-};
-use reqwest::{
-    Body,
-    redirect::{Action, Attempt, Policy},
+    header::{ACCEPT, AUTHORIZATION, HeaderMap, HeaderValue, USER_AGENT},
 };
 use ringmaster_shared::{api::HEADER_CONSOLE, error::ErrorCode, key::KEY_MAX_BYTES};
 use tokio::time::timeout;
+use tokio_rustls::rustls::{ClientConfig, crypto::CryptoProvider};
 
 use crate::{
     Error, ErrorKind, Outcome, Result,
-    connection::{self, CONNECT_TIMEOUT, ConnectError, Stream, innermost, is_timeout},
-    literal_path,
-    tls::Tls,
+    connection::{self, ConnectError, Stream, innermost, is_timeout},
+    pool::{self, Body, Pool, SendError},
+    tls::{self, Tls},
     token::Token,
 };
 
@@ -27,11 +24,6 @@ use crate::{
 pub const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What a URL can hold; far more than any key needs.
 const PATH_BYTES_MAX: usize = 60_000;
-const REDIRECTS_MAX: usize = 10;
-/// Idle connections kept for each node.
-const IDLE_MAX: usize = 64;
-/// Less than the 15 s after which a node may close them: a request must not meet a closing connection.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How the nodes of one cluster are reached. The default is without TLS.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,6 +50,15 @@ pub struct Names {
     pub token_file: &'static str,
 }
 
+type MakePool = fn(ClientConfig) -> anyhow::Result<Box<dyn Pool>>;
+
+/// What only a whole program may choose, because it depends on Cargo features.
+pub struct Libraries {
+    pub provider: Arc<CryptoProvider>,
+    /// In place of the client's own pool.
+    pub pool: Option<MakePool>,
+}
+
 #[derive(Debug)]
 pub struct Request {
     pub method: Method,
@@ -77,7 +78,8 @@ pub struct Response {
 /// The connections to all nodes.
 #[derive(Debug)]
 pub struct Transport {
-    http: reqwest::Client,
+    own_pool: Box<dyn Pool>,
+    programs_pool: Option<Box<dyn Pool>>,
     tls: Option<Tls>,
     token: Option<Token>,
     access: Access,
@@ -86,7 +88,12 @@ pub struct Transport {
 
 impl Transport {
     /// Reads the files. Without `token`, the one in the file of `access` is used.
-    pub fn new(access: Access, token: Option<Token>, names: Names) -> Result<Self> {
+    pub fn new(
+        access: Access,
+        token: Option<Token>,
+        names: Names,
+        libraries: Libraries,
+    ) -> Result<Self> {
         let file = access.token_file.as_deref().filter(|_| token.is_none());
         if (token.is_some() || file.is_some()) && !access.uses_tls() {
             let place = file.map_or_else(String::new, |file| format!(" in {}", file.display()));
@@ -97,28 +104,21 @@ impl Transport {
         }
         let token = file.map(Token::from_file).transpose()?.or(token);
         let unusable = |error: anyhow::Error| Error::invalid(format!("{error:#}"));
+        let Libraries { provider, pool } = libraries;
+        let new_tls = || Tls::new(access.ca_file.as_deref(), names.ca_file, provider.clone());
         let tls = access
             .uses_tls()
-            .then(|| Tls::new(access.ca_file.as_deref(), names.ca_file));
-        let tls = tls.transpose().map_err(unusable)?;
+            .then(new_tls)
+            .transpose()
+            .map_err(unusable)?;
         let config = tls
             .as_ref()
-            .map_or_else(Tls::unused, |tls| Ok(tls.config()));
-        let http = reqwest::Client::builder()
-            // Proxies from the environment are not meant for cluster traffic.
-            .no_proxy()
-            // `retry.rs` alone decides what is sent again
-            .retry(reqwest::retry::never())
-            .redirect(Policy::custom(redirect))
-            .tcp_nodelay(true)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_MAX)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .tls_backend_preconfigured(config.map_err(unusable)?)
-            .build()
-            .map_err(|error| unusable(error.into()))?;
+            .map_or_else(|| Tls::unused(provider), |tls| Ok(tls.config()));
+        let config = config.map_err(unusable)?;
+        let programs_pool = pool.map(|make| make(config.clone())).transpose();
         Ok(Self {
-            http,
+            own_pool: Box::new(pool::own(config)),
+            programs_pool: programs_pool.map_err(unusable)?,
             tls,
             token,
             access,
@@ -241,36 +241,27 @@ impl Transport {
             |error: &(dyn StdError + 'static)| unreachable(address, error, Outcome::NotStored);
         let mut built = built.body(request.body.clone()).map_err(|e| not_sent(&e))?;
         built.headers_mut().extend(headers);
-        if literal_path::is_needed(built.uri().path()) {
-            let stream = self
-                .connect(address)
-                .await
-                .map_err(|e| not_sent(e.as_ref()))?;
-            let response = literal_path::send(address, stream, built).await;
-            let response = response.map_err(|e| unreachable(address, &e, Outcome::Unknown))?;
-            return Ok(response.map(Body::wrap));
-        }
-        let built = reqwest::Request::try_from(built).map_err(|e| not_sent(&e))?;
-        let response = self.http.execute(built).await.map_err(|e| {
-            if !e.is_connect() {
-                return unreachable(address, &e, Outcome::Unknown);
+        built
+            .headers_mut()
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("*/*"));
+        // URL libraries resolve the keys `.` and `..`, which a node takes literally
+        let is_literal = built
+            .uri()
+            .path()
+            .split('/')
+            .any(|part| matches!(part, "%2E" | "%2E%2E"));
+        let pool = self.programs_pool.as_ref().filter(|_| !is_literal);
+        let sending = pool.unwrap_or(&self.own_pool).send(built);
+        sending.await.map_err(|error| match error {
+            SendError::Interrupted(e) => unreachable(address, &*e, Outcome::Unknown),
+            SendError::NotSent(e) => {
+                match self.tls.as_ref().and_then(|tls| tls.explain(address, &*e)) {
+                    Some(why) => Error::tls(address, why, tls::is_bad_certificate(&*e)),
+                    None => not_sent(&*e),
+                }
             }
-            match self.tls.as_ref().and_then(|tls| tls.explain(address, &e)) {
-                Some(why) => Error::tls(address, why, crate::tls::is_bad_certificate(&e)),
-                None => not_sent(&e),
-            }
-        })?;
-        Ok(response.into())
-    }
-}
-
-/// Other redirects would turn a write into a read, whose response looks like a success.
-fn redirect(attempt: Attempt<'_>) -> Action {
-    let keeps_method = matches!(attempt.status().as_u16(), 307 | 308);
-    if keeps_method && attempt.previous().len() <= REDIRECTS_MAX {
-        attempt.follow()
-    } else {
-        attempt.stop()
+        })
     }
 }
 

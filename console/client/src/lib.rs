@@ -12,9 +12,9 @@ mod heartbeat;
 mod http;
 mod keys;
 mod list;
-mod literal_path;
 mod lock;
 mod node;
+mod pool;
 mod race;
 mod read_ahead;
 mod registration;
@@ -46,16 +46,17 @@ pub mod admin {
 
     pub use crate::{
         batch::KeyAnswer,
-        connection::{ConnectError, Stream, innermost, reason},
+        connection::{CONNECT_TIMEOUT, ConnectError, Stream, innermost, reason},
         endpoint::parse as parse_endpoint,
         error::NO_ANSWER,
         expiry::time_left,
-        http::{Access, Names},
+        http::{Access, Libraries, Names},
         lock::{Attempt, LockKey, State as LockState, is_lock_value, lock_backoff},
         node::{
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
             PATIENT_TIMEOUT, Scope,
         },
+        pool::{IDLE_MAX, IDLE_TIMEOUT, Pool, REDIRECTS_MAX, SendError, Sending, keeps_method},
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
         value::{Content, Versions, blank_context},

@@ -28,11 +28,12 @@ use tokio_rustls::{
             WebPkiServerVerifier,
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
+        crypto::CryptoProvider,
         pki_types::{CertificateDer, ServerName, UnixTime},
     },
 };
 
-use self::provider::provider;
+pub use self::provider::provider;
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -46,12 +47,15 @@ pub struct Tls {
 }
 
 impl Tls {
-    pub fn new(ca_file: Option<&Path>, setting: &'static str) -> anyhow::Result<Self> {
+    pub fn new(
+        ca_file: Option<&Path>,
+        setting: &'static str,
+        provider: Arc<CryptoProvider>,
+    ) -> anyhow::Result<Self> {
         let (roots, has_ca) = match ca_file {
             Some(file) => read(file).with_context(|| format!("CA file {}", file.display()))?,
             None => (system_roots(setting)?, true),
         };
-        let provider = provider();
         let web = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
         let verifier = Verifier {
             web: web.build()?,
@@ -76,8 +80,8 @@ impl Tls {
     }
 
     /// For a client that connects without TLS.
-    pub fn unused() -> anyhow::Result<ClientConfig> {
-        let config = ClientConfig::builder_with_provider(provider())
+    pub fn unused(provider: Arc<CryptoProvider>) -> anyhow::Result<ClientConfig> {
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(RootCertStore::empty());
         Ok(config.with_no_client_auth())

@@ -1,10 +1,12 @@
 //! The console's client. It repeats no request by itself: the operator gets an error at once.
 
+mod pool;
+
 use std::time::Duration;
 
 use ringmaster_client::{
     Client, Error,
-    admin::{Access, Names},
+    admin::{Access, Libraries, Names},
 };
 
 /// Of each request, unless its caller sets another.
@@ -15,10 +17,18 @@ const NAMES: Names = Names {
     token_file: "--token-file",
 };
 
+pub fn libraries() -> Libraries {
+    Libraries {
+        provider: ringmaster_pki::provider(),
+        pool: Some(pool::new),
+    }
+}
+
 /// Reads the files of `access`. An error is a mistake of the operator.
 pub fn client(endpoints: &[String], access: &Access) -> Result<Client, Error> {
+    let client = Client::with_access(endpoints, access, NAMES, libraries(), TIMEOUT)?;
     // for a command, one more request costs less than an unknown outcome
-    Ok(Client::with_access(endpoints, access, NAMES, TIMEOUT)?.checking_after(Duration::ZERO))
+    Ok(client.checking_after(Duration::ZERO))
 }
 
 #[cfg(test)]

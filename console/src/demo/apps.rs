@@ -43,7 +43,13 @@ impl Clients {
                 ca_file: "a CA file",
                 token_file: "a token file",
             };
-            let client = Client::with_access(&[], &Access::default(), names, TIMEOUT)?;
+            let client = Client::with_access(
+                &[],
+                &Access::default(),
+                names,
+                ringmaster_ops::connect::libraries(),
+                TIMEOUT,
+            )?;
             Ok(client.checking_after(Duration::MAX))
         };
         let all = ["web", "gateway", "worker", "cron"].into_iter().map(client);

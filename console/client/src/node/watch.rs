@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use hyper::{StatusCode, header::IF_NONE_MATCH};
-use reqwest::Body;
 use ringmaster_shared::api::{
     feature::Feature,
     watch::{HEADER_LAST_EVENT_ID, SILENCE_MAX, WATCH_PATH},
 };
 
 use super::{Node, data::key_path, encode, get};
-use crate::{ErrorCode, Result, value::Versions};
+use crate::{ErrorCode, Result, pool::Body, value::Versions};
 
 /// How long after its time a blocking read may be answered.
 const WAIT_GRACE: Duration = Duration::from_secs(5);

@@ -2,7 +2,6 @@
 
 use http_body_util::BodyExt;
 use hyper::body::Bytes;
-use reqwest::Body;
 use ringmaster_shared::api::watch::{SILENCE_MAX, WatchEvent};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
@@ -11,6 +10,7 @@ use crate::{
     Error, ErrorKind, Outcome, Result,
     http::RESPONSE_BYTES_MAX,
     node::{Node, WatchQuery},
+    pool::Body,
 };
 
 pub struct Connection {
