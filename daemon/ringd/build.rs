@@ -1,4 +1,4 @@
-//! Names the commit in `--version` and `/api/v1/status`; works without git and outside a checkout.
+//! Names the commit in `--version` of both binaries and in `/api/v1/status`; works without git and outside a checkout.
 
 use std::{path::Path, process::Command};
 
@@ -10,7 +10,6 @@ fn main() {
         .or_else(|| git(&["rev-parse", "--short=12", "HEAD"]))
         .unwrap_or_else(|| "unknown".into());
     println!("cargo:rustc-env=RINGD_COMMIT={commit}");
-    println!("cargo:rerun-if-changed=build.rs");
     // HEAD moves on checkout, its log on every commit; absent files would rebuild every time.
     for name in ["HEAD", "logs/HEAD"] {
         if let Some(path) =

@@ -1,6 +1,5 @@
 //! Cluster events with stable codes.
 
-mod catalogue;
 mod details;
 
 use jiff::Timestamp;
@@ -24,7 +23,7 @@ pub enum Severity {
     Error,
 }
 
-/// Stable code of an event, see [`EventCode::explanation`]. Clients parse unknown codes of newer nodes
+/// Stable code of an event, see `docs/reference/events.md`. Clients parse unknown codes of newer nodes
 /// as `Other`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]

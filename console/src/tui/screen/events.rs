@@ -3,6 +3,7 @@
 //! The selection follows the newest event until the operator moves it. Then it stays on its event.
 
 mod detail;
+mod explanation;
 #[cfg(test)]
 mod tests;
 

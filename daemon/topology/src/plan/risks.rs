@@ -49,19 +49,8 @@ pub(super) fn obstacles(input: &PlanInput<'_>, next: &Topology) -> Vec<String> {
 
 /// New replicas are bootstrapped from a quorum of the old ones.
 fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
-    let (mut stuck, mut missing) = (0, BTreeSet::new());
-    for (partition, _) in moving(next) {
-        let group = ReplicaGroup::majority_of(next.replicas(partition));
-        let (there, away): (BTreeSet<_>, BTreeSet<_>) = group
-            .members
-            .iter()
-            .cloned()
-            .partition(|id| input.counts(id));
-        if !group.is_met(&there) {
-            stuck += 1;
-            missing.extend(away);
-        }
-    }
+    let sources = moving(next).map(|(partition, _)| next.replicas(partition));
+    let (stuck, missing) = without_quorum(sources, |id| input.counts(id));
     (stuck > 0).then(|| {
         format!(
             "{} that would move have lost their quorum, so their data cannot be copied safely: start \
@@ -74,19 +63,8 @@ fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
 
 /// From the first step on, writes need a quorum of the new replicas as well.
 fn without_writers(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
-    let (mut stuck, mut missing) = (0, BTreeSet::new());
-    for (_, target) in moving(next) {
-        let group = ReplicaGroup::majority_of(target);
-        let (there, away): (BTreeSet<_>, BTreeSet<_>) = group
-            .members
-            .iter()
-            .cloned()
-            .partition(|id| input.answers(id));
-        if !group.is_met(&there) {
-            stuck += 1;
-            missing.extend(away);
-        }
-    }
+    let targets = moving(next).map(|(_, target)| target);
+    let (stuck, missing) = without_quorum(targets, |id| input.answers(id));
     (stuck > 0).then(|| {
         format!(
             "{} would move to replicas without a reachable quorum and could not be written: start {} \
@@ -95,6 +73,23 @@ fn without_writers(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
             list::with_commas(&missing)
         )
     })
+}
+
+/// How many of these replica sets have no majority that `is_there`, and the nodes that they miss.
+fn without_quorum(
+    sets: impl Iterator<Item = Vec<NodeId>>,
+    is_there: impl Fn(&NodeId) -> bool,
+) -> (usize, BTreeSet<NodeId>) {
+    let (mut stuck, mut missing) = (0, BTreeSet::new());
+    for group in sets.map(ReplicaGroup::majority_of) {
+        let (there, away): (BTreeSet<_>, BTreeSet<_>) =
+            group.members.iter().cloned().partition(&is_there);
+        if !group.is_met(&there) {
+            stuck += 1;
+            missing.extend(away);
+        }
+    }
+    (stuck, missing)
 }
 
 /// The most important first.

@@ -9,6 +9,7 @@ use ringmaster_ops::{
 };
 use ringmaster_shared::event::{Event, Severity};
 
+use super::explanation;
 use crate::tui::{
     panel::{
         events::{Row, mark},
@@ -119,22 +120,13 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
             field(&mut sheet, label, text.map_or("", String::as_str));
         }
     }
-    let (meaning, action) = main.code().explanation();
-    section(
-        &mut sheet,
-        ("What it means", "Means"),
-        &without_markdown(meaning),
-    );
+    let (meaning, action) = explanation::of(main.code());
+    section(&mut sheet, ("What it means", "Means"), &meaning);
     let action = match entry.state {
         _ if lasts && action.is_empty() => "Press 8 for the doctor's advice.".to_owned(),
-        _ if lasts => format!(
-            "{} Press 8 for the doctor's advice.",
-            without_markdown(action)
-        ),
+        _ if lasts => format!("{} Press 8 for the doctor's advice.", action),
         State::UnderWay => "Wait; it is under way.".to_owned(),
-        State::Note if main.severity() > Severity::Info && !action.is_empty() => {
-            without_markdown(action)
-        }
+        State::Note if main.severity() > Severity::Info && !action.is_empty() => action,
         _ => "Nothing.".to_owned(),
     };
     section(&mut sheet, ("What to do", "Do"), &action);
@@ -180,16 +172,4 @@ fn span(view: &View, row: &Row) -> String {
         .collect();
     ends.dedup();
     ends.join(" to ")
-}
-
-/// The catalogue is Markdown. A link becomes the name of its section and page.
-fn without_markdown(text: &str) -> String {
-    let link = text.split_once('[').and_then(|(before, rest)| {
-        let (section, rest) = rest.split_once("](")?;
-        let (target, after) = rest.split_once(')')?;
-        let page = target.trim_start_matches("../").split('#').next()?;
-        let see = if before.is_empty() { "See" } else { "see" };
-        Some(format!("{before}{see} \"{section}\" in docs/{page}{after}"))
-    });
-    link.as_deref().unwrap_or(text).replace('`', "")
 }
