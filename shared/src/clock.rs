@@ -24,6 +24,7 @@ impl Hlc {
         self.0 >> 16
     }
 
+    #[cfg(test)]
     pub fn logical(self) -> u16 {
         (self.0 & 0xffff) as u16
     }

@@ -4,6 +4,7 @@
 //! All functions are pure: no I/O, clock or randomness, so that the simulator can use them too.
 
 pub mod api;
+pub mod backoff;
 pub mod clock;
 pub mod context;
 pub mod error;
@@ -13,9 +14,11 @@ pub mod folder;
 pub mod id;
 pub mod json_text;
 pub mod key;
+pub mod list;
 pub mod load_history;
 pub mod member;
 pub mod placement;
+pub mod plural;
 pub mod proposal;
 pub mod quorum;
 pub mod signals;

@@ -16,7 +16,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use ringmaster_pki::{Certificate, NODE_NAME, describe, is_unsupported, node_name, pem, timestamp};
+use ringmaster_pki::{
+    Certificate, NODE_NAME, causes, describe, is_unsupported, node_name, pem, timestamp,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
@@ -107,8 +109,9 @@ impl Tls {
 
     /// Why no connection to `endpoint` could be opened, if TLS is the cause.
     pub fn explain(&self, endpoint: &str, error: &(dyn StdError + 'static)) -> Option<String> {
-        let (tls, is_end) = causes(error);
-        Some(match tls {
+        let mut of_io = causes(error).filter_map(<dyn StdError>::downcast_ref::<io::Error>);
+        let is_end = of_io.any(|error| error.kind() == ErrorKind::UnexpectedEof);
+        Some(match causes(error).find_map(<dyn StdError>::downcast_ref) {
             Some(Error::InvalidCertificate(why)) => self.explain_certificate(host(endpoint), why),
             Some(Error::InvalidMessage(_)) => {
                 format!(
@@ -180,7 +183,7 @@ impl Tls {
 }
 
 pub fn is_bad_certificate(error: &(dyn StdError + 'static)) -> bool {
-    matches!(causes(error).0, Some(Error::InvalidCertificate(_)))
+    causes(error).any(|cause| matches!(cause.downcast_ref(), Some(Error::InvalidCertificate(_))))
 }
 
 /// The name in `DnsName("db")` or `IpAddress(10.0.0.1)`, as rustls lists those of a certificate.
@@ -221,25 +224,6 @@ fn expired_ca(intermediates: &[CertificateDer<'_>], error: &Error) -> Option<Err
 fn host(endpoint: &str) -> &str {
     let host = endpoint.rsplit_once(':').map_or(endpoint, |(host, _)| host);
     host.trim_matches(['[', ']'])
-}
-
-/// The TLS error among the causes, and whether the connection ended early.
-fn causes<'e>(error: &'e (dyn StdError + 'static)) -> (Option<&'e Error>, bool) {
-    let mut is_end = false;
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(tls) = error.downcast_ref::<Error>() {
-            return (Some(tls), is_end);
-        }
-        let io = error.downcast_ref::<io::Error>();
-        is_end |= io.is_some_and(|error| error.kind() == ErrorKind::UnexpectedEof);
-        // the source of an I/O error is the source of the error inside it
-        next = match io.and_then(io::Error::get_ref) {
-            Some(inner) => Some(inner as &(dyn StdError + 'static)),
-            None => error.source(),
-        };
-    }
-    (None, is_end)
 }
 
 /// The certificates of the file, and whether one of them is that of a CA.
@@ -294,25 +278,5 @@ impl ServerCertVerifier for Verifier {
         verify(&[], &node).or(by_address)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.web.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.web.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.web.supported_verify_schemes()
-    }
+    ringmaster_pki::verify_signatures_with!(web);
 }

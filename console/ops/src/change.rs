@@ -274,12 +274,7 @@ pub fn seen(transition: &TransitionInfo) -> Change {
 
 /// `a, b and c`.
 pub fn list(ids: &[NodeId]) -> String {
-    let names: Vec<&str> = ids.iter().map(NodeId::as_str).collect();
-    match names.as_slice() {
-        [] => "no node".to_owned(),
-        [one] => (*one).to_owned(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
-    }
+    ringmaster_shared::list::with_and(ids, "no node")
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@
 use std::{borrow::Borrow, fmt::Write, time::Duration};
 
 use jiff::{Timestamp, tz::TimeZone};
-use ringmaster_shared::id::NodeId;
+pub use ringmaster_shared::plural::thousands as count;
+use ringmaster_shared::{id::NodeId, list};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 /// `0.2 s`, `14 s`, `3m 05s`, `2h 11m`, `9d 4h`.
@@ -81,19 +82,6 @@ pub fn bytes(n: u64) -> String {
     }
 }
 
-/// `12,031`.
-pub fn count(n: u64) -> String {
-    let digits = n.to_string();
-    let mut out = String::with_capacity(digits.len() + digits.len() / 3);
-    for (i, c) in digits.chars().enumerate() {
-        if i > 0 && (digits.len() - i).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(c);
-    }
-    out
-}
-
 /// `12,031`, `150k`, `2M`, `2.5M`: for places with room for six cells.
 pub fn count_short(n: u64) -> String {
     match n {
@@ -149,18 +137,7 @@ pub fn plural_of(n: usize, one: &str, many: &str) -> String {
 
 /// `a, b and c`; at most six by name.
 pub fn names<T: Borrow<NodeId>>(ids: &[T]) -> String {
-    let shown: Vec<String> = ids
-        .iter()
-        .take(6)
-        .map(|id| id.borrow().to_string())
-        .collect();
-    let more = ids.len() - shown.len();
-    match shown.split_last() {
-        None => "none".to_owned(),
-        Some(_) if more > 0 => format!("{} and {more} more", shown.join(", ")),
-        Some((last, [])) => last.clone(),
-        Some((last, rest)) => format!("{} and {last}", rest.join(", ")),
-    }
+    list::at_most(&Vec::from_iter(ids.iter().map(Borrow::borrow)), 6, "none")
 }
 
 /// A value of the API as its word there, such as `MEMBER_DEAD`.

@@ -588,10 +588,8 @@ impl Link {
 
 /// Full jitter above a minimum, so that consoles do not all reconnect at once after an outage.
 pub fn backoff_ms(rounds: u32, roll: f64) -> u64 {
-    let ceiling = BACKOFF_MIN_MS
-        .saturating_mul(2u64.saturating_pow(rounds.min(16).saturating_add(1)))
-        .min(BACKOFF_MAX_MS);
-    let per_mille = (roll.clamp(0.0, 1.0) * 1000.0).round();
-    let per_mille = per_mille as i64;
-    BACKOFF_MIN_MS + (ceiling - BACKOFF_MIN_MS) * per_mille.cast_unsigned() / 1000
+    let [least, most] = [BACKOFF_MIN_MS, BACKOFF_MAX_MS].map(std::time::Duration::from_millis);
+    let ceiling = ringmaster_shared::backoff::delay(least, most, rounds.saturating_add(1));
+    let jitter = ceiling.saturating_sub(least).mul_f64(roll.clamp(0.0, 1.0));
+    (least + jitter).as_millis() as u64
 }

@@ -20,8 +20,7 @@ impl Backoff {
 
     /// The delay before a retry, counted from 0.
     pub fn delay(self, retry: u32) -> Duration {
-        let factor = 2_u32.saturating_pow(retry);
-        self.first.saturating_mul(factor).min(self.max)
+        ringmaster_shared::backoff::delay(self.first, self.max, retry)
     }
 
     /// Between half of [`Self::delay`] and all of it, so that nodes do not retry in step.

@@ -11,8 +11,8 @@ pub mod identity;
 pub mod jobs;
 pub mod large;
 pub mod lifecycle;
-pub mod list;
 pub mod permissions;
-pub mod plural;
 pub mod secret;
 pub mod time;
+
+pub use ringmaster_shared::{list, plural};

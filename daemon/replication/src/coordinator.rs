@@ -35,23 +35,20 @@ use std::{
 
 use ringd_base::events::Events;
 use ringmaster_shared::{
-    api::{
-        data::{Consistency, ReplicaView},
-        health::CopyProgress,
-    },
+    api::health::CopyProgress,
     event::{EventCode, Severity},
     id::{NodeId, PartitionId},
     key::Key,
     topology::Topology,
     version::{Record, Value, VersionVector},
 };
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use self::{
     combining::{Caller, Queues, batches, key_queue},
     driver::{
-        actor_changes::UnresolvedWrites, cluster_time::ClusterTime, reading,
+        actor_changes::UnresolvedWrites, cluster_time::ClusterTime,
         replica_selector::ReplicaSelector,
     },
     expiry::ExpiryCounters,
@@ -117,6 +114,8 @@ pub struct WriteOutcome {
 
 pub type WriteResult = Result<WriteOutcome, ReplicationError>;
 pub type ReadResult = Result<ReadOutcome, ReplicationError>;
+/// `None` for a key that the caller has to read alone: the records are too large, or a replica did not answer.
+pub type ReadResults = Result<Vec<Option<ReadResult>>, ReplicationError>;
 
 #[derive(Debug, Clone)]
 pub struct ReadOutcome {
@@ -275,102 +274,8 @@ impl Coordinator {
         Ok(results)
     }
 
-    pub async fn read(&self, key: Key, consistency: Consistency, timeout: Duration) -> ReadResult {
-        let slot = self.inner.admit()?;
-        let result = self
-            .inner
-            .read(&key, consistency, Instant::now() + timeout)
-            .await;
-        drop(slot);
-        self.inner.note_read(&result);
-        result
-    }
-
-    /// As [`Self::read`] for at most `BATCH_MAX` keys, with one message for each replica. They count as one operation.
-    ///
-    /// `None` for a key that the caller has to read alone: the records of the batch are too large, or a replica did
-    /// not answer the batch.
-    pub async fn read_batch(
-        &self,
-        keys: Vec<Key>,
-        consistency: Consistency,
-        timeout: Duration,
-    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        let _slot = self.inner.admit()?;
-        let until = Instant::now() + timeout;
-        let results = self
-            .inner
-            .read_each(&keys, consistency, None, until)
-            .await?;
-        for result in results.iter().flatten() {
-            self.inner.note_read(result);
-        }
-        Ok(results)
-    }
-
-    /// As [`Self::read_batch`] with a quorum that includes `replica`, for watches. They limit their reads themselves,
-    /// and a node that stops need not wait for them.
-    pub(crate) async fn read_including(
-        &self,
-        replica: NodeId,
-        keys: Vec<Key>,
-        timeout: Duration,
-    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        let (replica, until) = (Some(replica), Instant::now() + timeout);
-        self.inner
-            .read_each(&keys, Consistency::Quorum, replica, until)
-            .await
-    }
-
-    /// As [`Self::read_including`], but the records keep their due values.
-    pub(crate) async fn read_without_expiry(
-        &self,
-        replica: NodeId,
-        keys: Vec<Key>,
-        timeout: Duration,
-    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
-        let until = Instant::now() + timeout;
-        reading::read(
-            &self.inner,
-            &keys,
-            Consistency::Quorum,
-            Some(replica),
-            until,
-        )
-        .await
-    }
-
     pub(crate) fn context(&self) -> &ReplicationContext {
         &self.inner.ctx
-    }
-
-    /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition. See
-    /// `listing`.
-    pub async fn list(
-        &self,
-        request: &ListRequest,
-        timeout: Duration,
-    ) -> Result<Listing, ReplicationError> {
-        let _slot = self.inner.admit()?;
-        self.inner.list(request, timeout).await
-    }
-
-    /// A page of the records of one partition, after a key. Each replica reads about `max_bytes`. See `records`.
-    pub async fn records(
-        &self,
-        partition: PartitionId,
-        after: Option<Key>,
-        max_bytes: u32,
-        timeout: Duration,
-    ) -> Result<RecordPage, ReplicationError> {
-        let _slot = self.inner.admit()?;
-        let inner = &self.inner;
-        inner.records(partition, after, max_bytes, timeout).await
-    }
-
-    /// The state of the key on each replica; during a ring change, on the old and the new ones.
-    pub async fn replicas(&self, key: &Key, timeout: Duration) -> (PartitionId, Vec<ReplicaView>) {
-        self.inner.replicas(key, timeout).await
     }
 
     /// Starts a run of anti-entropy, and returns its number. `None` when one is running or about to start.
@@ -460,13 +365,6 @@ impl Inner {
     fn note_written(&self, result: &WriteResult) {
         if let Ok(done) = result {
             tracing::trace!(partition = done.partition, by = ?done.successful, "written");
-            self.report_many_siblings(done.partition, &done.record);
-        }
-    }
-
-    fn note_read(&self, result: &ReadResult) {
-        if let Ok(done) = result {
-            tracing::trace!(partition = done.partition, by = ?done.responded, "read");
             self.report_many_siblings(done.partition, &done.record);
         }
     }

@@ -6,6 +6,7 @@
 
 mod accept;
 mod admin;
+mod admin_body;
 #[cfg(test)]
 mod admission_tests;
 mod audit;

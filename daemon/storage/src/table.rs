@@ -151,6 +151,7 @@ impl Table {
     }
 
     /// What the flusher and sled do in time: hands all data to the kernel and syncs no bodies.
+    #[cfg(test)]
     pub fn flush(&self) {
         for tree in self.trees() {
             tree.flush_through(u64::MAX).expect("flushed");

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use ringd_base::jobs::Jobs;
-use ringmaster_shared::{id::NodeId, key::Key};
+use ringmaster_shared::key::Key;
 
 impl super::StoreConfig {
     /// A small store in a node's data directory, without limits on disk space.
@@ -43,7 +43,8 @@ impl super::Store {
     }
 
     /// Deletes the file with the body of this hint.
-    pub fn delete_hint_body(&self, target: &NodeId, key: &Key) {
+    #[cfg(test)]
+    pub fn delete_hint_body(&self, target: &ringmaster_shared::id::NodeId, key: &Key) {
         let item = super::hints::item_key(target, key);
         self.inner.core.table.hints.lose_body(&item);
     }
@@ -55,11 +56,13 @@ impl super::Store {
         super::compactor::Compactor::new(core, guard, Duration::MAX, Jobs::default()).compact()
     }
 
+    #[cfg(test)]
     pub fn flush_table(&self) {
         self.inner.core.table.flush();
     }
 
     /// Large bodies that the next checkpoint syncs.
+    #[cfg(test)]
     pub fn unsynced_bodies(&self) -> Vec<u64> {
         self.inner.core.table.records.unsynced_bodies()
     }

@@ -12,6 +12,7 @@ mod token;
 use std::collections::BTreeMap;
 
 use ringd_base::list;
+use ringd_base::plural::plural;
 use ringd_rpc::frames::MemberState;
 use ringmaster_shared::{
     api::ring::{Change, PlanResponse, PlannedShare},
@@ -364,7 +365,7 @@ fn summary(
     };
     format!(
         "{what}: {} change replicas, {copying}, then the ring has {}",
-        risks::counted(moving, "partition"),
-        risks::counted(members, "member"),
+        plural(moving, "partition"),
+        plural(members, "member"),
     )
 }

@@ -28,7 +28,7 @@ pub use certificate::{Certificate, timestamp};
 pub use chain::{Chain, Link};
 #[cfg(feature = "ring")]
 pub use credentials::{Credentials, Refusal};
-pub use verifier::{NodeVerifier, describe, is_unsupported, node_name};
+pub use verifier::{NodeVerifier, causes, describe, is_unsupported, node_name};
 
 /// Each certificate of a node has this DNS name. No public CA issues names below `.internal`.
 pub const NODE_NAME: &str = "node.ringd.internal";

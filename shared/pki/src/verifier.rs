@@ -111,6 +111,41 @@ pub fn node_name() -> ServerName<'static> {
     ServerName::try_from(NODE_NAME).expect("a valid name")
 }
 
+/// The methods of a rustls verifier that check the signatures of a handshake, passed on to the verifier in this field.
+#[macro_export]
+macro_rules! verify_signatures_with {
+    ($field:ident) => {
+        $crate::verify_signatures_with!($field, verify_tls12_signature);
+        $crate::verify_signatures_with!($field, verify_tls13_signature);
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            self.$field.supported_verify_schemes()
+        }
+    };
+    ($field:ident, $method:ident) => {
+        fn $method(
+            &self,
+            message: &[u8],
+            cert: &CertificateDer<'_>,
+            dss: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            self.$field.$method(message, cert, dss)
+        }
+    };
+}
+
+/// `error` and its causes. Unlike `source`, this includes the error inside an I/O error, where rustls has its own.
+pub fn causes<'e>(
+    error: &'e (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'e (dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error), |error| {
+        match error.downcast_ref().and_then(std::io::Error::get_ref) {
+            Some(inner) => Some(inner as _),
+            None => error.source(),
+        }
+    })
+}
+
 impl ServerCertVerifier for NodeVerifier {
     fn verify_server_cert(
         &self,
@@ -124,27 +159,7 @@ impl ServerCertVerifier for NodeVerifier {
             .verify_server_cert(end_entity, &[], &node_name(), ocsp_response, now)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.of_servers.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.of_servers.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.of_servers.supported_verify_schemes()
-    }
+    crate::verify_signatures_with!(of_servers);
 }
 
 impl ClientCertVerifier for NodeVerifier {
@@ -163,25 +178,5 @@ impl ClientCertVerifier for NodeVerifier {
         Ok(verified)
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.of_clients.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.of_clients.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.of_clients.supported_verify_schemes()
-    }
+    crate::verify_signatures_with!(of_clients);
 }

@@ -10,9 +10,6 @@ use crate::{
     time,
 };
 
-/// Largest accepted value, bytes, unless configured otherwise.
-pub const VALUE_MAX_BYTES_DEFAULT: usize = 1024 * 1024;
-
 /// `?consistency=`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -217,14 +217,7 @@ impl Disagreement {
 
 /// `a`, `a and b`, `a, b, c and 4 more`.
 pub fn named(ids: &[NodeId]) -> String {
-    let shown: Vec<&str> = ids.iter().take(NAMED_MAX).map(NodeId::as_str).collect();
-    let more = ids.len() - shown.len();
-    match shown.as_slice() {
-        [] => "no node".to_owned(),
-        _ if more > 0 => format!("{} and {more} more", shown.join(", ")),
-        [one] => (*one).to_owned(),
-        [most @ .., last] => format!("{} and {last}", most.join(", ")),
-    }
+    crate::list::at_most(ids, NAMED_MAX, "no node")
 }
 
 #[cfg(test)]

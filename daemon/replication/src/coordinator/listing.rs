@@ -31,7 +31,7 @@ use ringmaster_shared::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Inner, ReplicationError,
+    Coordinator, Inner, ReplicationError,
     driver::{gather::WithoutQuorum::AwaitAll, reading},
     interrupted,
     protocol::quorum::QuorumTracker,
@@ -59,12 +59,14 @@ struct Joined {
     more: bool,
 }
 
-impl Inner {
-    pub(super) async fn list(
-        self: &Arc<Self>,
+impl Coordinator {
+    /// Lists keys and folders of all partitions in byte order; needs a read quorum of each partition.
+    pub async fn list(
+        &self,
         request: &ListRequest,
         timeout: Duration,
     ) -> Result<Listing, ReplicationError> {
+        let (inner, _slot) = (&self.inner, self.inner.admit()?);
         let began = Instant::now();
         let deadline = began + timeout;
         let (mut walk, mut deadlines) = (Walk::new(request), BTreeMap::new());
@@ -75,10 +77,10 @@ impl Inner {
                 // a short page is better than a timeout
                 _ if walk.has_advanced() && began.elapsed() > timeout / 2 => break,
                 Step::List { after, limit } => {
-                    let (topology, prefix) = (self.topology()?, &request.prefix);
-                    let listed = self.listed_partitions(&topology, request);
+                    let (topology, prefix) = (inner.topology()?, &request.prefix);
+                    let listed = inner.listed_partitions(&topology, request);
                     is_partial |= listed.len() < usize::from(topology.partition_count());
-                    let pages = self.pages(
+                    let pages = inner.pages(
                         &topology,
                         &listed,
                         prefix,
@@ -94,14 +96,14 @@ impl Inner {
                             replicas[usize::from(topology.partition_of(key))].contains(node)
                         });
                         if !joined.deadlines.is_empty() {
-                            joined.dispute_due(self.estimate_time(deadline).await?);
+                            joined.dispute_due(inner.estimate_time(deadline).await?);
                             deadlines.append(&mut joined.deadlines);
                         }
                         walk.listed(joined.keys, joined.more);
                     }
                 }
                 Step::Check(keys) => {
-                    let checks = keys.iter().map(|key| self.presence(key.clone(), deadline));
+                    let checks = keys.iter().map(|key| inner.presence(key.clone(), deadline));
                     let found = try_join_all(checks).await?;
                     walk.checked(&found.iter().map(|p| p.has_value()).collect::<Vec<_>>());
                     for (key, presence) in keys.into_iter().zip(found) {
@@ -132,11 +134,45 @@ impl Inner {
                 .collect();
         }
         if request.sizes {
-            listing.sizes = self.sizes(&listing.keys, deadline).await?;
+            listing.sizes = inner.sizes(&listing.keys, deadline).await?;
         }
         Ok(listing)
     }
 
+    /// The state of the key on each replica; during a ring change, on the old and the new ones.
+    pub async fn replicas(&self, key: &Key, timeout: Duration) -> (PartitionId, Vec<ReplicaView>) {
+        let inner = &self.inner;
+        let Ok(topology) = inner.topology() else {
+            return (0, Vec::new());
+        };
+        let partition = topology.partition_of(key);
+        let off = inner.unreachable_members(&topology);
+        let deadline = Instant::now() + timeout;
+        let views = topology.all_replicas(partition).into_iter().map(|id| {
+            let off = off.get(&id).cloned();
+            let request = Request::ReadVersion { key: key.clone() };
+            let epoch = topology.epoch;
+            async move {
+                if let Some(why) = off {
+                    return view(id, Err(why));
+                }
+                let ask = inner
+                    .ctx
+                    .client
+                    .ask(&id, Class::Data, epoch, request, deadline);
+                let Ok(answer) = timeout_at(deadline, ask).await else {
+                    return view(id, Err("no answer in time".to_owned()));
+                };
+                let version = expect_response!(answer.map(Response::without_read_only), Response::Version { version } => version);
+                view(id, version.map_err(String::from))
+            }
+        });
+        let views = futures_util::future::join_all(views).await;
+        (partition, views)
+    }
+}
+
+impl Inner {
     fn listed_partitions(&self, topology: &Topology, request: &ListRequest) -> Vec<PartitionId> {
         let is_wanted = |p: &_| {
             request
@@ -299,40 +335,6 @@ impl Inner {
             need(key).is_met_by(senders).then_some(value.len() as u64)
         };
         Ok(keys.iter().map(size).collect())
-    }
-
-    pub(super) async fn replicas(
-        &self,
-        key: &Key,
-        timeout: Duration,
-    ) -> (PartitionId, Vec<ReplicaView>) {
-        let Ok(topology) = self.topology() else {
-            return (0, Vec::new());
-        };
-        let partition = topology.partition_of(key);
-        let off = self.unreachable_members(&topology);
-        let deadline = Instant::now() + timeout;
-        let views = topology.all_replicas(partition).into_iter().map(|id| {
-            let off = off.get(&id).cloned();
-            let request = Request::ReadVersion { key: key.clone() };
-            let epoch = topology.epoch;
-            async move {
-                if let Some(why) = off {
-                    return view(id, Err(why));
-                }
-                let ask = self
-                    .ctx
-                    .client
-                    .ask(&id, Class::Data, epoch, request, deadline);
-                let Ok(answer) = timeout_at(deadline, ask).await else {
-                    return view(id, Err("no answer in time".to_owned()));
-                };
-                let version = expect_response!(answer.map(Response::without_read_only), Response::Version { version } => version);
-                view(id, version.map_err(String::from))
-            }
-        });
-        let views = futures_util::future::join_all(views).await;
-        (partition, views)
     }
 
     /// Unreachable ring members, with the reason.

@@ -1,13 +1,17 @@
 //! Reads keys for clients and watches. No result has a value that is due: the read expires or hides it first.
 
-use std::{slice, sync::Arc};
+use std::{slice, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
+use ringmaster_shared::{
+    api::data::Consistency::{self, Quorum},
+    id::NodeId,
+    key::Key,
+};
 use tokio::time::Instant;
 
 use super::{
-    Inner, ReadResult, ReplicationError, SINGLES_AT_ONCE,
+    Coordinator, Inner, ReadOutcome, ReadResult, ReadResults, SINGLES_AT_ONCE,
     combining::due_values,
     driver::{multiplexer::Source, reading},
     interrupted,
@@ -18,7 +22,62 @@ fn deadline_of(result: &ReadResult) -> Option<u64> {
     result.as_ref().ok()?.record.earliest_deadline()
 }
 
+impl Coordinator {
+    pub async fn read(&self, key: Key, consistency: Consistency, timeout: Duration) -> ReadResult {
+        let (inner, _slot) = (&self.inner, self.inner.admit()?);
+        let read = inner
+            .read(&key, consistency, Instant::now() + timeout)
+            .await?;
+        inner.note_read(&read);
+        Ok(read)
+    }
+
+    /// As [`Self::read`] for at most `BATCH_MAX` keys, with one message for each replica. They count as one operation.
+    pub async fn read_batch(
+        &self,
+        keys: &[Key],
+        consistency: Consistency,
+        timeout: Duration,
+    ) -> ReadResults {
+        let (inner, _slot) = (&self.inner, self.inner.admit()?);
+        let until = Instant::now() + timeout;
+        let results = inner.read_each(keys, consistency, None, until).await?;
+        for read in results.iter().flatten().flatten() {
+            inner.note_read(read);
+        }
+        Ok(results)
+    }
+
+    /// As [`Self::read_batch`] with a quorum that includes `replica`, for watches. They limit their reads themselves,
+    /// and a node that stops need not wait for them.
+    pub(crate) async fn read_including(
+        &self,
+        replica: NodeId,
+        keys: &[Key],
+        timeout: Duration,
+    ) -> ReadResults {
+        let (inner, until) = (&self.inner, Instant::now() + timeout);
+        inner.read_each(keys, Quorum, Some(replica), until).await
+    }
+
+    /// As [`Self::read_including`], but the records keep their due values.
+    pub(crate) async fn read_without_expiry(
+        &self,
+        replica: NodeId,
+        keys: &[Key],
+        timeout: Duration,
+    ) -> ReadResults {
+        let until = Instant::now() + timeout;
+        reading::read(&self.inner, keys, Quorum, Some(replica), until).await
+    }
+}
+
 impl Inner {
+    fn note_read(&self, read: &ReadOutcome) {
+        tracing::trace!(partition = read.partition, by = ?read.responded, "read");
+        self.report_many_siblings(read.partition, &read.record);
+    }
+
     pub async fn read(
         self: &Arc<Self>,
         key: &Key,
@@ -32,14 +91,14 @@ impl Inner {
         results.pop().flatten().ok_or_else(interrupted)?
     }
 
-    /// `None` for a key that has to be read alone. `including` must be among the replicas that answer.
+    /// `including` must be among the replicas that answer.
     pub async fn read_each(
         self: &Arc<Self>,
         keys: &[Key],
         consistency: Consistency,
         including: Option<NodeId>,
         until: Instant,
-    ) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+    ) -> ReadResults {
         let mut results = reading::read(self, keys, consistency, including, until).await?;
         if results
             .iter()

@@ -22,7 +22,7 @@ use ringmaster_shared::{
 use tokio::time::Instant;
 
 use super::{
-    Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast,
+    Coordinator, Inner, ReplicationError, driver::gather::WithoutQuorum::FailFast,
     protocol::quorum::QuorumTracker,
 };
 
@@ -45,18 +45,20 @@ struct Part {
     next: Option<Key>,
 }
 
-impl Inner {
-    pub(super) async fn records(
+impl Coordinator {
+    /// A page of the records of one partition, after a key. Each replica reads about `max_bytes`.
+    pub async fn records(
         &self,
         partition: PartitionId,
         after: Option<Key>,
         max_bytes: u32,
         timeout: Duration,
     ) -> Result<RecordPage, ReplicationError> {
+        let (inner, _slot) = (&self.inner, self.inner.admit()?);
         let deadline = Instant::now() + timeout;
         for _ in 0..ATTEMPTS {
-            let topology = self.topology()?;
-            if let Some(page) = self
+            let topology = inner.topology()?;
+            if let Some(page) = inner
                 .page(&topology, partition, after.as_ref(), max_bytes, deadline)
                 .await?
             {
@@ -67,7 +69,9 @@ impl Inner {
             "the ring is changing".to_owned(),
         ))
     }
+}
 
+impl Inner {
     /// `None` if the topology has changed.
     async fn page(
         &self,

@@ -302,10 +302,10 @@ impl Shared {
         let Some(first) = tickets.first() else {
             return Vec::new();
         };
-        let keys = tickets.iter().map(|ticket| ticket.key().clone()).collect();
+        let keys = Vec::from_iter(tickets.iter().map(|ticket| ticket.key().clone()));
         let reading = self
             .coordinator
-            .read_including(first.replica.clone(), keys, first.timeout);
+            .read_including(first.replica.clone(), &keys, first.timeout);
         let all_failed = |error| vec![Some(Err(error)); tickets.len()];
         let mut results = reading.await.unwrap_or_else(all_failed);
         self.read_unexpired(tickets, &mut results).await;
@@ -324,10 +324,10 @@ impl Shared {
         let Some(first) = tickets.first() else {
             return;
         };
-        let keys = tickets.iter().map(|ticket| ticket.key().clone()).collect();
+        let keys = Vec::from_iter(tickets.iter().map(|ticket| ticket.key().clone()));
         let reading =
             self.coordinator
-                .read_without_expiry(first.replica.clone(), keys, first.timeout);
+                .read_without_expiry(first.replica.clone(), &keys, first.timeout);
         for (result, again) in results.into_iter().zip(reading.await.unwrap_or_default()) {
             *result = again;
         }

@@ -64,7 +64,7 @@ async fn no_request_finds_a_due_value() {
     put_until(&lab, "batch", PAST).await;
     let keys = vec![key("batch"), key("live")];
     let reads = coordinator
-        .read_batch(keys, Consistency::Quorum, PATIENCE)
+        .read_batch(&keys, Consistency::Quorum, PATIENCE)
         .await;
     let reads = reads.expect("read").into_iter().flatten().flatten();
     assert_eq!(

@@ -2,7 +2,6 @@
 
 use axum::{
     Json,
-    body::Body,
     extract::State,
     http::{HeaderMap, StatusCode},
 };
@@ -25,6 +24,7 @@ use ringmaster_shared::{
 };
 
 use super::{
+    admin_body::{AdminBody, OptionalBody},
     audit::{log_request, reason},
     error::{ApiError, ApiResult, running},
     procedure,
@@ -44,12 +44,8 @@ const STOPPING: &str = "is stopping already";
     responses((status = 200, body = OrderResponse), (status = 409, description = "Not in this state")))]
 pub async fn drain(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    OptionalBody(order): OptionalBody<DrainOrder>,
 ) -> Accepted {
-    let order: DrainOrder = api.orders.optional_json(&h, b).await?;
     let reason = reason(order.reason.as_deref());
     running_only(&node, "drained")?;
     log_request(&node, AdminCommand::Drain, &format!("drain ({reason})"));
@@ -65,12 +61,8 @@ pub async fn drain(
     responses((status = 200, body = OrderResponse), (status = 409, description = "Not in this state")))]
 pub async fn resume(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    OptionalBody(order): OptionalBody<DrainOrder>,
 ) -> Accepted {
-    let order: DrainOrder = api.orders.optional_json(&h, b).await?;
     running_only(&node, "resumed")?;
     log_request(
         &node,
@@ -89,12 +81,10 @@ pub async fn resume(
 pub async fn restart(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<RestartOrder>,
 ) -> Accepted {
-    let order: RestartOrder = api.orders.optional_json(&h, b).await?;
-    procedure::admit(&node, &h)?;
+    procedure::admit(&node, &headers)?;
     starts_again(&node, &api).await?;
     // a standby is allowed, because in a clean restart all nodes change their certificates together
     if let Some(why) = node.access.restart_would_cut_off() {
@@ -120,17 +110,15 @@ pub async fn restart(
 pub async fn standby(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<StandbyOrder>,
 ) -> Accepted {
-    let order: StandbyOrder = api.orders.optional_json(&h, b).await?;
     if order.hold_seconds.is_some_and(|s| s > STANDBY_SECONDS_MAX) {
         return Err(ApiError::bad_request(format!(
             "hold_seconds: at most {STANDBY_SECONDS_MAX}, because a node in standby does not serve"
         )));
     }
-    let is_of_procedure = procedure::admit(&node, &h)?;
+    let is_of_procedure = procedure::admit(&node, &headers)?;
     if node.lifecycle.get() != Lifecycle::Standby {
         starts_again(&node, &api).await?;
     }
@@ -161,17 +149,14 @@ pub async fn standby(
     responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state, or a restart procedure holds the node")))]
 pub async fn start(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    headers: HeaderMap,
+    OptionalBody(order): OptionalBody<StartOrder>,
 ) -> Accepted {
-    let order: StartOrder = api.orders.optional_json(&h, b).await?;
     for seed in order.seeds.iter().flatten() {
         ringd_base::address::check_address(seed)
             .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
     }
-    procedure::admit(&node, &h)?;
+    procedure::admit(&node, &headers)?;
     standby_only(&node, "told to start")?;
     let how = match &order.seeds {
         Some(seeds) if seeds.is_empty() => "without seeds".to_owned(),
@@ -190,11 +175,9 @@ pub async fn start(
 pub async fn adopt(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    headers: HeaderMap,
+    AdminBody(order): AdminBody<AdoptOrder>,
 ) -> Accepted {
-    let order: AdoptOrder = api.orders.json(&h, b).await?;
     for seed in &order.seeds {
         ringd_base::address::check_address(seed)
             .map_err(|why| ApiError::bad_request(format!("seeds: {seed:?}: {why}")))?;
@@ -206,7 +189,7 @@ pub async fn adopt(
             "seeds: name 1 to {ADOPT_SEEDS_MAX} nodes of the cluster to join, and not this one"
         )));
     }
-    procedure::admit(&node, &h)?;
+    procedure::admit(&node, &headers)?;
     if !departure::waits_after_removal(&node) {
         running_only(&node, "merged into another cluster")?;
     }
@@ -283,12 +266,8 @@ pub async fn clear_gossip(
     responses((status = 202, body = OrderResponse), (status = 409, description = "Not in this state")))]
 pub async fn refill(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    AdminBody(order): AdminBody<RefillOrder>,
 ) -> Accepted {
-    let order: RefillOrder = api.orders.json(&h, b).await?;
     if !order.accept_loss {
         return Err(ApiError::bad_request(
             "accept_loss: must be true; this request does nothing else",

@@ -1,11 +1,6 @@
 //! Commands for the background jobs of a node.
 
-use axum::{
-    Json,
-    body::Body,
-    extract::State,
-    http::{HeaderMap, StatusCode},
-};
+use axum::{Json, extract::State, http::StatusCode};
 use ringd_node::SharedNode;
 use ringmaster_shared::{
     api::{
@@ -16,10 +11,10 @@ use ringmaster_shared::{
 };
 
 use super::{
+    admin_body::AdminBody,
     audit::log_request,
     error::{ApiError, ApiResult, running},
     query::{NoParameters, Query},
-    state::SharedApi,
 };
 
 /// Compares all partitions with the other replicas now.
@@ -49,12 +44,8 @@ pub async fn repair(
     responses((status = 200, body = BackgroundStatus)))]
 pub async fn background(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: Query<NoParameters>,
-    headers: HeaderMap,
-    body: Body,
+    AdminBody(BackgroundOrder { share }): AdminBody<BackgroundOrder>,
 ) -> ApiResult<Json<BackgroundStatus>> {
-    let BackgroundOrder { share } = api.orders.json(&headers, body).await?;
     if !SHARE_RANGE.contains(&share) {
         return Err(ApiError::bad_request("share: must be 1 to 100 (percent)"));
     }

@@ -3,7 +3,7 @@
 //! Concurrent requests share one survey of the members (`survey_cache.rs`), but none gets an answer
 //! from before it came.
 
-use axum::{Json, body::Body, extract::State, http::HeaderMap};
+use axum::{Json, extract::State};
 use ringd_base::lifecycle::facts::ProcessPhase;
 use ringd_gossip::encryption::{GossipKey, KeyringChange};
 use ringd_node::{
@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use super::{
     admin::running_only,
+    admin_body::AdminBody,
     audit::log_request,
     error::{ApiError, ApiResult},
     query::{NoParameters, Query},
@@ -63,11 +64,8 @@ fn agreed(nodes: &[NodeKeys]) -> bool {
 pub async fn change(
     State(node): State<SharedNode>,
     State(api): State<SharedApi>,
-    _: NoQuery,
-    h: HeaderMap,
-    b: Body,
+    AdminBody(order): AdminBody<KeysOrder>,
 ) -> ApiResult<Json<KeysChanged>> {
-    let order: KeysOrder = api.orders.json(&h, b).await?;
     let operation = order.operation;
     let change = parse(order)?;
     running_only(&node, "asked to change keys")?;

@@ -1,11 +1,6 @@
 //! `/gossip/*`.
 
-use axum::{
-    Json,
-    body::Body,
-    extract::State,
-    http::{HeaderMap, StatusCode},
-};
+use axum::{Json, extract::State, http::StatusCode};
 use ringd_node::{Node, SharedNode};
 use ringmaster_shared::{
     api::{
@@ -20,11 +15,11 @@ use ringmaster_shared::{
 };
 
 use super::{
+    admin_body::AdminBody,
     audit::log_request,
     error::{ApiError, ApiResult, running},
     query::{NoParameters, Query},
 };
-use crate::api::state::SharedApi;
 
 type NoQuery = Query<NoParameters>;
 
@@ -78,12 +73,8 @@ pub async fn rumors(State(node): State<SharedNode>, _: NoQuery) -> Json<RumorsRe
               (status = 503, description = "Gossip does not run")))]
 pub async fn join(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: NoQuery,
-    headers: HeaderMap,
-    body: Body,
+    AdminBody(order): AdminBody<JoinRequest>,
 ) -> ApiResult<Json<JoinResponse>> {
-    let order: JoinRequest = api.orders.json(&headers, body).await?;
     let address = ringd_base::address::check_address(&order.address)
         .map_err(|why| ApiError::bad_request(format!("address: {why}")))?;
     let gossip = &running(&node)?.gossip;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use axum::{Json, body::Body, extract::State, http::HeaderMap};
+use axum::{Json, extract::State, http::HeaderMap};
 use ringd_base::events::Cause;
 use ringd_node::{Node, SharedNode, restart::procedure::LeaseRefusal};
 use ringmaster_shared::{
@@ -14,12 +14,11 @@ use ringmaster_shared::{
 };
 
 use super::{
+    admin_body::AdminBody,
     audit::{log_request_of, reason},
     error::{ApiError, ApiResult},
     login,
-    query::{NoParameters, Query},
 };
-use crate::api::state::SharedApi;
 
 /// Longest id of a procedure, bytes.
 const ID_MAX: usize = 64;
@@ -29,12 +28,8 @@ const ID_MAX: usize = 64;
     responses((status = 200, body = LeaseResponse), (status = 409, description = "Another procedure holds the lease, or this one has expired")))]
 pub async fn lease(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: Query<NoParameters>,
-    h: HeaderMap,
-    b: Body,
+    AdminBody(order): AdminBody<LeaseOrder>,
 ) -> ApiResult<Json<LeaseResponse>> {
-    let order: LeaseOrder = api.orders.json(&h, b).await?;
     let id = &order.procedure.id;
     if id.is_empty() || id.len() > ID_MAX || !id.bytes().all(|b| b.is_ascii_graphic()) {
         return Err(ApiError::bad_request(format!(

@@ -2,12 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::{
-    Json,
-    body::Body,
-    extract::State,
-    http::{HeaderMap, StatusCode},
-};
+use axum::{Json, extract::State, http::StatusCode};
 use ringd_base::events::Cause;
 use ringd_node::{SharedNode, status::view};
 use ringd_rpc::frames::MemberState;
@@ -30,11 +25,11 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::{
+    admin_body::AdminBody,
     audit::log_request_of,
     error::{ApiError, ApiResult, not_serving},
     query::{NoParameters, Query},
 };
-use crate::api::state::SharedApi;
 
 /// The partition table; empty, with epoch 0, before this node has one.
 #[utoipa::path(get, path = "/api/v1/ring", tag = "ring", security(("token" = ["observe"])),
@@ -98,12 +93,8 @@ impl RingSnapshot {
     responses((status = 200, body = PlanResponse), (status = 503, description = "The node knows no ring")))]
 pub async fn plan(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: Query<NoParameters>,
-    headers: HeaderMap,
-    body: Body,
+    AdminBody(order): AdminBody<PlanRequest>,
 ) -> ApiResult<Json<PlanResponse>> {
-    let order: PlanRequest = api.orders.json(&headers, body).await?;
     let snapshot = RingSnapshot::of(&node)?;
     Ok(Json(
         plan::plan(&snapshot.plan_input(), &order.change).response,
@@ -117,12 +108,8 @@ pub async fn plan(
               (status = 503, description = "Too few voters answer, or the node is not in the ring")))]
 pub async fn apply(
     State(node): State<SharedNode>,
-    State(api): State<SharedApi>,
-    _: Query<NoParameters>,
-    headers: HeaderMap,
-    body: Body,
+    AdminBody(order): AdminBody<ApplyRequest>,
 ) -> ApiResult<(StatusCode, Json<ApplyResponse>)> {
-    let order: ApplyRequest = api.orders.json(&headers, body).await?;
     let snapshot = RingSnapshot::of(&node)?;
     let resumed = plan::resume(&snapshot.plan_input(), &order.plan_id);
     let (plan, next) = resumed.map_err(refusal)?;

@@ -2,7 +2,7 @@
 
 use std::error::Error as StdError;
 
-use ringmaster_pki::{describe, timestamp};
+use ringmaster_pki::{causes, describe, timestamp};
 use tokio_rustls::rustls::{AlertDescription, CertificateError, Error};
 
 /// The TLS error somewhere below `error`, explained; `None` if the connection broke for another reason.
@@ -11,19 +11,7 @@ pub fn cause(error: &(dyn StdError + 'static)) -> Option<String> {
 }
 
 fn find<'e>(error: &'e (dyn StdError + 'static)) -> Option<&'e Error> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(tls) = error.downcast_ref::<Error>() {
-            return Some(tls);
-        }
-        // the source of an I/O error is the source of the error inside it
-        let inner = error.downcast_ref::<std::io::Error>();
-        next = match inner.and_then(std::io::Error::get_ref) {
-            Some(inner) => Some(inner as &(dyn StdError + 'static)),
-            None => error.source(),
-        };
-    }
-    None
+    causes(error).find_map(<dyn StdError>::downcast_ref)
 }
 
 /// The reason, if the server refused the certificate of this node. It has read no request then.

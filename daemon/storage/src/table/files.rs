@@ -126,6 +126,7 @@ impl Files {
         Ok(true)
     }
 
+    #[cfg(test)]
     pub fn unsynced(&self) -> Vec<u64> {
         self.changed
             .lock()

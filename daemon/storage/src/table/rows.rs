@@ -294,6 +294,7 @@ impl RecordTree {
         assert!(self.files.remove(body.lsn).expect("removed"), "a file");
     }
 
+    #[cfg(test)]
     pub fn unsynced_bodies(&self) -> Vec<u64> {
         self.files.unsynced()
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ringd_base::list;
+use ringd_base::plural::plural;
 use ringmaster_shared::{
     api::ring::Change,
     id::NodeId,
@@ -38,7 +39,7 @@ pub(super) fn obstacles(input: &PlanInput<'_>, next: &Topology) -> Vec<String> {
     for id in needed(next).iter().filter(|id| !input.answers(id)) {
         found.push(format!(
             "{id} would take over {}, but is {}",
-            counted(next.partitions_gained_by(id).len(), "partition"),
+            plural(next.partitions_gained_by(id).len(), "partition"),
             input.state_of(id)
         ));
     }
@@ -55,7 +56,7 @@ fn without_sources(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
         format!(
             "{} that would move have lost their quorum, so their data cannot be copied safely: start \
              one or more of {}",
-            counted(stuck, "partition"),
+            plural(stuck, "partition"),
             list::with_commas(&missing)
         )
     })
@@ -69,7 +70,7 @@ fn without_writers(input: &PlanInput<'_>, next: &Topology) -> Option<String> {
         format!(
             "{} would move to replicas without a reachable quorum and could not be written: start {} \
              first",
-            counted(stuck, "partition"),
+            plural(stuck, "partition"),
             list::with_commas(&missing)
         )
     })
@@ -170,7 +171,7 @@ fn loss_of_a_zone(base: &Topology, next: &Topology, target: &Table) -> Option<St
     };
     Some(format!(
         "afterwards {} would lose their quorum with zone {zone}, not {worst_before}: {cure}",
-        counted(usize::from(*lost), "partition")
+        plural(usize::from(*lost), "partition")
     ))
 }
 
@@ -204,13 +205,6 @@ fn pending_hints(input: &PlanInput<'_>) -> Option<String> {
             holders.join(", ")
         )
     })
-}
-
-pub(super) fn counted(count: usize, noun: &str) -> String {
-    match count {
-        1 => format!("1 {noun}"),
-        n => format!("{n} {noun}s"),
-    }
 }
 
 /// `1.5 MB`, in powers of ten.

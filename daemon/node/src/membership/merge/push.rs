@@ -12,15 +12,16 @@ mod damaged;
 mod ordering;
 mod record_pusher;
 
-use ringd_base::{failure::Failure, identity::MergeRoute, plural::plural};
+use ringd_base::{
+    failure::Failure,
+    identity::MergeRoute,
+    plural::{plural, thousands},
+};
 use ringd_storage::{StorageError, Store};
 use ringmaster_shared::{event::EventCode, key::Key};
 use tokio::time::sleep;
 
-use self::{
-    damaged::Damaged,
-    record_pusher::{RecordPusher, thousands},
-};
+use self::{damaged::Damaged, record_pusher::RecordPusher};
 use super::{
     cluster_reader::ClusterReader,
     plan::{Seen, Verdict},

@@ -13,7 +13,7 @@ use super::{
     multiplexer::{Input, Source},
 };
 use crate::coordinator::{
-    Inner, ReadOutcome, ReadResult, ReplicationError,
+    Inner, ReadOutcome, ReadResult, ReadResults, ReplicationError,
     protocol::{
         messages::FailureKind,
         read::{ReadDone, ReadMachine},
@@ -42,14 +42,14 @@ struct Reads {
 }
 
 /// Reads the keys in the caller's task; remaining read repair continues in the background. The records keep their due
-/// values. `None` for one of several keys that has to be read alone.
+/// values.
 pub async fn read(
     inner: &Arc<Inner>,
     keys: &[Key],
     consistency: Consistency,
     including: Option<NodeId>,
     deadline: Instant,
-) -> Result<Vec<Option<ReadResult>>, ReplicationError> {
+) -> ReadResults {
     let mut driver = Driver::new(
         Arc::clone(inner),
         keys.iter().cloned(),

@@ -195,9 +195,7 @@ impl<'a> DataService<'a> {
     ) -> ApiResult<Vec<Option<ApiResult<ReadOutcome>>>> {
         let slot = self.node.admission.enter_batch(keys.len(), 0)?;
         let began = Instant::now();
-        let reading = self
-            .coordinator()
-            .read_batch(keys.to_vec(), level, self.timeout());
+        let reading = self.coordinator().read_batch(keys, level, self.timeout());
         let results = reading.await?;
         release(slot, began.elapsed(), results.iter().flatten(), |_| {
             Duration::ZERO

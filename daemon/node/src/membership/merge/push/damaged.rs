@@ -7,7 +7,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use ringd_base::{failure::Failure, plural::plural_of};
+use ringd_base::{
+    failure::Failure,
+    plural::{plural_of, thousands},
+};
 use ringd_rpc::{
     frames::{Request, Response},
     peers::Class,
@@ -21,7 +24,7 @@ use ringmaster_shared::{
 };
 use tokio::time::sleep;
 
-use super::record_pusher::{CALL_TIMEOUT, RecordPusher, thousands};
+use super::record_pusher::{CALL_TIMEOUT, RecordPusher};
 use crate::SharedNode;
 
 /// Damaged records that are remembered; the rest is only counted.

@@ -12,6 +12,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, RwLock};
+use ringd_base::plural::thousands;
 use ringd_base::{identity::MergeRoute, time::unix_ms};
 use ringd_replication::replica::weight;
 use ringd_rpc::{
@@ -401,18 +402,6 @@ fn progress_text(pushed: u64, total: u64, trouble: Option<&str>) -> String {
         None => how_far,
         Some(why) => format!("{how_far}, held up by {why}"),
     }
-}
-
-pub(super) fn thousands(n: u64) -> String {
-    let digits = n.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.char_indices() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 #[cfg(test)]
