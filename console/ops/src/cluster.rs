@@ -166,18 +166,6 @@ pub struct NodeError {
     pub since_ms: u64,
 }
 
-impl NodeError {
-    /// Of a failure of which only the message is known.
-    pub fn new(message: impl Into<String>, since_ms: u64) -> Self {
-        let message = message.into();
-        Self {
-            cause: crate::messages::failure_cause(&message),
-            message,
-            since_ms,
-        }
-    }
-}
-
 /// One load sample a second, oldest first; `None` where nothing fresh was known.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct History {

@@ -87,10 +87,6 @@ pub struct Step {
 }
 
 impl Step {
-    pub fn time(&self) -> Timestamp {
-        self.occurrences[0].time
-    }
-
     pub fn anchor(&self) -> Anchor {
         Anchor::of(self.occurrences[0].first())
     }

@@ -58,6 +58,7 @@ impl Default for Lifeguard {
     }
 }
 
+#[cfg(any(test, feature = "test-hooks"))]
 impl Default for GossipConfig {
     fn default() -> Self {
         Self {

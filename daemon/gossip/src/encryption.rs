@@ -199,6 +199,7 @@ impl Encryption {
         }
     }
 
+    #[cfg(any(test, feature = "test-hooks"))]
     pub fn for_tests(keys: &[u8], verify: Verify, generation: Generation) -> Self {
         let ring = Keyring::of(keys.iter().map(|n| GossipKey::new([*n; 32])));
         let ring = ring.expect("a key").expect("not too many");

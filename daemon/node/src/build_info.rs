@@ -6,12 +6,3 @@ pub struct Build {
     pub version: &'static str,
     pub commit: &'static str,
 }
-
-impl Default for Build {
-    fn default() -> Self {
-        Self {
-            version: env!("CARGO_PKG_VERSION"),
-            commit: "unknown",
-        }
-    }
-}

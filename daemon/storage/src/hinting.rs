@@ -58,22 +58,6 @@ impl Store {
         self.inner.core.hint_totals.counts()
     }
 
-    /// The first hints for `target`; fails if one is damaged.
-    pub fn hints_for(
-        &self,
-        target: &NodeId,
-        limit: usize,
-    ) -> Result<Vec<(Key, Record)>, StorageError> {
-        let page = self.hints_after(target, None, limit)?;
-        match page.damaged.first() {
-            Some((key, _)) => Err(StorageError::Read {
-                what: format!("a hint in the table (key hash {:016x})", key.hash()),
-                why: "it is damaged".to_owned(),
-            }),
-            None => Ok(page.found),
-        }
-    }
-
     /// Hints for `target` after a key, in key order: at most `limit`, and fewer if they are large.
     /// Damaged ones are listed separately.
     pub fn hints_after(

@@ -36,6 +36,7 @@ mod sizes;
 mod space;
 mod summary;
 mod table;
+#[cfg(any(test, feature = "test-hooks"))]
 mod test_hooks;
 mod threads;
 
@@ -269,12 +270,6 @@ impl Store {
     /// [`Self::merge_issued`] that is never stale.
     pub async fn merge(&self, key: Key, incoming: Record) -> Result<bool, StorageError> {
         self.merge_issued(key, incoming, Hlc(u64::MAX)).await
-    }
-
-    /// [`Self::merge_many_issued`] that is never stale.
-    pub async fn merge_many(&self, entries: Vec<(Key, Record)>) -> Result<usize, StorageError> {
-        let merged = self.merge_many_issued(entries, Hlc(u64::MAX)).await?;
-        Ok(merged.changed)
     }
 
     /// Merges `incoming` into the stored record and syncs the result. `true`: the record changed.

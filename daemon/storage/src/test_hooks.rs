@@ -3,7 +3,9 @@
 use std::{path::Path, time::Duration};
 
 use ringd_base::jobs::Jobs;
-use ringmaster_shared::key::Key;
+use ringmaster_shared::{clock::Hlc, id::NodeId, key::Key, version::Record};
+
+use super::StorageError;
 
 impl super::StoreConfig {
     /// A small store in a node's data directory, without limits on disk space.
@@ -23,6 +25,28 @@ impl super::StoreConfig {
 }
 
 impl super::Store {
+    /// [`Self::merge_many_issued`] that is never stale.
+    pub async fn merge_many(&self, entries: Vec<(Key, Record)>) -> Result<usize, StorageError> {
+        let merged = self.merge_many_issued(entries, Hlc(u64::MAX)).await?;
+        Ok(merged.changed)
+    }
+
+    /// The first hints for `target`; fails if one is damaged.
+    pub fn hints_for(
+        &self,
+        target: &NodeId,
+        limit: usize,
+    ) -> Result<Vec<(Key, Record)>, StorageError> {
+        let page = self.hints_after(target, None, limit)?;
+        match page.damaged.first() {
+            Some((key, _)) => Err(StorageError::Read {
+                what: format!("a hint in the table (key hash {:016x})", key.hash()),
+                why: "it is damaged".to_owned(),
+            }),
+            None => Ok(page.found),
+        }
+    }
+
     /// Makes the stored record of this key unreadable.
     pub fn spoil(&self, key: &Key) {
         let core = &self.inner.core;
@@ -44,7 +68,7 @@ impl super::Store {
 
     /// Deletes the file with the body of this hint.
     #[cfg(test)]
-    pub fn delete_hint_body(&self, target: &ringmaster_shared::id::NodeId, key: &Key) {
+    pub fn delete_hint_body(&self, target: &NodeId, key: &Key) {
         let item = super::hints::item_key(target, key);
         self.inner.core.table.hints.lose_body(&item);
     }

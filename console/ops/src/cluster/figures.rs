@@ -157,7 +157,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        cluster::{Arrival, NodeError, Report},
+        cluster::{Arrival, Report},
         fixture::{self, NOW_MS, id},
     };
 
@@ -195,7 +195,7 @@ mod tests {
         relay(&mut cluster, "node-2", true, 5);
         assert_eq!(shown(&cluster), (true, None, 0), "its own answer");
         let record = cluster.nodes.get_mut(&node).expect("a node");
-        record.error = Some(NodeError::new("connection refused", NOW_MS));
+        record.error = Some(crate::fixture::node_error("connection refused", NOW_MS));
         assert_eq!(shown(&cluster), (true, Some(9), 5));
         relay(&mut cluster, "node-2", false, 5);
         assert_eq!(shown(&cluster), (false, Some(9), 0), "the last known");
@@ -231,7 +231,7 @@ mod tests {
         let standby = (MemberStatus::Alive, Lifecycle::Standby);
         assert_eq!(cluster.state_of(&node), Some(standby));
         let record = cluster.nodes.get_mut(&node).expect("a node");
-        record.error = Some(NodeError::new("connection refused", NOW_MS));
+        record.error = Some(crate::fixture::node_error("connection refused", NOW_MS));
         let stopped = (MemberStatus::Stopped, Lifecycle::Stopped);
         assert_eq!(cluster.state_of(&node), Some(stopped));
     }

@@ -321,7 +321,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        cluster::{Arrival, NodeError},
+        cluster::Arrival,
         fixture::{self, NOW_MS, before, event, id, utc},
     };
 
@@ -400,7 +400,7 @@ mod tests {
         assert_eq!(late.troubles[&id("node-3")].word(), "slow");
         let ended = sampled(|c| {
             set_rtt(c, 1, 620);
-            let error = Some(NodeError::new("connection refused", NOW_MS));
+            let error = Some(crate::fixture::node_error("connection refused", NOW_MS));
             c.nodes.get_mut(&id("node-3")).expect("a node").error = error;
         });
         assert_eq!(ended.troubles, BTreeMap::new());

@@ -32,7 +32,7 @@ use super::{
     fix::{Fix, Operation},
 };
 use crate::{
-    cluster::{Latency, NodeError, Trouble},
+    cluster::{Latency, Trouble},
     fixture::{self, Scene, before, id, known},
 };
 
@@ -243,7 +243,7 @@ fn each_problem_has_one_finding() {
         }),
         (Code::NodeUnreachable, |scene| {
             let node = scene.cluster.nodes.get_mut(&id("node-2")).expect("a node");
-            node.error = Some(NodeError::new("timed out", 0));
+            node.error = Some(crate::fixture::node_error("timed out", 0));
         }),
         (Code::EpochsDiffer, |scene| {
             let members = &mut scene.cluster.members.as_mut().expect("members").value;

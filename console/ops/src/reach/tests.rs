@@ -2,7 +2,7 @@ use ringmaster_shared::member::MemberStatus;
 
 use super::*;
 use crate::{
-    cluster::{Cluster, NodeError},
+    cluster::Cluster,
     fixture::{self, NOW_MS, id},
 };
 
@@ -23,7 +23,7 @@ fn status<'c>(cluster: &'c mut Cluster, node: &str) -> &'c mut StatusResponse {
 
 fn silence(cluster: &mut Cluster, node: &str) {
     let node = cluster.nodes.get_mut(&id(node)).expect("a node");
-    node.error = Some(NodeError::new("connection refused", NOW_MS));
+    node.error = Some(crate::fixture::node_error("connection refused", NOW_MS));
 }
 
 fn mark(cluster: &mut Cluster, node: &str, status: MemberStatus) {

@@ -22,25 +22,13 @@ use crate::{
 };
 
 pub async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit> {
-    let reason = args.reason.clone();
-    send(
-        client,
-        &args.nodes,
-        NodeOrder::Drain { reason },
-        args.output.output,
-    )
-    .await
+    let (reason, output) = (args.reason.clone(), args.output.output);
+    send(client, &args.nodes, NodeOrder::Drain { reason }, output).await
 }
 
 pub async fn resume(client: &Client, args: &DrainArgs) -> Result<Exit> {
-    let reason = args.reason.clone();
-    send(
-        client,
-        &args.nodes,
-        NodeOrder::Resume { reason },
-        args.output.output,
-    )
-    .await
+    let (reason, output) = (args.reason.clone(), args.output.output);
+    send(client, &args.nodes, NodeOrder::Resume { reason }, output).await
 }
 
 pub async fn start(client: &Client, args: &StartArgs) -> Result<Exit> {
@@ -57,15 +45,8 @@ pub async fn standby(client: &Client, args: &StandbyArgs) -> Result<Exit> {
 }
 
 pub async fn restart(client: &Client, node: &NodeId, args: &RestartArgs) -> Result<Exit> {
-    let nodes = std::slice::from_ref(node);
-    plan_or_send(
-        client,
-        nodes,
-        NodeOrder::Restart,
-        args.yes,
-        args.output.output,
-    )
-    .await
+    let (nodes, output) = (std::slice::from_ref(node), args.output.output);
+    plan_or_send(client, nodes, NodeOrder::Restart, args.yes, output).await
 }
 
 async fn plan_or_send(

@@ -354,7 +354,7 @@ fn the_overview_counts_read_only_nodes_that_answer() {
     let mut app = on(&fixture::changes::read_only_node(), ScreenId::Overview);
     assert!(text(&app, 120, 36).contains("▲ read-only"));
     let node = app.ctx.cluster.nodes.get_mut(&fixture::id("node-2"));
-    node.expect("a node").error = Some(ringmaster_ops::cluster::NodeError::new(
+    node.expect("a node").error = Some(crate::ops_fixture::node_error(
         "connection refused",
         app.ctx.now_ms,
     ));

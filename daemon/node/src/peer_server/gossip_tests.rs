@@ -41,7 +41,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{FormationParts, PeerServer};
 use crate::{
-    Build, Node, SharedNode,
+    Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
     membership::seeds::{WaitMode, join_through},
@@ -98,7 +98,7 @@ impl TestNode {
             Access::default(),
             orders,
             ProcessPhase::Running,
-            Build::default(),
+            crate::testing::BUILD,
         )
         .expect("starts");
         node.enter(Stage::Running(Arc::new(Running {

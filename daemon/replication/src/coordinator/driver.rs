@@ -377,6 +377,11 @@ impl Inner {
                 }
             }
         }
+        self.reach_of(replicas)
+    }
+
+    /// Which of these nodes can be asked, and in which order.
+    pub fn reach_of(&self, replicas: Vec<NodeId>) -> Reach {
         let me = (self.ctx.me(), self.ctx.replica.lifecycle.get());
         let members = self.ctx.client.network.members();
         self.selector.reach(&members, me, replicas)

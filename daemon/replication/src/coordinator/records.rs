@@ -82,9 +82,7 @@ impl Inner {
         deadline: Instant,
     ) -> Result<Option<RecordPage>, ReplicationError> {
         let need = topology.requirement(partition, Access::Read);
-        let me = (self.ctx.me(), self.ctx.replica.lifecycle.get());
-        let members = self.ctx.client.network.members();
-        let reach = self.selector.reach(&members, me, need.replicas());
+        let reach = self.reach_of(need.replicas());
         let mut responses = QuorumTracker::choose(need, &reach);
         let request = |_: &NodeId| Request::Scan {
             partition,

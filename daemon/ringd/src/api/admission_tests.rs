@@ -6,7 +6,7 @@ use crate::fixtures::replication::lab::{TestCluster, Wire, cluster, settled, unt
 use axum::{body::Body, http::Request};
 use ringd_base::{identity::IdentityStore, lifecycle::facts::ProcessPhase};
 use ringd_node::{
-    Build, Node, SharedNode,
+    Node, SharedNode,
     access::Access,
     config::{Config, layers::Layers},
     restart::orders,
@@ -57,7 +57,7 @@ impl Front {
             Access::default(),
             orders,
             ProcessPhase::Starting,
-            Build::default(),
+            crate::fixtures::node::BUILD,
         );
         let node = node.unwrap_or_else(|error| panic!("{error}"));
         node.lifecycle.set(Lifecycle::Serving, None);

@@ -326,14 +326,10 @@ fn order(
 ) -> ApiResult<WriteRequest> {
     let (condition, context) = conditions::of_write(service, &key, headers, in_body)?;
     Ok(WriteRequest {
-        key,
-        value: None,
         context,
         condition,
         consistency,
-        timeout: service.timeout(),
-        time: None,
-        keeps_deadline: false,
+        ..WriteRequest::plain(key, None, service.timeout())
     })
 }
 

@@ -126,7 +126,7 @@ mod tests {
     use futures_util::FutureExt;
     use ringd_base::identity::IdentityStore;
     use ringd_node::{
-        Build, Node,
+        Node,
         access::Access,
         config::{Config, layers::Layers},
         restart::orders,
@@ -154,7 +154,7 @@ mod tests {
             Access::default(),
             orders,
             ProcessPhase::Running,
-            Build::default(),
+            crate::fixtures::node::BUILD,
         );
         let state = ApiState::new(
             node.expect("starts"),

@@ -288,6 +288,7 @@ impl RecordTree {
     }
 
     /// Deletes the file with the body of this key.
+    #[cfg(any(test, feature = "test-hooks"))]
     pub fn lose_body(&self, key: &[u8]) {
         let row = self.row(key).expect("readable").expect("stored");
         let body = row.meta.body.expect("it has a body");
@@ -300,6 +301,7 @@ impl RecordTree {
     }
 
     /// Makes the record of this key unreadable.
+    #[cfg(any(test, feature = "test-hooks"))]
     pub fn spoil(&self, key: &[u8]) {
         let insert = || self.heads.insert(key, b"no head");
         self.memtable.bypass(key, insert).expect("stored");

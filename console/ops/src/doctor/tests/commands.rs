@@ -261,7 +261,7 @@ fn a_new_console_has_the_right_command_too() {
     assert!(unit.contains("$ systemctl start ringd@3.service"), "{unit}");
     assert!(!unit.contains(start), "{unit}");
     let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
-    node.error = Some(NodeError::new(NO_ANSWER, 0));
+    node.error = Some(crate::fixture::node_error(NO_ANSWER, 0));
     let hangs = findings(&scene)[0].fix.join("\n");
     assert!(hangs.contains("$ kill -CONT 2473"), "{hangs}");
 }
@@ -271,7 +271,7 @@ fn a_new_console_has_the_right_command_too() {
 fn a_process_that_hangs_is_looked_for_before_it_is_started() {
     let hang = |scene: &mut Scene, node: &str| {
         let node = scene.cluster.nodes.get_mut(&id(node)).expect("a node");
-        node.error = Some(NodeError::new(NO_ANSWER, 0));
+        node.error = Some(crate::fixture::node_error(NO_ANSWER, 0));
     };
     let mut scene = fixture::one_dead();
     let fix_of = |scene: &Scene, code| {
@@ -400,7 +400,7 @@ fn a_service_that_does_not_return_has_its_journal_and_settings_checked() {
         s.node.start_flags = vec!["--config=/etc/ringd/ringd.toml".to_owned()];
     });
     let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
-    node.error = Some(NodeError::new("connection refused", 0));
+    node.error = Some(crate::fixture::node_error("connection refused", 0));
     let stopped = &findings(&scene)[0];
     assert_eq!(stopped.title, "node-3 is stopped; quorum holds");
     assert_eq!(stopped.commands(), ["systemctl start ringd.service"]);
@@ -434,7 +434,7 @@ fn the_advice_for_an_unreachable_node_follows_the_error() {
     ] {
         let mut scene = fixture::healthy();
         let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
-        node.error = Some(NodeError::new(error, 0));
+        node.error = Some(crate::fixture::node_error(error, 0));
         let found = &findings(&scene)[0];
         assert_eq!(found.code, Code::NodeUnreachable);
         assert!(

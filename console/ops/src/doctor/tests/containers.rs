@@ -35,7 +35,7 @@ fn a_dead_node_gets_the_commands_of_its_engine() {
             run_in(&mut scene, engine, name);
             if hangs {
                 let node = scene.cluster.nodes.get_mut(&id("node-3")).expect("a node");
-                node.error = Some(NodeError::new(NO_ANSWER, 0));
+                node.error = Some(crate::fixture::node_error(NO_ANSWER, 0));
             }
             let dead = findings(&scene).remove(0);
             assert_eq!(dead.commands(), [command]);

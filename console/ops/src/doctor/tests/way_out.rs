@@ -13,7 +13,7 @@ fn way_out(scene: &Scene, code: Code) -> Vec<String> {
 fn kill(scene: &mut Scene, node: &str) {
     status_of(scene, node, MemberStatus::Dead);
     let node = scene.cluster.nodes.get_mut(&id(node)).expect("a node");
-    node.error = Some(NodeError::new("connection refused", 0));
+    node.error = Some(crate::fixture::node_error("connection refused", 0));
 }
 
 #[test]

@@ -99,10 +99,7 @@ impl Inner {
         let others = topology.members.iter().map(|member| member.id.clone());
         let others: Vec<NodeId> = others.filter(|id| id != ctx.me()).collect();
         let is_alone = others.is_empty();
-        let me = (ctx.me(), ctx.replica.lifecycle.get());
-        let reach = self
-            .selector
-            .reach(&ctx.client.network.members(), me, others);
+        let reach = self.reach_of(others);
         let mut missing = reach.unreachable.clone();
         let mut reserve = reach
             .order

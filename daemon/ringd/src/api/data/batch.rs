@@ -430,14 +430,10 @@ impl<'a> Batch<'a> {
             *value = value.until(deadlines.of(lifetime).await?);
         }
         Ok(WriteRequest {
-            value,
             context,
-            key,
             condition: condition.clone(),
             consistency: self.level,
-            timeout: self.service.timeout(),
-            time: None,
-            keeps_deadline: false,
+            ..WriteRequest::plain(key, value, self.service.timeout())
         })
     }
 

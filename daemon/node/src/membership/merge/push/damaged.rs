@@ -207,7 +207,7 @@ mod tests {
             Access::default(),
             orders,
             ProcessPhase::Starting,
-            crate::Build::default(),
+            crate::testing::BUILD,
         )
         .expect("starts");
         let mut topology = settled(3, &["a", "b", "c"]);
