@@ -84,7 +84,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: ringd}
       containers:
         - name: ringd
-          image: ringmaster:0.4.0
+          image: ringmaster:0.5.0
           # The seeds are fixed names and not a DNS discovery: a new cluster is founded only when all
           # three answer, so a pod that lost its volume cannot found a second one.
           args:

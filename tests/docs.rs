@@ -117,5 +117,7 @@ fn each_guarantee_names_tests_that_run_in_ci() {
 }
 
 fn is_outside_ci(text: &str) -> bool {
-    text.contains("long_run") || text.contains("manual_run")
+    ["long_run", "manual_run", "earlier_release"]
+        .iter()
+        .any(|mark| text.contains(mark))
 }

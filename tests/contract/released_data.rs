@@ -1,8 +1,8 @@
 //! Nodes open the data directories of all releases, and the console opens their backup and bundle.
 //!
 //! Each `format-N.tar.xz` contains the data of three nodes, of which node-3 had missed the last 40 writes.
-//! In format 1, node-1 was stopped and the others were killed. `files-0.2.0.tar.xz` has a backup and a bundle
-//! of the cluster of format 3, and `files-0.3.0.tar.xz` of that of format 4.
+//! In format 1, node-1 was stopped and the others were killed. Each `files-VERSION.tar.xz` has a backup and a
+//! bundle of the cluster of that version's format.
 
 use std::path::Path;
 
@@ -158,6 +158,13 @@ async fn data_directories_of_format_4_are_complete() {
 }
 
 #[tokio::test]
+async fn data_directories_of_format_5_are_complete() {
+    let cluster = open("format-5.tar.xz").await;
+    check_counter(&cluster.api(2)).await;
+    check_sessions(&cluster.api(2)).await;
+}
+
+#[tokio::test]
 async fn the_backup_of_0_2_0_restores() {
     restore("files-0.2.0.tar.xz").await;
 }
@@ -165,6 +172,12 @@ async fn the_backup_of_0_2_0_restores() {
 #[tokio::test]
 async fn the_backup_of_0_3_0_restores() {
     let cluster = restore("files-0.3.0.tar.xz").await;
+    check_sessions(&cluster.api(0)).await;
+}
+
+#[tokio::test]
+async fn the_backup_of_0_4_0_restores() {
+    let cluster = restore("files-0.4.0.tar.xz").await;
     check_sessions(&cluster.api(0)).await;
 }
 
@@ -185,6 +198,7 @@ async fn restore(archive: &str) -> Cluster {
 fn the_released_bundles_open() {
     open_bundle("files-0.2.0.tar.xz");
     open_bundle("files-0.3.0.tar.xz");
+    open_bundle("files-0.4.0.tar.xz");
 }
 
 fn open_bundle(archive: &str) {

@@ -142,7 +142,8 @@ async fn a_damaged_program_does_not_end_the_cluster_at_a_restart() {
 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_restart() {
+async fn earlier_release_a_program_that_is_too_old_for_the_data_does_not_end_the_cluster_at_a_restart()
+ {
     let (first, second) = (FIRST.programs(), SECOND.programs());
     let mut nodes = Installed::start().await;
     let before = nodes.cluster.statuses().await;

@@ -80,7 +80,7 @@ async fn a_signal_during_the_last_check_stops_the_node() {
 /// That version would never unblock a signal.
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn a_node_that_went_back_to_0_2_0_can_be_stopped() {
+async fn earlier_release_a_node_that_went_back_to_0_2_0_can_be_stopped() {
     let earlier = V0_2_0.programs();
     // a cluster that today's version founds has no way back
     let (mut cluster, program) = service_of(&earlier.ringd).await;

@@ -5,9 +5,9 @@ use std::ops::Range;
 use reqwest::Method;
 use serde_json::{Value, json};
 use test_support::{
-    binaries::binaries,
+    binaries::{Binaries, binaries},
     cluster::Cluster,
-    released::V0_2_0,
+    released::Release,
     wait::{GENEROUS, eventually},
 };
 
@@ -59,10 +59,13 @@ async fn after_partitions_have_moved_away() {
     reads(&cluster, 0..40).await;
 }
 
-#[tokio::test]
-#[ignore = "needs the released binaries"]
-async fn after_mass_deletes_in_a_directory_that_the_last_release_wrote_and_opens_again() {
-    let release = V0_2_0.programs();
+test_support::with_releases!(after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again:
+    earlier_release_e74669e V0_2_0, latest_release LATEST);
+
+async fn after_mass_deletes_in_a_directory_that_a_release_wrote_and_opens_again(
+    _: Release,
+    release: &Binaries,
+) {
     let mut cluster = Cluster::empty();
     cluster.set_program(&release.ringd);
     cluster.form(1).await;
@@ -83,7 +86,7 @@ async fn after_mass_deletes_in_a_directory_that_the_last_release_wrote_and_opens
     }
     halves(&cluster, full).await;
 
-    restart(&mut cluster, release.ringd).await;
+    restart(&mut cluster, release.ringd.clone()).await;
     reads(&cluster, 0..40).await;
     let status = cluster.api(0).status().await.expect("a status");
     assert_eq!(status.storage.key_count, 40);

@@ -43,7 +43,7 @@ async fn its_nodes_get_no_value_that_expires(_: Release, programs: &Binaries) {
 /// The consoles of 0.1.0 have no backups.
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn the_console_of_0_2_0_refuses_files_with_deadlines() {
+async fn earlier_release_the_console_of_0_2_0_refuses_files_with_deadlines() {
     let programs = V0_2_0.programs();
     let cluster = Cluster::start(1).await;
     let all = endpoints(&cluster);

@@ -12,7 +12,7 @@ use test_support::{
 };
 
 // the first build of 0.1.0 allows no rollback
-with_releases!(a_stale_copy_of_the_table_is_not_installed: long_run_7b37152 SECOND, release_e74669e V0_2_0);
+with_releases!(a_stale_copy_of_the_table_is_not_installed: earlier_release_7b37152 SECOND, earlier_release_e74669e V0_2_0);
 
 async fn a_stale_copy_of_the_table_is_not_installed(_: Release, old: &Binaries) {
     let mut cluster = Cluster::empty();

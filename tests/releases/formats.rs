@@ -12,10 +12,13 @@ use test_support::{
     released::{Release, V0_2_0, V0_3_0, refuses_deadlines},
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds, same},
-    with_each_release,
+    with_releases,
 };
 
-with_each_release!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks);
+// 0.4.0 has the latest format
+with_releases!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks:
+    earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
+    earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0);
 
 /// Takes the hour after an upgrade away.
 const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
@@ -144,7 +147,7 @@ async fn the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks(
 /// The node gets the data directory that it had before that epoch, as if it had gone back at the last moment.
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded() {
+async fn earlier_release_a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded() {
     let old = V0_3_0.programs();
     let mut cluster = Cluster::empty();
     cluster.set_program(&old.ringd);
@@ -186,7 +189,7 @@ async fn a_member_that_went_back_just_before_serves_nothing_until_it_is_upgraded
 /// The first node has no seeds, so it founds a cluster that accepts deadlines when it starts without its data.
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn an_upgraded_node_that_lost_its_disk_returns_to_a_cluster_of_0_2_0() {
+async fn earlier_release_an_upgraded_node_that_lost_its_disk_returns_to_a_cluster_of_0_2_0() {
     let old = V0_2_0.programs();
     let mut cluster = Cluster::empty();
     cluster.set_program(&old.ringd);
@@ -207,7 +210,7 @@ async fn an_upgraded_node_that_lost_its_disk_returns_to_a_cluster_of_0_2_0() {
 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn values_with_deadlines_do_not_merge_into_a_cluster_of_0_2_0() {
+async fn earlier_release_values_with_deadlines_do_not_merge_into_a_cluster_of_0_2_0() {
     let old = V0_2_0.programs();
     let mut cluster = Cluster::start(1).await;
     cluster.set_program(&old.ringd);
@@ -250,7 +253,7 @@ async fn values_with_deadlines_do_not_merge_into_a_cluster_of_0_2_0() {
 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn a_merge_into_a_cluster_of_0_3_0_leaves_no_anchor() {
+async fn earlier_release_a_merge_into_a_cluster_of_0_3_0_leaves_no_anchor() {
     let old = V0_3_0.programs();
     let mut cluster = Cluster::start(1).await;
     cluster.set_program(&old.ringd);

@@ -64,7 +64,7 @@ async fn compete(cluster: &Cluster, name: &str) {
 
 #[tokio::test]
 #[ignore = "needs the released binaries"]
-async fn no_lock_sticks_before_or_right_after_an_upgrade_from_7b37152() {
+async fn earlier_release_no_lock_sticks_before_or_right_after_an_upgrade_from_7b37152() {
     let programs = SECOND.programs();
     let mut cluster = Cluster::empty();
     cluster.install(&programs.ringd);

@@ -11,19 +11,15 @@ use test_support::{
     cluster::Cluster,
     command::{bash, endpoints, wait},
     process,
-    released::{FIRST, Release, SECOND, V0_2_0, V0_3_0},
+    released::{EARLIER, FIRST, LATEST, Release, SECOND, V0_2_0, V0_3_0},
 };
-
-const ALL: &[Release] = &[FIRST, SECOND, V0_2_0, V0_3_0];
-const SINCE_SECOND: &[Release] = &[SECOND, V0_2_0, V0_3_0];
-const SINCE_0_2_0: &[Release] = &[V0_2_0, V0_3_0];
 
 /// Prints the exit code of each command that fails. `quiet` hides the text for people, which may change.
 const PRELUDE: &str = r#"set -o pipefail; trap 'echo "exit $?"' ERR; quiet() { "$@" >&2; }"#;
 
 struct Script {
-    /// The releases that have its subcommands.
-    releases: &'static [Release],
+    /// The first release that has its subcommands.
+    since: Release,
     /// It starts in an empty directory, with an empty store.
     text: &'static str,
     /// The words of its output, and then `key=value` for each key in the store.
@@ -34,7 +30,7 @@ struct Script {
 
 const SCRIPTS: &[Script] = &[
     Script {
-        releases: ALL,
+        since: FIRST,
         text: r#"quiet ringmaster put greeting hello
             quiet ringmaster put limits '{"max":5}'
             quiet ringmaster put old 1
@@ -47,7 +43,7 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: ALL,
+        since: FIRST,
         text: "ringmaster status --output json | jq .replication.quorum_available
             quiet ringmaster status
             quiet ringmaster check
@@ -56,28 +52,31 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: ALL,
+        since: FIRST,
         text: r#"echo '{"results": 5, "succeeded": 4, "failed": 1}' | quiet ringmaster put --batch -
             printf 'results\nfailed\n' | ringmaster get --batch - --output json | jq .succeeded"#,
         result: "2 failed=1 results=5 succeeded=4",
         wrong: &[(&[V0_3_0], "rejected keys such as `results`")],
     },
     Script {
-        releases: ALL,
+        since: FIRST,
         text: r#"echo '{"key": "session", "value": 1, "ttl": 30}' | quiet ringmaster put --batch -"#,
         result: "exit 1",
-        wrong: &[(ALL, "stored the fields of a single entry as keys")],
+        wrong: &[(
+            &[FIRST, SECOND, V0_2_0, V0_3_0],
+            "stored the fields of a single entry as keys",
+        )],
     },
     // `localhost` does not resolve, as in some containers
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"quiet unshare --mount sh -c 'mount --bind /dev/null /etc/hosts && exec "$@"' sh \
             ringmaster check -e "127.0.0.1:${RINGMASTER_ENDPOINTS##*:}""#,
         result: "",
         wrong: &[(&[V0_3_0], "where `localhost` does not resolve")],
     },
     Script {
-        releases: SINCE_SECOND,
+        since: SECOND,
         text: r#"quiet ringmaster wait --members 1
             quiet ringmaster wait --members 2 --timeout 1
             quiet ringmaster put counter 1 --if-absent
@@ -89,7 +88,7 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"for key in tmp/a 'tmp/b c' user:1; do quiet ringmaster put "$key" 1; done
             ringmaster list tmp/
             ringmaster list | grep ^tmp/ | quiet ringmaster del --batch -"#,
@@ -97,14 +96,14 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r"for n in 1 2 10; do quiet ringmaster put user:$n $n; done
             printf 'user:2\nuser:1' | quiet ringmaster del --batch -",
         result: "user:10=10",
         wrong: &[(&[V0_3_0], "rejected a last line without a newline")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"keys=('"Dune" review' '"abc"' ' indented' $'a\tb')
             for key in "${keys[@]}"; do quiet ringmaster put "$key" 1; done
             ringmaster list '"D' | while read -r key; do ringmaster get "$key"; done
@@ -113,21 +112,21 @@ const SCRIPTS: &[Script] = &[
         wrong: &[(&[V0_3_0], "keys with quotes, tabs or a leading space")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"for key in abc '"abc"'; do quiet ringmaster put "$key" 1; done
             echo '"abc"' | quiet ringmaster del --batch -"#,
         result: r#"exit 1 "abc"=1 abc=1"#,
-        wrong: &[(SINCE_0_2_0, "guessed which of the keys")],
+        wrong: &[(&[V0_2_0, V0_3_0], "guessed which of the keys")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"for key in $'tmp/a\nsettings' settings; do quiet ringmaster put "$key" 1; done
             ringmaster list tmp/ | quiet ringmaster del --batch -"#,
         result: "settings=1",
         wrong: &[(&[V0_2_0], "printed a key with a newline as two keys")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "for key in a b; do quiet ringmaster put $key 1; done
             quiet ringmaster backup saved --keep 2
             quiet ringmaster verify saved --max-age 1h
@@ -143,7 +142,7 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "jq -n '[range(10) | {key: tostring, value: 1}]' | quiet ringmaster put --batch -
             quiet ringmaster backup saved
             quiet ringmaster del 0 1 2 3 4 5
@@ -157,13 +156,13 @@ const SCRIPTS: &[Script] = &[
         wrong: &[(&[V0_3_0], "after clients had deleted most keys")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "quiet ringmaster backup '~/saved'; ls",
         result: "exit 2",
-        wrong: &[(SINCE_0_2_0, "created a directory named `~`")],
+        wrong: &[(&[V0_2_0, V0_3_0], "created a directory named `~`")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"for key in user:1 other; do quiet ringmaster put $key 1; done
             ringmaster export user: | tee users.jsonl
             sed s/user:/copy:/ users.jsonl | quiet ringmaster import - --yes
@@ -176,20 +175,20 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"echo '{"header": {}, "kvs": [{"key": "YQ=="}]}' | quiet ringmaster import - --yes"#,
         result: "exit 1",
         wrong: &[(&[V0_2_0], "stored empty values")],
     },
     Script {
-        releases: &[V0_3_0],
+        since: V0_3_0,
         text: r#"echo '[{"Key": "leader", "Flags": 0, "Value": "MQ==", "Session": "adf4238a"}]' |
             quiet ringmaster import - --yes"#,
         result: "",
         wrong: &[(&[V0_3_0], "keys with a Consul session")],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "quiet ringmaster lock job -- ringmaster put done 1
             ringmaster lock job -- sh -c 'echo $RINGMASTER_LOCK; exit 7'
             ringmaster lock job -- ringmaster lock job --timeout 0 -- echo twice",
@@ -197,7 +196,7 @@ const SCRIPTS: &[Script] = &[
         wrong: &[],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: r#"printf '[clusters.prod]\nendpoints = ["%s"]\nread_only = true\n' $RINGMASTER_ENDPOINTS > good.toml
             echo '[cluster.prod]' > typo.toml
             RINGMASTER_CONFIG=typo.toml quiet ringmaster put k 1
@@ -211,21 +210,24 @@ const SCRIPTS: &[Script] = &[
     },
     // no node has the built-in endpoints, so a console that tries them exits with 3
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "unset RINGMASTER_ENDPOINTS
             RINGMASTER_CONFIG=absent.toml ringmaster get k",
         result: "exit 2",
-        wrong: &[(SINCE_0_2_0, "without a config file that it could not read")],
+        wrong: &[(
+            &[V0_2_0, V0_3_0],
+            "without a config file that it could not read",
+        )],
     },
     Script {
-        releases: SINCE_0_2_0,
+        since: V0_2_0,
         text: "RINGMASTER_READONLY=1 quiet ringmaster put k 1
             export RINGMASTER_ENDPOINT=$RINGMASTER_ENDPOINTS
             unset RINGMASTER_ENDPOINTS
             quiet ringmaster -e $RINGMASTER_ENDPOINT status
             ringmaster get k",
         result: "exit 4 exit 2",
-        wrong: &[(SINCE_0_2_0, "only warned of `RINGMASTER_ENDPOINT`")],
+        wrong: &[(&[V0_2_0, V0_3_0], "only warned of `RINGMASTER_ENDPOINT`")],
     },
 ];
 
@@ -251,7 +253,23 @@ async fn run(cluster: &Cluster, console: &Path, script: &Script) -> (String, Str
 
 #[tokio::test]
 #[ignore = "needs root and the released binaries"]
-async fn scripts_work_as_with_each_released_console() {
+async fn scripts_work_as_with_the_latest_release() {
+    compare_with(|_| vec![LATEST]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs root and the released binaries"]
+async fn scripts_work_as_with_each_earlier_release() {
+    compare_with(|script| {
+        EARLIER
+            .into_iter()
+            .skip_while(|r| *r != script.since)
+            .collect()
+    })
+    .await;
+}
+
+async fn compare_with(releases: fn(&Script) -> Vec<Release>) {
     process::require_root();
     process::require("jq");
     let cluster = Cluster::start(1).await;
@@ -259,7 +277,7 @@ async fn scripts_work_as_with_each_released_console() {
     for script in SCRIPTS {
         let wrong = script.wrong.iter().flat_map(|(releases, _)| *releases);
         let wrong: Vec<&str> = wrong.map(|release| release.commit).collect();
-        let released = script.releases.iter();
+        let released = releases(script).into_iter();
         let released = released.map(|release| (release.commit, release.programs().ringmaster));
         for (name, console) in released.chain([("today", binaries().ringmaster.clone())]) {
             let (result, messages) = run(&cluster, &console, script).await;

@@ -13,7 +13,7 @@ use test_support::{
 };
 
 test_support::with_releases!(older_members_are_named_and_old_locks_are_found:
-    long_run_e74669e V0_2_0, release_97328c3 V0_3_0);
+    earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0);
 
 async fn older_members_are_named_and_old_locks_are_found(_: Release, programs: &Binaries) {
     let mut cluster = Cluster::empty();

@@ -28,7 +28,7 @@ async fn a_standby_is_refused_right_after_a_cut() {
 
 #[tokio::test]
 #[ignore = "needs root and the released binaries"]
-async fn so_it_is_among_nodes_of_0_2_0() {
+async fn earlier_release_a_standby_is_refused_among_nodes_of_0_2_0() {
     let (mut cluster, old) = (Cluster::empty_in_namespaces(), V0_2_0.programs());
     cluster.set_program(&old.ringd);
     cluster.form(3).await;

@@ -1,4 +1,6 @@
 //! The programs of the releases, which `.ci/released` puts into `target/released`.
+//!
+//! `.ci/run` has only the latest. A test that needs another one has `earlier_release` in its name or module.
 
 use ringmaster_shared::api::expiry::REASON_DEADLINES_NOT_ACCEPTED;
 
@@ -7,7 +9,7 @@ use crate::{
     client::Api,
 };
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     pub commit: &'static str,
     /// Whether a conditional write wins an election before it is stored.
@@ -38,13 +40,20 @@ pub const V0_3_0: Release = Release {
     holds_elections: true,
     has_deadlines: true,
 };
+pub const V0_4_0: Release = Release {
+    commit: "e7772f5",
+    ..V0_3_0
+};
+
+pub const EARLIER: [Release; 4] = [FIRST, SECOND, V0_2_0, V0_3_0];
+pub const LATEST: Release = V0_4_0;
 
 impl Release {
     pub fn programs(self) -> Binaries {
         let dir = workspace().join("target/released").join(self.commit);
         assert!(
             dir.is_dir(),
-            "{} is missing; run .ci/released",
+            "{} is missing; run .ci/released --all",
             dir.display()
         );
         Binaries {
@@ -66,17 +75,17 @@ pub async fn refuses_deadlines(api: &Api) {
 #[macro_export]
 macro_rules! with_each_release {
     ($($test:ident),+) => {
-        $($crate::with_releases!($test: release_604e5a4 FIRST, release_7b37152 SECOND,
-            release_e74669e V0_2_0, release_97328c3 V0_3_0);)+
+        $($crate::with_releases!($test: earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
+            earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0, latest_release LATEST);)+
     };
 }
 
-/// Like [`with_each_release`], for a feature that came with 0.3.0. The builds of 0.1.0 are left to the long runs.
+/// Like [`with_each_release`], for a feature that came with 0.3.0.
 #[macro_export]
 macro_rules! with_releases_before_0_3_0 {
     ($test:ident) => {
-        $crate::with_releases!($test: long_run_604e5a4 FIRST, long_run_7b37152 SECOND,
-            release_e74669e V0_2_0);
+        $crate::with_releases!($test: earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
+            earlier_release_e74669e V0_2_0);
     };
 }
 
