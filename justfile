@@ -7,8 +7,8 @@ test:
 
 # a local cluster and the console on it
 demo:
-    cargo build && ./target/debug/ringmaster demo --busy
+    cargo build --bins && ./target/debug/ringmaster demo --busy
 
 # one table, compared with etcd and a bare axum echo
 bench:
-    cargo build --release && cargo run --release -p bench
+    cargo build --profile dist --bins && cargo run --profile dist -p bench

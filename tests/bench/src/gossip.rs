@@ -1,7 +1,7 @@
 //! Benchmark of gossip: `ringd` compared with Serf agents.
 //!
 //! ```text
-//! cargo build --release && cargo run --release -p bench -- --gossip
+//! cargo build --profile dist --bins && cargo run --profile dist -p bench -- --gossip
 //! ```
 //!
 //! Each trial (one kind, one number of members) runs in its own process and network namespace, so

@@ -1,7 +1,7 @@
 //! Benchmark of a local cluster, compared with a plain HTTP server, etcd and Valkey.
 //!
 //! ```text
-//! cargo build --release && cargo run --release -p bench
+//! cargo build --profile dist --bins && cargo run --profile dist -p bench
 //! ```
 //!
 //! Starts three `ringd` nodes, a minimal axum echo server, and three etcd nodes, if `etcd` is in
@@ -130,7 +130,7 @@ async fn main() -> anyhow::Result<()> {
     for program in &programs {
         anyhow::ensure!(
             program.is_file(),
-            "no daemon at {}; build it first: cargo build --release",
+            "no daemon at {}; build it first: cargo build --profile dist --bins",
             program.display()
         );
         program::print_version(program).await?;
