@@ -251,9 +251,13 @@ impl Transport {
             .path()
             .split('/')
             .any(|part| matches!(part, "%2E" | "%2E%2E"));
-        let pool = self.programs_pool.as_ref().filter(|_| !is_literal);
-        let sending = pool.unwrap_or(&self.own_pool).send(built);
-        sending.await.map_err(|error| match error {
+        let sent = if is_literal {
+            self.own_pool.send(built).await
+        } else {
+            let pool = self.programs_pool.as_ref().unwrap_or(&self.own_pool);
+            pool::send_following(pool.as_ref(), built).await
+        };
+        sent.map_err(|error| match error {
             SendError::Interrupted(e) => unreachable(address, &*e, Outcome::Unknown),
             SendError::NotSent(e) => {
                 match self.tls.as_ref().and_then(|tls| tls.explain(address, &*e)) {

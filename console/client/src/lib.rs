@@ -56,7 +56,7 @@ pub mod admin {
             Condition, EventMark, ListQuery, Mutation, Node, ObservationScope, Order, PAGE_MAX,
             PATIENT_TIMEOUT, Scope,
         },
-        pool::{IDLE_MAX, IDLE_TIMEOUT, Pool, REDIRECTS_MAX, SendError, Sending, keeps_method},
+        pool::{IDLE_MAX, IDLE_TIMEOUT, Pool, SendError, Sending},
         race::{HEDGE_MS, Race, RaceStep, TryId},
         retry::{Backoff, Retry},
         value::{Content, Versions, blank_context},

@@ -4,27 +4,17 @@ use std::io;
 
 use http_body_util::BodyExt;
 use hyper::{Request, Response, body::Bytes};
-use reqwest::redirect::{Attempt, Policy};
-use ringmaster_client::admin::{
-    CONNECT_TIMEOUT, IDLE_MAX, IDLE_TIMEOUT, Pool, REDIRECTS_MAX, SendError, Sending, keeps_method,
-};
+use ringmaster_client::admin::{CONNECT_TIMEOUT, IDLE_MAX, IDLE_TIMEOUT, Pool, SendError, Sending};
 use tokio_rustls::rustls::ClientConfig;
 
 #[derive(Debug)]
 struct Reqwest(reqwest::Client);
 
 pub fn new(tls: ClientConfig) -> anyhow::Result<Box<dyn Pool>> {
-    let redirect = |attempt: Attempt<'_>| {
-        if keeps_method(attempt.status().as_u16()) && attempt.previous().len() <= REDIRECTS_MAX {
-            attempt.follow()
-        } else {
-            attempt.stop()
-        }
-    };
     let client = reqwest::Client::builder()
         .no_proxy()
         .retry(reqwest::retry::never())
-        .redirect(Policy::custom(redirect))
+        .redirect(reqwest::redirect::Policy::none())
         .tcp_nodelay(true)
         .connect_timeout(CONNECT_TIMEOUT)
         .pool_max_idle_per_host(IDLE_MAX)
