@@ -41,17 +41,6 @@ pub struct Placement {
     pub target: Table,
 }
 
-impl Placement {
-    /// Partitions whose set of replicas changes.
-    pub fn partitions_moved(&self) -> usize {
-        self.current
-            .iter()
-            .zip(&self.target)
-            .filter(|(old, new)| old.len() != new.len() || new.iter().any(|i| !old.contains(i)))
-            .count()
-    }
-}
-
 /// The placement for `wanted`. If it is empty, nothing moves.
 pub fn plan(topology: &Topology, wanted: &[RingMember]) -> Placement {
     plan_without_filling(topology, wanted, &[])

@@ -269,7 +269,7 @@ async fn scripts_work_as_with_each_earlier_release() {
     .await;
 }
 
-async fn compare_with(releases: fn(&Script) -> Vec<Release>) {
+async fn compare_with(select: fn(&Script) -> Vec<Release>) {
     process::require_root();
     process::require("jq");
     let cluster = Cluster::start(1).await;
@@ -277,7 +277,7 @@ async fn compare_with(releases: fn(&Script) -> Vec<Release>) {
     for script in SCRIPTS {
         let wrong = script.wrong.iter().flat_map(|(releases, _)| *releases);
         let wrong: Vec<&str> = wrong.map(|release| release.commit).collect();
-        let released = releases(script).into_iter();
+        let released = select(script).into_iter();
         let released = released.map(|release| (release.commit, release.programs().ringmaster));
         for (name, console) in released.chain([("today", binaries().ringmaster.clone())]) {
             let (result, messages) = run(&cluster, &console, script).await;

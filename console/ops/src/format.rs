@@ -137,7 +137,8 @@ pub fn plural_of(n: usize, one: &str, many: &str) -> String {
 
 /// `a, b and c`; at most six by name.
 pub fn names<T: Borrow<NodeId>>(ids: &[T]) -> String {
-    list::at_most(&Vec::from_iter(ids.iter().map(Borrow::borrow)), 6, "none")
+    let ids: Vec<&NodeId> = ids.iter().map(Borrow::borrow).collect();
+    list::at_most(&ids, 6, "none")
 }
 
 /// A value of the API as its word there, such as `MEMBER_DEAD`.

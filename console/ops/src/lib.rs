@@ -3,9 +3,8 @@
 //! Nothing here parses arguments, draws, prints or chooses an exit code. Decisions are pure functions of what the nodes
 //! answered; runners send requests through [`ringmaster_client`] and report their progress as values.
 
-// for the fixtures, which the tests of other crates compile too
 #[cfg(test)]
-extern crate self as ringmaster_ops;
+extern crate self as ringmaster_ops; // the fixtures name this crate as other crates do
 
 pub mod archive;
 pub mod backup;

@@ -9,9 +9,8 @@
 //! members are retried forever; no operation waits for a slow peer; a node sends nothing after
 //! [`GossipHandle::announce_stopped`].
 
-// for the fixtures, which the tests of other crates compile too
 #[cfg(test)]
-extern crate self as ringd_gossip;
+extern crate self as ringd_gossip; // the fixtures name this crate as other crates do
 
 mod addresses;
 pub mod claim;

@@ -3,9 +3,8 @@
 //! [`Node`] exists as long as the port is open. [`start`] takes it through its [`stage`]s: store, cluster, gossip,
 //! coordinator. The binary adds the HTTP API and decides when to stop.
 
-// for the fixtures, which the tests of other crates compile too
 #[cfg(test)]
-extern crate self as ringd_node;
+extern crate self as ringd_node; // the fixtures name this crate as other crates do
 
 pub mod access;
 pub mod admission;

@@ -5,9 +5,8 @@
 //! - `tombstones` removes tombstones that no replica needs any longer.
 //! - `watch` follows keys and prefixes for clients.
 
-// for the fixtures, which the tests of other crates compile too
 #[cfg(test)]
-extern crate self as ringd_replication;
+extern crate self as ringd_replication; // the fixtures name this crate as other crates do
 
 pub mod anti_entropy;
 pub mod clock;

@@ -304,3 +304,14 @@ proptest! {
         }
     }
 }
+
+impl Placement {
+    /// Partitions whose set of replicas changes.
+    pub fn partitions_moved(&self) -> usize {
+        self.current
+            .iter()
+            .zip(&self.target)
+            .filter(|(old, new)| old.len() != new.len() || new.iter().any(|i| !old.contains(i)))
+            .count()
+    }
+}

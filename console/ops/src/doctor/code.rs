@@ -198,9 +198,7 @@ mod tests {
         };
         let mut codes: Vec<Code> = Code::iter().collect();
         codes.sort_by_key(|code| <&str>::from(*code));
-        assert_eq!(
-            Vec::from_iter(rows.map(row)),
-            Vec::from_iter(codes.into_iter().map(expected))
-        );
+        let expected: Vec<_> = codes.into_iter().map(expected).collect();
+        assert_eq!(rows.map(row).collect::<Vec<_>>(), expected);
     }
 }

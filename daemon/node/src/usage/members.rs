@@ -68,11 +68,12 @@ pub(super) async fn ask<T: DeserializeOwned>(
 ) -> Answers<T> {
     let asking = survey::all(questions, |(id, question)| async move {
         let json = ask_one(node, running, &id, question, time).await;
-        (id, json)
+        let parse = |json: String| serde_json::from_str(&json).or(Err(Absence::Unreachable));
+        (id, json.and_then(parse))
     });
     let (mut reports, mut missing) = (BTreeMap::new(), BTreeMap::new());
-    for (id, json) in asking.await {
-        match json.and_then(|json| serde_json::from_str(&json).or(Err(Absence::Unreachable))) {
+    for (id, report) in asking.await {
+        match report {
             Ok(report) => drop(reports.insert(id, report)),
             Err(absence) => drop(missing.insert(id, absence)),
         }

@@ -82,6 +82,8 @@ impl Coordinator {
         let _slot = inner.admit()?;
         let request = WriteRequest {
             condition,
+            // of its arrival, so that waiting for the key does not make it late
+            time: inner.remembered_time(),
             ..WriteRequest::plain(key, None, timeout)
         };
         let renewal = Purpose::Change(InPlace::Renewal { deadline });

@@ -302,7 +302,7 @@ impl Shared {
         let Some(first) = tickets.first() else {
             return Vec::new();
         };
-        let keys = Vec::from_iter(tickets.iter().map(|ticket| ticket.key().clone()));
+        let keys: Vec<_> = tickets.iter().map(|ticket| ticket.key().clone()).collect();
         let reading = self
             .coordinator
             .read_including(first.replica.clone(), &keys, first.timeout);
@@ -324,7 +324,7 @@ impl Shared {
         let Some(first) = tickets.first() else {
             return;
         };
-        let keys = Vec::from_iter(tickets.iter().map(|ticket| ticket.key().clone()));
+        let keys: Vec<_> = tickets.iter().map(|ticket| ticket.key().clone()).collect();
         let reading =
             self.coordinator
                 .read_without_expiry(first.replica.clone(), &keys, first.timeout);

@@ -48,7 +48,7 @@ async fn write_all(lab: &TestCluster, at: &str, requests: Vec<WriteRequest>) {
 }
 
 async fn read(lab: &TestCluster, at: &str, keys: &[String]) -> Vec<Option<ReadResult>> {
-    let keys = &Vec::from_iter(keys.iter().map(|k| key(k)));
+    let keys = &keys.iter().map(|k| key(k)).collect::<Vec<_>>();
     let coordinator = &lab.node(at).coordinator;
     let reading = coordinator.read_batch(keys, Consistency::Quorum, PATIENCE);
     reading.await.expect("admitted")

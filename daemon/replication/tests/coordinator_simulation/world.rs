@@ -20,7 +20,7 @@ use ringmaster_shared::{
 
 use super::replica::{Answer, REPLICAS, Refusal, Replica, needs, node_id};
 use crate::coordinator::{
-    combining::key_queue::places::{Places, Ticket},
+    combining::key_queue::places::{PlaceId, Places},
     protocol::{
         messages::{FailureKind, ReplicaRequest},
         operation::WriteOperation,
@@ -92,7 +92,7 @@ enum Sharing {
     #[default]
     None,
     /// It waits for the lock, and others may join it.
-    Leads(Ticket),
+    Leads(PlaceId),
     /// Another write decides its outcome.
     Follows,
     /// It is stored, and supersedes these.

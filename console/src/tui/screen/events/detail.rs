@@ -124,7 +124,7 @@ pub(super) fn sheet(view: &View, row: &Row, area: Rect, is_low: bool) -> Sheet {
     section(&mut sheet, ("What it means", "Means"), &meaning);
     let action = match entry.state {
         _ if lasts && action.is_empty() => "Press 8 for the doctor's advice.".to_owned(),
-        _ if lasts => format!("{} Press 8 for the doctor's advice.", action),
+        _ if lasts => format!("{action} Press 8 for the doctor's advice."),
         State::UnderWay => "Wait; it is under way.".to_owned(),
         State::Note if main.severity() > Severity::Info && !action.is_empty() => action,
         _ => "Nothing.".to_owned(),

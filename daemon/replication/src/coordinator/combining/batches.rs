@@ -66,13 +66,13 @@ async fn write_free_keys(
         };
         Some((at, locked))
     };
-    let (places, locked): (Vec<_>, Vec<_>) = requests.iter().enumerate().filter_map(lock).unzip();
+    let (indexes, locked): (Vec<_>, Vec<_>) = requests.iter().enumerate().filter_map(lock).unzip();
     // each single write reports why this failed
     let deadline = Instant::now() + first.timeout;
     let Ok(mut writes) = Writes::new(Arc::clone(inner), locked, Source::Batch, deadline) else {
         return results;
     };
-    for (at, result) in places.into_iter().zip(writes.run_to_results().await) {
+    for (at, result) in indexes.into_iter().zip(writes.run_to_results().await) {
         results[at] = result.filter(|r| !matches!(r, Err(ReplicationError::MayBeDue { .. })));
     }
     tokio::spawn(writes.tail());

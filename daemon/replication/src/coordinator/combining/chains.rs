@@ -35,21 +35,21 @@ pub async fn run(
     key: Key,
     waiting: Vec<WaitingUpdate>,
     lock: KeyGuard,
-    deadline: Instant,
+    until: Instant,
 ) {
     let started = Instant::now();
     let (updates, callers): (Vec<_>, Vec<_>) =
         waiting.into_iter().map(|w| (w.update, w.caller)).unzip();
-    match store(inner, key, updates, lock, deadline).await {
+    match store(inner, key, updates, lock, until).await {
         Ok((chain, outcome)) => {
             let values = chain.values(outcome.found.as_ref());
             for (caller, found) in callers.into_iter().zip(values.iter()) {
-                let updated = Updated {
+                let answer = Updated {
                     found: found.clone(),
                     now: chain.now,
                     waited: started - caller.began + outcome.waited,
                 };
-                caller.answer(Ok(updated));
+                caller.answer(Ok(answer));
             }
         }
         Err(error) => {
@@ -65,10 +65,10 @@ async fn store(
     key: Key,
     updates: Vec<Arc<dyn Update>>,
     lock: KeyGuard,
-    deadline: Instant,
+    until: Instant,
 ) -> Result<(Arc<Chain>, WriteOutcome), ReplicationError> {
     let now = if updates.iter().any(|update| update.may_set_deadline()) {
-        inner.time_for_deadlines(deadline).await?
+        inner.time_for_deadlines(until).await?
     } else {
         inner.time_to_show()
     };
@@ -78,5 +78,5 @@ async fn store(
         purpose: Purpose::Write { dots: 1 },
         lock,
     };
-    Ok((chain, due_values::write(inner, locked, deadline).await?))
+    Ok((chain, due_values::write(inner, locked, until).await?))
 }

@@ -16,11 +16,13 @@ use crate::coordinator::{
 };
 
 pub async fn write(inner: &Arc<Inner>, mut locked: Locked, until: Instant) -> WriteResult {
-    let mut again = None;
-    if locked.request.depends_on_value() {
+    if locked.depends_on_value() {
         locked.request.time = inner.remembered_time();
-        again = Some((locked.request.clone(), locked.purpose));
     }
+    let again = locked
+        .request
+        .depends_on_value()
+        .then(|| (locked.request.clone(), locked.purpose));
     let result = groups::run(inner, locked, Source::SingleRequests, until).await;
     match again {
         Some((request, purpose)) if matches!(result, Err(ReplicationError::MayBeDue { .. })) => {

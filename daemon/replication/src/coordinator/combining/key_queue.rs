@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use ringmaster_shared::key::Key;
 use tokio::time::Instant;
 
-use self::places::{Kind, Places, Ticket};
+use self::places::{PlaceId, PlaceKind, Places};
 use super::{
     Caller,
     chains::{self, Updated, WaitingUpdate},
@@ -38,7 +38,7 @@ pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutc
             deadline,
         ));
     } else {
-        let kind = Kind::of(&write.request);
+        let kind = PlaceKind::of(&write.request);
         enqueue(inner, key, kind, timeout, Waiter::Write(write));
     }
 }
@@ -52,23 +52,29 @@ pub fn update(
 ) {
     let only_deletes = update.only_deletes();
     let waiter = Waiter::Update(WaitingUpdate { update, caller });
-    enqueue(inner, key, Kind::Updates { only_deletes }, timeout, waiter);
+    enqueue(
+        inner,
+        key,
+        PlaceKind::Updates { only_deletes },
+        timeout,
+        waiter,
+    );
 }
 
-fn enqueue(inner: &Arc<Inner>, key: Key, kind: Kind, timeout: Duration, waiter: Waiter) {
+fn enqueue(inner: &Arc<Inner>, key: Key, kind: PlaceKind, timeout: Duration, waiter: Waiter) {
     let mut places = inner.queues.keys.lock();
     // read under the mutex, so that no write seems older than the place that it finds
     let now = Instant::now();
     let opened = places.enter(&key, kind, now, timeout, waiter);
     drop(places);
-    if let Some(ticket) = opened {
-        tokio::spawn(run_place(Arc::clone(inner), key, ticket, now + timeout));
+    if let Some(id) = opened {
+        tokio::spawn(run_place(Arc::clone(inner), key, id, now + timeout));
     }
 }
 
-async fn run_place(inner: Arc<Inner>, key: Key, ticket: Ticket, deadline: Instant) {
+async fn run_place(inner: Arc<Inner>, key: Key, id: PlaceId, deadline: Instant) {
     let lock = inner.lock_key(&key, deadline).await;
-    let waiters = inner.queues.keys.lock().close(&key, ticket);
+    let waiters = inner.queues.keys.lock().close(&key, id);
     let (mut writes, mut updates) = (Vec::new(), Vec::new());
     for waiter in waiters {
         match (waiter, &lock) {

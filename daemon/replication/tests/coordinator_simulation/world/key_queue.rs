@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    coordinator::combining::{coalescing::earlier_context, key_queue::places::Kind},
+    coordinator::combining::{coalescing::earlier_context, key_queue::places::PlaceKind},
     testing::key,
 };
 
@@ -21,7 +21,7 @@ impl Simulation {
         // so that writes join for a third of their patience
         let timeout = Duration::from_millis(PATIENCE * 3);
         let (kind, now) = (
-            Kind::of(&request(op)),
+            PlaceKind::of(&request(op)),
             *START + Duration::from_millis(self.now),
         );
         let opened = home.places.enter(&key("k"), kind, now, timeout, id);
@@ -34,12 +34,12 @@ impl Simulation {
     /// The writes that have joined the place of this one.
     pub(super) fn close_place(&mut self, id: OpId) -> Vec<OpId> {
         let op = &mut self.ops[id];
-        let Sharing::Leads(ticket) = std::mem::take(&mut op.sharing) else {
+        let Sharing::Leads(place_id) = std::mem::take(&mut op.sharing) else {
             return Vec::new();
         };
         self.nodes[op.home]
             .places
-            .close(&key("k"), ticket)
+            .close(&key("k"), place_id)
             .split_off(1)
     }
 

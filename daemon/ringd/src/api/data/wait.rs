@@ -106,7 +106,7 @@ impl BlockingRead<'_> {
         interruptions: &Interruptions,
     ) -> ApiResult<Response> {
         let mut time_is_over = pin!(sleep(time));
-        let mut state = self.current().await?;
+        let mut state = self.next_state(false).await?;
         loop {
             let answer = self.answer_for(&state);
             if !self.must_wait(&state, &answer)? {
@@ -114,34 +114,23 @@ impl BlockingRead<'_> {
             }
             drop((answer, state));
             state = tokio::select! {
-                state = self.change() => state?,
+                state = self.next_state(true) => state?,
                 () = &mut time_is_over => break,
                 () = interruptions.client_closed() => break,
             };
         }
         // "unchanged" must be as true as in a plain read
         self.watcher.rejoin();
-        let state = self.current().await?;
+        let state = self.next_state(false).await?;
         self.answer_for(&state)
     }
 
-    /// The first state after the watcher's barrier.
-    async fn current(&mut self) -> ApiResult<Arc<KeyState>> {
+    /// The first state after the watcher's barrier, or a later change.
+    async fn next_state(&mut self, waits_for_quorum: bool) -> ApiResult<Arc<KeyState>> {
         loop {
             match self.watcher.next().await {
                 Event::Changed(state) => return Ok(state),
-                Event::Stale(lag) => return Err(watching::lag_error(&lag)),
-                Event::TooLarge => return Err(watching::too_large()),
-                Event::Reset | Event::Synced { .. } => {}
-            }
-        }
-    }
-
-    /// It waits through a loss of the quorum.
-    async fn change(&mut self) -> ApiResult<Arc<KeyState>> {
-        loop {
-            match self.watcher.next().await {
-                Event::Changed(state) => return Ok(state),
+                Event::Stale(lag) if !waits_for_quorum => return Err(watching::lag_error(&lag)),
                 Event::TooLarge => return Err(watching::too_large()),
                 Event::Reset | Event::Synced { .. } | Event::Stale(_) => {}
             }

@@ -19,7 +19,7 @@ const CHAIN_MAX: usize = 256;
 
 /// What the writes of a place have in common.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum PlaceKind {
     PlainWrites {
         is_delete: bool,
         consistency: Consistency,
@@ -31,7 +31,7 @@ pub enum Kind {
     Alone,
 }
 
-impl Kind {
+impl PlaceKind {
     pub fn of(request: &WriteRequest) -> Self {
         if request.must_keep_unseen() {
             return Self::Alone;
@@ -51,14 +51,13 @@ impl Kind {
     }
 }
 
-/// Identifies a place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ticket(u64);
+pub struct PlaceId(u64);
 
 #[derive(Debug)]
 struct Place<T> {
-    ticket: Ticket,
-    kind: Kind,
+    id: PlaceId,
+    kind: PlaceKind,
     deadline: Instant,
     writes: Vec<T>,
 }
@@ -80,16 +79,16 @@ impl<T> Default for Places<T> {
 }
 
 impl<T> Places<T> {
-    /// Adds a write to a waiting place, or opens one and returns its ticket. The holder of a ticket waits for the lock,
-    /// and then calls [`Self::close`], also if it does not get the lock.
+    /// Adds a write to a waiting place, or opens one and returns its ID. The caller then waits for the lock,
+    /// and calls [`Self::close`], also if it does not get the lock.
     pub fn enter(
         &mut self,
         key: &Key,
-        kind: Kind,
+        kind: PlaceKind,
         now: Instant,
         timeout: Duration,
         write: T,
-    ) -> Option<Ticket> {
+    ) -> Option<PlaceId> {
         let deadline = now + timeout;
         let acceptable = deadline - timeout / TIMEOUT_PARTS..=deadline;
         let fits = |place: &&mut Place<T>| {
@@ -103,22 +102,22 @@ impl<T> Places<T> {
             return None;
         }
         self.opened += 1;
-        let ticket = Ticket(self.opened);
+        let id = PlaceId(self.opened);
         places.push(Place {
-            ticket,
+            id,
             kind,
             deadline,
             writes: vec![write],
         });
-        Some(ticket)
+        Some(id)
     }
 
     /// Ends the time to join a place, and returns its writes in the order of their arrival.
-    pub fn close(&mut self, key: &Key, ticket: Ticket) -> Vec<T> {
+    pub fn close(&mut self, key: &Key, id: PlaceId) -> Vec<T> {
         let Some(places) = self.of_keys.get_mut(key) else {
             return Vec::new();
         };
-        let closed = places.extract_if(.., |place| place.ticket == ticket).next();
+        let closed = places.extract_if(.., |place| place.id == id).next();
         if places.is_empty() {
             self.of_keys.remove(key);
         }
@@ -145,7 +144,7 @@ mod tests {
             let mut write = WriteRequest::plain(key("k"), Some(number(ms)), TIMEOUT);
             change(&mut write);
             let now = start + Duration::from_millis(ms);
-            places.enter(&write.key, Kind::of(&write), now, write.timeout, ms)
+            places.enter(&write.key, PlaceKind::of(&write), now, write.timeout, ms)
         };
         let first = enter(0, |_| {}).expect("the first place");
         assert_eq!(enter(1, |_| {}), None);
@@ -171,11 +170,11 @@ mod tests {
     #[test]
     fn updates_share_a_place_until_it_is_full_or_closed() {
         let (mut places, now, k) = (Places::default(), Instant::now(), key("k"));
-        let updates = |only_deletes| Kind::Updates { only_deletes };
+        let updates = |only_deletes| PlaceKind::Updates { only_deletes };
         let mut enter = |kind, n| places.enter(&k, kind, now, TIMEOUT, n);
-        let mut tickets: Vec<_> = (0..600).filter_map(|n| enter(updates(false), n)).collect();
-        tickets.extend(enter(updates(true), 600));
-        let closed: Vec<_> = tickets.into_iter().map(|t| places.close(&k, t)).collect();
+        let mut ids: Vec<_> = (0..600).filter_map(|n| enter(updates(false), n)).collect();
+        ids.extend(enter(updates(true), 600));
+        let closed: Vec<_> = ids.into_iter().map(|t| places.close(&k, t)).collect();
         assert!(closed.iter().map(Vec::len).eq([256, 256, 88, 1]));
         assert!(closed.concat().into_iter().eq(0..=600));
         assert!(places.of_keys.is_empty());

@@ -34,7 +34,7 @@ pub(super) struct FinalQuery {
 pub(super) enum Exclusion {
     /// By a final query.
     Query,
-    /// It has won an [`Election`](crate::coordinator::election::Election).
+    /// It has won an [`Election`](crate::coordinator::protocol::election::Election).
     Elected,
     /// Others hold elections by now, and do not notice this one: it reports a conflict.
     Superseded,
