@@ -103,6 +103,8 @@ async fn the_command_has_the_terminal_and_stops_with_its_holder() {
     let screen = shell.wait_for("the command", GENEROUS, |s| s.contains(" ready"));
     let (before, _) = screen.split_once(" ready").expect("seen");
     let command = pid(before.rsplit(' ').next().expect("a word"));
+    // bash would defer a trap whose signal comes just before `read` blocks
+    reaches(command, Some('S')).await;
     shell.press("\x03");
     shell.wait_for("Ctrl+C", GENEROUS, |s| s.contains("interrupt 1"));
     shell.press("\x1a");
