@@ -232,6 +232,7 @@ mod tests {
             directories: Directories::new(),
             accepts_deadlines: false,
             accepts_anchors: false,
+            accepts_format_6: false,
         }
     }
 

@@ -105,6 +105,9 @@ pub struct Topology {
     /// The same for anchors, which order conditional writes with plain ones. It implies deadlines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_anchors: bool,
+    /// The same for all that [`RecordFormat::Six`] brings. It implies anchors.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_format_6: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,12 +134,27 @@ impl Topology {
             directories: Directories::new(),
             accepts_deadlines: false,
             accepts_anchors: false,
+            accepts_format_6: false,
         }
     }
 
     /// What the records of this cluster may contain, and every member must be able to decode.
     pub fn record_format(&self) -> RecordFormat {
-        RecordFormat::with(self.accepts_deadlines, self.accepts_anchors)
+        RecordFormat::with([
+            self.accepts_deadlines,
+            self.accepts_anchors,
+            self.accepts_format_6,
+        ])
+    }
+
+    #[must_use]
+    pub fn with_format(self, format: RecordFormat) -> Self {
+        Self {
+            accepts_deadlines: format >= RecordFormat::Deadlines,
+            accepts_anchors: format >= RecordFormat::Anchors,
+            accepts_format_6: format >= RecordFormat::Six,
+            ..self
+        }
     }
 
     pub fn partition_count(&self) -> u16 {
@@ -403,6 +421,7 @@ mod tests {
             directories: Directories::new(),
             accepts_deadlines: false,
             accepts_anchors: false,
+            accepts_format_6: false,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The epochs that accept deadlines and anchors: when they come, and what they mean for the binaries of the releases.
+//! The epochs that accept a new data format: when they come, and what they mean for the binaries of the releases.
 
 use reqwest::Method;
 use ringmaster_shared::{api::data::WriteResponse, event::EventCode};
@@ -12,17 +12,14 @@ use test_support::{
     released::{Release, V0_2_0, V0_3_0, refuses_deadlines},
     restarts::KEYS,
     wait::{GENEROUS, eventually, holds, same},
-    with_releases,
+    with_each_release,
 };
 
-// 0.4.0 has the latest format
-with_releases!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks:
-    earlier_release_604e5a4 FIRST, earlier_release_7b37152 SECOND,
-    earlier_release_e74669e V0_2_0, earlier_release_97328c3 V0_3_0);
+with_each_release!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks);
 
 /// Takes the hour after an upgrade away.
 const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
-const TOO_OLD: &str = "upgrade it to 0.4.0 or later";
+const TOO_OLD: &str = "upgrade it to 0.5.0 or later";
 
 async fn writes_expiring(api: &Api, key: &str, ttl: u64) {
     eventually("a write with a ttl", GENEROUS, async || {
@@ -45,9 +42,12 @@ async fn put_if(api: &Api, key: &str, condition: (&str, &str), value: u64) -> St
 }
 
 async fn uses_latest_format(api: &Api) {
-    eventually("deadlines and anchors are accepted", GENEROUS, async || {
+    eventually("the latest format is accepted", GENEROUS, async || {
         let ring = api.ring().await?;
-        holds(ring.accepts_deadlines && ring.accepts_anchors, "not yet")
+        holds(
+            ring.accepts_deadlines && ring.accepts_anchors && ring.accepts_format_6,
+            "not yet",
+        )
     })
     .await;
 }
@@ -87,7 +87,7 @@ async fn the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks(
     cluster.install(&binaries().ringd);
     for (upgraded, next) in apis.iter().enumerate() {
         for (n, api) in apis.iter().enumerate() {
-            assert!(!api.ring().await.expect("a ring").accepts_anchors);
+            assert!(!api.ring().await.expect("a ring").accepts_format_6);
             tag = put_if(api, "counter", ("if-match", &tag), 1).await;
             match (release.has_deadlines, n < upgraded) {
                 (true, _) => writes_expiring(api, "brief", 1).await,
@@ -123,12 +123,12 @@ async fn the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks(
     eventually("the nodes refuse the old program", GENEROUS, async || {
         let back = ringmaster(members, &["restart", "--rolling", "--yes"]).await;
         assert_ne!(back.code, Some(0), "{back:?}");
-        holds(back.err.contains("format 5"), back.err)
+        holds(back.err.contains("format 6"), back.err)
     })
     .await;
     switch(&mut cluster, 2, old).await;
     cluster.nodes[2].exits_with(1).await;
-    cluster.nodes[2].prints("by a newer ringd (format 5").await;
+    cluster.nodes[2].prints("by a newer ringd (format 6").await;
     cluster.nodes[2].set_program(binaries().ringd.clone());
     cluster.nodes[2].start(&[]);
     cluster.agree().await;

@@ -413,7 +413,11 @@ impl IdentityStore {
     /// The latest format of a cluster to which the store has belonged.
     pub fn record_format(&self) -> RecordFormat {
         let state = self.state();
-        RecordFormat::with(state.may_hold_deadlines, state.may_hold_anchors)
+        RecordFormat::with([
+            state.may_hold_deadlines,
+            state.may_hold_anchors,
+            state.may_hold_format_6,
+        ])
     }
 
     /// The ID of the store that belongs to this data directory.

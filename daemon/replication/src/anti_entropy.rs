@@ -485,6 +485,7 @@ mod tests {
             directories: Directories::new(),
             accepts_deadlines: false,
             accepts_anchors: false,
+            accepts_format_6: false,
         };
         let shared = shared_with(&topology, &id("a"));
         assert_eq!(

@@ -173,8 +173,11 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     if next.accepts_deadlines && !before.accepts_deadlines {
         changes.push("keys may expire, and nodes of 0.2.0 and earlier are refused".to_owned());
     }
-    if next.accepts_anchors && !before.accepts_anchors {
+    if next.accepts_anchors && !before.accepts_anchors && !next.accepts_format_6 {
         changes.push("data format 5 is in use, and nodes before 0.4.0 are refused".to_owned());
+    }
+    if next.accepts_format_6 && !before.accepts_format_6 {
+        changes.push("data format 6 is in use, and nodes before 0.5.0 are refused".to_owned());
     }
     let summary = if changes.is_empty() {
         "nothing moved".to_owned()

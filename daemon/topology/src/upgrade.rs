@@ -7,6 +7,7 @@
 //! | lists the data directories | 0.1.0 |
 //! | accepts deadlines | 0.2.0 |
 //! | accepts anchors | 0.3.0 |
+//! | accepts data format 6 | 0.4.0 |
 //!
 //! Every later topology is derived from its predecessor, so none is ever undone.
 
@@ -38,8 +39,7 @@ pub(super) trait Versions {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Upgrade {
     directories: Option<Instant>,
-    deadlines: Option<Instant>,
-    anchors: Option<Instant>,
+    formats: [Option<Instant>; RecordFormat::STEPS.len()],
 }
 
 impl Upgrade {
@@ -58,10 +58,13 @@ impl Upgrade {
         let have_directories = members().all(|id| versions.directory_of(id).is_some());
         let all_know = |format| members().all(|id| versions.record_format(id) >= format);
         let lists = has_lasted(&mut self.directories, have_directories, now);
-        let lasted = RecordFormat::with(
-            has_lasted(&mut self.deadlines, all_know(RecordFormat::Deadlines), now),
-            has_lasted(&mut self.anchors, all_know(RecordFormat::Anchors), now),
-        );
+        let lasted = RecordFormat::with(std::array::from_fn(|step| {
+            has_lasted(
+                &mut self.formats[step],
+                all_know(RecordFormat::STEPS[step]),
+                now,
+            )
+        }));
 
         let reachable = versions.reachable();
         if ring.transition.is_some() || members().find(|id| reachable.contains(id)) != Some(me) {
@@ -76,9 +79,7 @@ impl Upgrade {
         (format > ring.record_format() || lists && ring.directories.is_empty()).then(|| {
             let mut next = Topology {
                 epoch: ring.epoch + 1,
-                accepts_deadlines: format >= RecordFormat::Deadlines,
-                accepts_anchors: format >= RecordFormat::Anchors,
-                ..ring.clone()
+                ..ring.clone().with_format(format)
             };
             // expiry needs elections, which come with the list
             directories::complete(&mut next, |id| versions.directory_of(id));
@@ -110,8 +111,12 @@ mod tests {
         }
 
         fn record_format(&self, node: &NodeId) -> RecordFormat {
-            let is_new = !self.1.contains(&node.as_str());
-            RecordFormat::with(is_new, is_new && node.as_str() != OF_0_3_0)
+            match node.as_str() {
+                name if self.1.contains(&name) => RecordFormat::Basic,
+                OF_0_3_0 => RecordFormat::Deadlines,
+                OF_0_4_0 => RecordFormat::Anchors,
+                _ => RecordFormat::LATEST,
+            }
         }
 
         fn reachable(&self) -> Vec<NodeId> {
@@ -121,6 +126,7 @@ mod tests {
 
     const ALL: &[&str] = &["a", "b", "c"];
     const OF_0_3_0: &str = "x";
+    const OF_0_4_0: &str = "y";
 
     /// Whether `me` proposes deadlines, for each observation. They are half of the hour apart.
     fn proposes(ring: &Topology, me: &str, observations: &[Seen]) -> Vec<bool> {
@@ -146,10 +152,12 @@ mod tests {
     #[test]
     fn the_cluster_moves_to_the_latest_format_that_all_nodes_know() {
         let with_x: &[&str] = &["a", "b", "c", OF_0_3_0];
+        let with_y: &[&str] = &["a", "b", "c", OF_0_4_0];
         let (deadlines, anchors) = (RecordFormat::Deadlines, RecordFormat::Anchors);
         for (members, has_deadlines, reachable, expected) in [
-            (ALL, false, ALL, Some(anchors)),
-            (ALL, true, ALL, Some(anchors)),
+            (ALL, false, ALL, Some(RecordFormat::LATEST)),
+            (ALL, true, ALL, Some(RecordFormat::LATEST)),
+            (with_y, true, with_y, Some(anchors)),
             (with_x, false, with_x, Some(deadlines)),
             (with_x, true, with_x, None),
             (ALL, true, with_x, None),

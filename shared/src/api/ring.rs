@@ -26,6 +26,9 @@ pub struct RingResponse {
     /// Whether plain and conditional writes of one key are linearizable together.
     #[serde(default)]
     pub accepts_anchors: bool,
+    /// Whether the cluster uses data format 6, in which later writes hide a failed one.
+    #[serde(default)]
+    pub accepts_format_6: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -132,6 +135,7 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
         }),
         accepts_deadlines: topology.accepts_deadlines,
         accepts_anchors: topology.accepts_anchors,
+        accepts_format_6: topology.accepts_format_6,
     }
 }
 
@@ -158,6 +162,7 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
         directories: Directories::new(),
         accepts_deadlines: ring.accepts_deadlines,
         accepts_anchors: ring.accepts_anchors,
+        accepts_format_6: ring.accepts_format_6,
     };
     topology.is_well_formed().then_some(topology)
 }

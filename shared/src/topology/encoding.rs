@@ -3,7 +3,7 @@
 //! Without data directories it equals that of released versions, where the last field is an
 //! `Option<Transition>` with the tags 0 and 1. Two further tags announce the directories after it.
 //! Released versions refuse these tags, so a topology lists directories only when no member runs such
-//! a version. The last two tags, for deadlines and for anchors, are unknown to versions before 0.3.0 and 0.4.0.
+//! a version. The last three tags, for data formats 4 to 6, are unknown to versions before 0.3.0, 0.4.0 and 0.5.0.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -29,6 +29,7 @@ enum Rest<Change, Listed> {
     ChangingWith(Change, Listed),
     WithDeadlines(Option<Change>, Listed),
     WithAnchors(Option<Change>, Listed),
+    WithFormat6(Option<Change>, Listed),
 }
 
 impl Serialize for Topology {
@@ -44,6 +45,9 @@ impl Serialize for Topology {
             members: &self.members,
             table: &self.table,
             rest: match (&self.transition, listed) {
+                (change, _) if self.accepts_format_6 => {
+                    Rest::WithFormat6(change.as_ref(), &self.directories)
+                }
                 (change, _) if self.accepts_anchors => {
                     Rest::WithAnchors(change.as_ref(), &self.directories)
                 }
@@ -67,16 +71,17 @@ impl<'de> Deserialize<'de> for Topology {
             return Self::deserialize(deserializer); // the derived function
         }
         let binary = Owned::deserialize(deserializer)?;
-        let accepts_anchors = matches!(binary.rest, Rest::WithAnchors(..));
+        let accepts_format_6 = matches!(binary.rest, Rest::WithFormat6(..));
+        let accepts_anchors = accepts_format_6 || matches!(binary.rest, Rest::WithAnchors(..));
         let accepts_deadlines = accepts_anchors || matches!(binary.rest, Rest::WithDeadlines(..));
         let (transition, directories) = match binary.rest {
             Rest::Settled => (None, Directories::new()),
             Rest::Changing(change) => (Some(change), Directories::new()),
             Rest::SettledWith(listed) => (None, listed),
             Rest::ChangingWith(change, listed) => (Some(change), listed),
-            Rest::WithDeadlines(change, listed) | Rest::WithAnchors(change, listed) => {
-                (change, listed)
-            }
+            Rest::WithDeadlines(change, listed)
+            | Rest::WithAnchors(change, listed)
+            | Rest::WithFormat6(change, listed) => (change, listed),
         };
         Ok(Self {
             cluster_id: binary.cluster_id,
@@ -88,6 +93,7 @@ impl<'de> Deserialize<'de> for Topology {
             directories,
             accepts_deadlines,
             accepts_anchors,
+            accepts_format_6,
         })
     }
 }
@@ -112,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn only_listed_directories_deadlines_and_anchors_change_the_format() {
+    fn only_listed_directories_and_data_formats_change_the_encoding() {
         let cluster = ClusterId::new("0b9c7c1e-2f43-4a52-9f7e-3c1de9c0a111").expect("valid");
         let id = NodeId::new("a").expect("valid");
         let member = RingMember {
@@ -142,7 +148,8 @@ mod tests {
             };
             let plain = postcard::to_stdvec(&topology).expect("encodes");
             assert_eq!(plain, postcard::to_stdvec(&released).expect("encodes"));
-            for (listed, deadlines, anchors) in (0..4).map(|n| (n > 0, n > 1, n > 2)) {
+            for [listed, deadlines, anchors, six] in (0..5).map(|n| [n > 0, n > 1, n > 2, n > 3]) {
+                topology.accepts_format_6 = six;
                 (topology.accepts_deadlines, topology.accepts_anchors) = (deadlines, anchors);
                 if listed {
                     let directory = DirectoryId::new(7);
@@ -156,6 +163,7 @@ mod tests {
                 assert_eq!(text.contains("directories"), listed);
                 assert_eq!(text.contains("deadlines"), deadlines);
                 assert_eq!(text.contains("anchors"), anchors);
+                assert_eq!(text.contains("format_6"), six);
                 let read: Topology = serde_json::from_str(&text).expect("decodes");
                 assert_eq!(read, topology);
             }

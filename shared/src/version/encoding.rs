@@ -17,17 +17,19 @@ pub enum RecordFormat {
     Deadlines,
     /// Data format 5, since 0.4.0: anchors, and the deadlines of expired siblings.
     Anchors,
+    /// Data format 6, since 0.5.0: elections hide the failed writes before their cutoff.
+    Six,
 }
 
 impl RecordFormat {
-    pub const LATEST: Self = Self::Anchors;
+    pub const LATEST: Self = Self::Six;
+    /// The formats that an upgrade can move to, in their order.
+    pub const STEPS: [Self; 3] = [Self::Deadlines, Self::Anchors, Self::Six];
 
-    pub fn with(deadlines: bool, anchors: bool) -> Self {
-        match (deadlines, anchors) {
-            (_, true) => Self::Anchors,
-            (true, false) => Self::Deadlines,
-            (false, false) => Self::Basic,
-        }
+    /// The latest of the [`Self::STEPS`] whose flag is set.
+    pub fn with(flags: [bool; 3]) -> Self {
+        let latest = flags.iter().rposition(|is_set| *is_set);
+        latest.map_or(Self::Basic, |step| Self::STEPS[step])
     }
 }
 
@@ -35,7 +37,7 @@ impl Record {
     /// The earliest format that has this record.
     pub fn format(&self) -> RecordFormat {
         let is_extended = self.siblings.iter().any(Sibling::is_extended);
-        RecordFormat::with(self.earliest_deadline().is_some(), is_extended)
+        RecordFormat::with([self.earliest_deadline().is_some(), is_extended, false])
     }
 }
 

@@ -35,6 +35,8 @@ const FORMAT_WITH_DIRECTORIES: u32 = 3;
 const FORMAT_WITH_DEADLINES: u32 = 4;
 /// The store may hold siblings with anchors, which versions with format 4 cannot read.
 const FORMAT_WITH_ANCHORS: u32 = 5;
+/// Elections have cutoffs, which versions with format 5 would not keep.
+const FORMAT_LATEST: u32 = 6;
 /// Larger files are refused; two topologies of 32768 partitions stay below.
 const FILE_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
@@ -77,9 +79,11 @@ pub(super) struct Persisted {
     /// The store has belonged to a cluster that accepts deadlines. A merge drops the topology before the store.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hold_deadlines: bool,
-    /// The same for anchors.
+    /// The same for the later formats.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_hold_anchors: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_hold_format_6: bool,
     pub filled_epoch: Epoch,
     /// The lost acceptor state may include votes on top of epochs up to this one; `Epoch::MAX`
     /// while no limit is known.
@@ -135,6 +139,7 @@ impl Persisted {
             store: None,
             may_hold_deadlines: false,
             may_hold_anchors: false,
+            may_hold_format_6: false,
             filled_epoch: 0,
             abstain_through: 0,
             was_member: false,
@@ -167,6 +172,7 @@ impl Persisted {
         self.note_membership(ring);
         self.may_hold_deadlines |= ring.accepts_deadlines;
         self.may_hold_anchors |= ring.accepts_anchors;
+        self.may_hold_format_6 |= ring.accepts_format_6;
         let outdated = |a: &AcceptorState| a.base_epoch < ring.epoch;
         if self.acceptor.as_ref().is_some_and(outdated) {
             self.acceptor = None;
@@ -292,11 +298,11 @@ impl IdentityFile {
     fn decode(&self, bytes: &[u8]) -> Result<Persisted, IdentityError> {
         let not_json = |why: serde_json::Error| self.damaged(why.to_string());
         let FormatOnly { format } = serde_json::from_slice(bytes).map_err(not_json)?;
-        if format > FORMAT_WITH_ANCHORS {
+        if format > FORMAT_LATEST {
             return Err(IdentityError::NewerFormat {
                 file: self.path.clone(),
                 found: format,
-                known: FORMAT_WITH_ANCHORS,
+                known: FORMAT_LATEST,
             });
         }
         let envelope: Envelope = serde_json::from_slice(bytes).map_err(not_json)?;
@@ -339,7 +345,9 @@ fn encode(persisted: &Persisted) -> Result<String, serde_json::Error> {
         persisted.topology.iter().chain(accepted.map(|(_, t)| t))
     };
     let envelope = Envelope {
-        format: if persisted.may_hold_anchors || topologies().any(|t| t.accepts_anchors) {
+        format: if persisted.may_hold_format_6 || topologies().any(|t| t.accepts_format_6) {
+            FORMAT_LATEST
+        } else if persisted.may_hold_anchors || topologies().any(|t| t.accepts_anchors) {
             FORMAT_WITH_ANCHORS
         } else if persisted.may_hold_deadlines || topologies().any(|t| t.accepts_deadlines) {
             FORMAT_WITH_DEADLINES

@@ -469,6 +469,7 @@ fn a_damaged_file_is_refused() {
 fn a_new_format_lasts_from_the_vote_until_the_store_is_wiped() {
     lasts_until_the_store_is_wiped(4);
     lasts_until_the_store_is_wiped(5);
+    lasts_until_the_store_is_wiped(6);
 }
 
 fn lasts_until_the_store_is_wiped(number: u32) {
@@ -478,7 +479,8 @@ fn lasts_until_the_store_is_wiped(number: u32) {
     store.save_topology(&topology(4)).expect("writes");
     let accepting = Topology {
         accepts_deadlines: true,
-        accepts_anchors: number == 5,
+        accepts_anchors: number >= 5,
+        accepts_format_6: number >= 6,
         ..topology(5)
     };
     let ballot = Ballot {

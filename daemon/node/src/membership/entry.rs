@@ -15,6 +15,7 @@ use ringmaster_shared::{
     id::{ClusterId, Generation},
     key::PARTITION_COUNT_DEFAULT,
     topology::{RingMember, Topology},
+    version::RecordFormat,
 };
 
 use crate::{
@@ -100,7 +101,7 @@ pub async fn found(
     topology
         .directories
         .insert(node.facts.id.clone(), directory);
-    (topology.accepts_deadlines, topology.accepts_anchors) = (true, true);
+    let topology = topology.with_format(RecordFormat::LATEST);
     let id = cluster_id.clone();
     on_disk(node, move |identity| identity.set_cluster(id)).await?;
     apply_ring(node, topology).await?;

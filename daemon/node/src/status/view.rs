@@ -469,6 +469,7 @@ fn no_ring() -> RingResponse {
         transition: None,
         accepts_deadlines: false,
         accepts_anchors: false,
+        accepts_format_6: false,
     }
 }
 

@@ -40,6 +40,7 @@ fn topology(rf: u16, transition: Option<Transition>) -> Topology {
         directories: Directories::new(),
         accepts_deadlines: false,
         accepts_anchors: false,
+        accepts_format_6: false,
     }
 }
 

@@ -8,7 +8,7 @@ use ringmaster_shared::{
     clock::Hlc,
     key::Key,
     proposal::{Proposal, WriteBallot},
-    version::{Record, Sibling},
+    version::{Record, RecordFormat, Sibling},
 };
 
 use super::replica::{Refusal, Replica, end_of};
@@ -151,8 +151,7 @@ impl Pair<'_> {
 
 #[tokio::test]
 async fn the_replica_in_memory_answers_as_the_real_one() {
-    let mut topology = settled(EPOCH, &["a"]);
-    (topology.accepts_deadlines, topology.accepts_anchors) = (true, true);
+    let topology = settled(EPOCH, &["a"]).with_format(RecordFormat::LATEST);
     let cluster = PassiveCluster::start(&topology, &["a"]);
     let mut pair = Pair {
         real: &cluster.node("a").replica,

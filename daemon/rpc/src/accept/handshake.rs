@@ -220,6 +220,7 @@ pub fn too_old(node: &NodeId, format: RecordFormat) -> String {
     let (feature, version) = match format {
         RecordFormat::Basic | RecordFormat::Deadlines => ("has keys that can expire", "0.3.0"),
         RecordFormat::Anchors => ("uses data format 5", "0.4.0"),
+        RecordFormat::Six => ("uses data format 6", "0.5.0"),
     };
     format!(
         "this cluster {feature}, which the version of {node} does not support: upgrade it to {version} or later"

@@ -50,6 +50,7 @@ fn topology() -> Topology {
         directories: Directories::new(),
         accepts_deadlines: false,
         accepts_anchors: false,
+        accepts_format_6: false,
     }
 }
 

@@ -70,6 +70,8 @@ pub const HEADER_READ_ONLY: &str = "x-ring-read-only";
 const HEADER_DEADLINES: &str = "x-ring-deadlines";
 /// The same for siblings with anchors; 0.3.0 and earlier cannot decode them.
 const HEADER_ANCHORS: &str = "x-ring-anchors";
+/// The same for data format 6, which 0.4.0 and earlier lack.
+const HEADER_FORMAT_6: &str = "x-ring-format-6";
 /// In a refusal: the store of the sender was set back. The address at which the ring lists the sender, if it is a
 /// member; builds between 0.1.0 and 0.2.0 send `1`.
 pub const HEADER_SET_BACK: &str = "x-ring-set-back";
@@ -258,6 +260,7 @@ fn upgrade_request(address: &str, hello: &Hello) -> Result<Request<Empty<Bytes>>
         .header(HEADER_READ_ONLY, "1")
         .header(HEADER_DEADLINES, "1")
         .header(HEADER_ANCHORS, "1")
+        .header(HEADER_FORMAT_6, "1")
         .header(HEADER_GENERATION, hello.local.generation);
     if let Some(cluster) = &hello.cluster {
         builder = builder.header(HEADER_CLUSTER, cluster.as_str());
@@ -368,7 +371,7 @@ fn peer_of(headers: &HeaderMap) -> Option<RemotePeer> {
 /// The latest format that the sender of a request or response can decode.
 pub fn record_format(headers: &HeaderMap) -> RecordFormat {
     let has = |name| headers.contains_key(name);
-    RecordFormat::with(has(HEADER_DEADLINES), has(HEADER_ANCHORS))
+    RecordFormat::with([HEADER_DEADLINES, HEADER_ANCHORS, HEADER_FORMAT_6].map(has))
 }
 
 fn process_of(headers: &HeaderMap) -> Option<Box<ProcessInfo>> {
@@ -415,6 +418,7 @@ pub(crate) fn add_state_headers(
     headers.insert(HeaderName::from_static(HEADER_WATCHES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_DEADLINES), 1.into());
     headers.insert(HeaderName::from_static(HEADER_ANCHORS), 1.into());
+    headers.insert(HeaderName::from_static(HEADER_FORMAT_6), 1.into());
 }
 
 fn insert_id(headers: &mut HeaderMap, name: &'static str, id: &str) {

@@ -375,7 +375,7 @@ async fn an_upgraded_cluster_lists_its_directories_after_an_hour() {
     for name in ["n1", "n2", "n3"] {
         cluster
             .until(name, HOUR, |t| {
-                t.directories.len() == 3 && t.accepts_deadlines && t.accepts_anchors
+                t.directories.len() == 3 && t.accepts_deadlines && t.accepts_format_6
             })
             .await;
     }

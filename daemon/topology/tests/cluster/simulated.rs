@@ -141,7 +141,7 @@ impl Cluster {
             if is_new {
                 let directory = handle.inner.identity.directory();
                 first.directories.insert(id(name), directory);
-                (first.accepts_deadlines, first.accepts_anchors) = (true, true);
+                first = first.with_format(ringmaster_shared::version::RecordFormat::LATEST);
             }
             handle
                 .inner

@@ -188,7 +188,7 @@ impl Environment for SimulatedNode {
 
     fn record_format(&self, node: &NodeId) -> Option<RecordFormat> {
         let is_new = !self.cluster.lock().released.contains(node);
-        Some(RecordFormat::with(is_new, is_new))
+        Some(RecordFormat::with([is_new; 3]))
     }
 
     async fn call(
