@@ -87,6 +87,11 @@ impl Program {
         }
     }
 
+    /// Whether its only command is `DEL`, which shows nothing of the value.
+    pub fn is_bare_delete(&self) -> bool {
+        !self.may_run(|command| !matches!(command, Command::Delete))
+    }
+
     pub fn may_set_deadline(&self) -> bool {
         self.may_run(Command::may_set_deadline)
     }

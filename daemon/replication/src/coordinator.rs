@@ -78,7 +78,7 @@ pub use self::{
     listing::{ListRequest, Listing, end_of_folder},
     protocol::{
         request::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, WriteRequest},
-        update::{Update, value_of},
+        update::{Scope, Update, value_of},
     },
     records::RecordPage,
 };

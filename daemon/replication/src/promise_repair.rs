@@ -1,11 +1,15 @@
-//! Withdraws promises that are more than a year in the future. A node saved them while its clock was wrong.
-//! Until then it refuses every ballot, and no replica can copy its partitions.
+//! Repairs the promises of this replica:
+//!
+//! - It restores them after a loss of its data, long before that is copied. Until then it counts for no plain write.
+//! - It withdraws those that are more than a year in the future. A node saved them while its clock was wrong.
+//!   Until then it refuses every ballot, and no replica can copy its partitions.
 //!
 //! A promise matters only if a write quorum gave it, and then another replica has it too. So the node keeps
 //! what any other replica of its partitions has promised, and needs an answer from each of them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use anyhow::{anyhow, ensure};
 use ringd_base::jobs::Job;
 use ringd_rpc::{
     expect_response,
@@ -32,7 +36,10 @@ pub fn start(ctx: Arc<ReplicationContext>) {
     ctx.clone().spawn_job(Job::PromiseRepair, async move {
         loop {
             sleep(EVERY).await;
-            if let Err(why) = repair(&ctx).await
+            if let Err(why) = restore(&ctx).await {
+                tracing::debug!("cannot restore the lost promises yet: {why}");
+            }
+            if let Err(why) = withdraw(&ctx).await
                 && ctx.should_report(EventCode::ClockSkew, Some(ctx.me()))
             {
                 let what = format!(
@@ -45,7 +52,30 @@ pub fn start(ctx: Arc<ReplicationContext>) {
     });
 }
 
-async fn repair(ctx: &ReplicationContext) -> Result<(), String> {
+async fn restore(ctx: &ReplicationContext) -> anyhow::Result<()> {
+    let replica = &ctx.replica;
+    // the epoch at which it takes writes again has ended the ballots from before
+    let is_due = replica.promises.may_be_lost() && replica.topology.may_acknowledge();
+    let Some(topology) = replica
+        .topology
+        .current()
+        .filter(|t| is_due && t.accepts_format_6)
+    else {
+        return Ok(());
+    };
+    let mut latest = 0;
+    for (other, partition) in other_replicas(&topology, ctx.me()) {
+        let promised = latest_promise(ctx, &topology, &other, partition).await;
+        latest = latest.max(promised.map_err(|error| anyhow!("{other}: {}", error.why()))?);
+    }
+    ensure!(
+        !replica.is_round_too_far_ahead(latest),
+        "one is more than a year in the future"
+    );
+    Ok(replica.promises.restore(latest)?)
+}
+
+async fn withdraw(ctx: &ReplicationContext) -> Result<(), String> {
     // not `least_time_ms`, which a start with the wrong clock has moved ahead for good
     let now_ms = ctx.replica.clock.wall_ms();
     let is_far_above =
@@ -56,8 +86,12 @@ async fn repair(ctx: &ReplicationContext) -> Result<(), String> {
     };
     let mut latest = now_ms;
     for (other, partition) in other_replicas(&topology, ctx.me()) {
-        let promised = latest_promise(ctx, &topology, &other, partition).await;
-        latest = latest.max(promised.map_err(|why| format!("no answer from {other} ({why})"))?);
+        match latest_promise(ctx, &topology, &other, partition).await {
+            Ok(promised) => latest = latest.max(promised),
+            // it has lost its promises, and waits for this node; its new epoch ends the ballots from before
+            Err(AskError::Failed(failure)) if failure.kind == FailureKind::Recovering => {}
+            Err(error) => return Err(format!("no answer from {other} ({})", error.why())),
+        }
     }
     // otherwise the others have them too, and this node's clock is behind
     if is_far_above(latest) {
@@ -82,7 +116,7 @@ async fn latest_promise(
     topology: &Topology,
     replica: &NodeId,
     partition: PartitionId,
-) -> Result<u64, String> {
+) -> Result<u64, AskError> {
     let request = Request::Proposals {
         partition,
         after: None,
@@ -91,9 +125,5 @@ async fn latest_promise(
     let asked = ctx
         .client
         .ask(replica, Class::Bulk, topology.epoch, request, deadline);
-    match expect_response!(asked.await, Response::Proposals { promised, .. } => promised) {
-        // it has lost its promises, and waits for this node; its new epoch ends the ballots from before
-        Err(AskError::Failed(failure)) if failure.kind == FailureKind::Recovering => Ok(0),
-        promised => Ok(promised?),
-    }
+    expect_response!(asked.await, Response::Proposals { promised, .. } => promised)
 }

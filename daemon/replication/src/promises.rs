@@ -4,18 +4,25 @@
 //! *least round*. After a start, that is the bound that `identity.json` has of all earlier promises. A
 //! replica that copies a partition also takes that of its source.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+};
 
 use parking_lot::{Mutex, MutexGuard};
 use ringd_base::{
     failpoints::broken,
     identity::{IdentityError, IdentityStore},
+    time::unix_ms,
 };
 use ringmaster_shared::{key::Key, proposal::WriteBallot};
 
 use super::{
     key_locks::{KeyGuard, KeyLocks, TooManyWaiters},
-    rounds::LEASE,
+    rounds,
 };
 
 /// Keys whose promises are remembered.
@@ -38,6 +45,8 @@ pub struct Promises {
     locks: Arc<KeyLocks>,
     /// Held while the bound is saved ahead of time.
     saving: Arc<tokio::sync::Mutex<()>>,
+    /// This process has copied the promises of all other replicas.
+    is_restored: Arc<AtomicBool>,
 }
 
 impl Promises {
@@ -49,6 +58,7 @@ impl Promises {
             ))),
             locks: Arc::default(),
             saving: Arc::default(),
+            is_restored: Arc::default(),
         }
     }
 
@@ -81,6 +91,24 @@ impl Promises {
         Ok(())
     }
 
+    /// Whether an earlier process may have promised more than this one knows.
+    pub fn may_be_lost(&self) -> bool {
+        self.identity.needs_refill() && !self.is_restored.load(SeqCst)
+    }
+
+    /// As [`Self::raise`], for the latest promise of all other replicas.
+    pub fn restore(&self, round: u64) -> Result<(), IdentityError> {
+        self.raise(round)?;
+        self.is_restored.store(true, SeqCst);
+        Ok(())
+    }
+
+    /// No later round was promised for this key.
+    pub fn round_of(&self, key: &Key) -> u64 {
+        let hash = key.hash();
+        self.table.lock().round_of(hash)
+    }
+
     /// No later round was promised for any key.
     pub fn latest(&self) -> u64 {
         self.table.lock().latest()
@@ -97,11 +125,17 @@ impl Promises {
     /// The table, once the saved bound covers `round`. Under steady traffic the bound is saved ahead of time,
     /// so that no request waits for the disk.
     fn reserve(&self, round: u64) -> Result<MutexGuard<'_, PromiseTable>, IdentityError> {
-        let table = self.table.lock();
-        let (bound, next) = (self.identity.ballot_bound(), round.saturating_add(LEASE));
-        if round > bound {
+        let next = rounds::bound_above(round, unix_ms());
+        let (table, bound) = loop {
+            let (table, bound) = (self.table.lock(), self.identity.ballot_bound());
+            if round <= bound {
+                break (table, bound);
+            }
+            // reads and plain writes need the table too, and must not wait for the disk
+            drop(table);
             self.identity.store_ballot_bound(next)?;
-        } else if bound - round < LEASE / 2
+        };
+        if bound - round <= (next - round) / 2
             && let Ok(saving) = self.saving.clone().try_lock_owned()
         {
             let identity = self.identity.clone();
@@ -165,6 +199,14 @@ impl PromiseTable {
         let least = self.least;
         self.highest
             .retain(|_, (promised, _)| promised.round > least);
+    }
+
+    pub fn round_of(&self, key_hash: u64) -> u64 {
+        match self.highest.get(&key_hash) {
+            Some((promised, _)) => promised.round,
+            None if broken("cutoff-of-all-keys") => 0,
+            None => self.least,
+        }
     }
 
     pub fn latest(&self) -> u64 {

@@ -7,6 +7,7 @@
 
 mod batches;
 mod changes;
+mod cutoffs;
 mod format;
 mod listing;
 pub mod paced_scans;
@@ -97,16 +98,16 @@ impl LocalReplica {
 
     fn version(&self, epoch: Epoch, key: &Key) -> Result<Response, ReplicaRefusal> {
         self.must_replicate()?;
-        let _guard = self.guard_read(epoch, key)?;
-        let version = self.store.version(key)?;
-        Ok(self.respond(KeyAnswer::Read(Held::Version(version))))
+        let guard = self.guard_read(epoch, key)?;
+        let held = Held::Version(self.store.version(key)?);
+        Ok(self.respond(self.with_round(&guard.topology, key, held)))
     }
 
     fn record(&self, epoch: Epoch, key: &Key) -> Result<Response, ReplicaRefusal> {
         self.must_replicate()?;
-        let _guard = self.guard_read(epoch, key)?;
-        let record = self.store.get(key)?;
-        Ok(self.respond(KeyAnswer::Read(Held::Record(record))))
+        let guard = self.guard_read(epoch, key)?;
+        let held = Held::Record(self.store.get(key)?);
+        Ok(self.respond(self.with_round(&guard.topology, key, held)))
     }
 
     fn respond(&self, answer: KeyAnswer) -> Response {
@@ -136,10 +137,14 @@ impl LocalReplica {
                 // held until the record is synced, so that the epoch cannot settle before
                 let guard = self.topology.guard(epoch)?;
                 self.must_hold(&guard, guard.topology.partition_of(&key))?;
-                self.must_not_be_far_ahead(record.max_hlc())?;
-                self.store.merge_issued(key, record, issued).await?;
+                let written = record.max_hlc();
+                self.must_not_be_far_ahead(written)?;
+                self.store.merge_issued(key.clone(), record, issued).await?;
                 drop(guard);
                 clients.served(began.elapsed());
+                if self.is_overtaken(&key, written) {
+                    return Ok(Response::Overtaken);
+                }
                 Ok(Response::Done)
             }
             Request::WriteBatch { entries, issued } => {

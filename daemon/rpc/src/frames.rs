@@ -414,6 +414,14 @@ pub enum Response {
     Usage {
         json: String,
     },
+    /// In place of [`Response::Version`] or [`Response::Record`], if a write of the key needs a later timestamp than
+    /// the stored one to stay ahead of this round. Since data format 6.
+    ReadWithRound {
+        held: Held,
+        promised: u64,
+    },
+    /// In place of [`Response::Done`]: the record is stored, but an election may have hidden it. Since data format 6.
+    Overtaken,
 }
 
 /// The responses that [`Response::ReadOnly`] can carry. Not a [`Response`], whose depth would have no limit.
@@ -424,6 +432,10 @@ pub enum KeyAnswer {
         held: Held,
         proposal: Option<Proposal>,
     },
+    ReadWithRound {
+        held: Held,
+        promised: u64,
+    },
 }
 
 impl From<KeyAnswer> for Response {
@@ -433,16 +445,19 @@ impl From<KeyAnswer> for Response {
             KeyAnswer::Read(Held::Record(record)) => Self::Record { record },
             KeyAnswer::Read(Held::Nothing { .. }) => Self::Record { record: None },
             KeyAnswer::Promised { held, proposal } => Self::Promised { held, proposal },
+            KeyAnswer::ReadWithRound { held, promised } => Self::ReadWithRound { held, promised },
         }
     }
 }
 
 impl Response {
-    /// The response as a writable replica gives it.
+    /// The response without what only the coordinator of a new write needs to know: full disks and rounds.
     #[must_use]
-    pub fn without_read_only(self) -> Self {
+    pub fn bare(self) -> Self {
         match self {
-            Self::ReadOnly { answer, .. } => (*answer).into(),
+            Self::ReadOnly { answer, .. } => Self::from(*answer).bare(),
+            Self::ReadWithRound { held, .. } => KeyAnswer::Read(held).into(),
+            Self::Overtaken => Self::Done,
             other => other,
         }
     }

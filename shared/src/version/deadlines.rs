@@ -96,12 +96,20 @@ impl Record {
     }
 
     /// With tombstones in place of the siblings that are due at `now`; `None` if none is.
+    ///
+    /// A plain write that wins takes the elected writes along which it has overwritten, as a plain delete does.
     pub fn expired(&self, now: u64) -> Option<Record> {
         self.earliest_deadline().filter(|first| *first <= now)?;
         let mut record = self.clone();
+        let is_due = |sibling: &Sibling| sibling.deadline().is_some_and(|deadline| deadline <= now);
+        let ends_losers = self
+            .winner()
+            .is_some_and(|w| w.anchor.is_none() && is_due(w));
         for sibling in &mut record.siblings {
-            if sibling.deadline().is_some_and(|deadline| deadline <= now) {
+            if is_due(sibling) {
                 (sibling.expired_at, sibling.value) = (sibling.deadline(), None);
+            } else if ends_losers && sibling.anchor.is_some() {
+                sibling.value = None;
             }
         }
         if let Some(actor) = EXPIRIES.as_ref() {

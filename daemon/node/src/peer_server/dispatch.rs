@@ -154,7 +154,7 @@ fn for_caller(caller: &Caller, response: Response) -> Response {
     if caller.accepts_read_only {
         response
     } else {
-        response.without_read_only()
+        response.bare()
     }
 }
 

@@ -163,7 +163,7 @@ impl Coordinator {
                 let Ok(answer) = timeout_at(deadline, ask).await else {
                     return view(id, Err("no answer in time".to_owned()));
                 };
-                let version = expect_response!(answer.map(Response::without_read_only), Response::Version { version } => version);
+                let version = expect_response!(answer.map(Response::bare), Response::Version { version } => version);
                 view(id, version.map_err(String::from))
             }
         });

@@ -42,7 +42,7 @@ impl LocalReplica {
         whole: bool,
     ) -> Result<Response, ReplicaRefusal> {
         self.answer_each(epoch, keys, |guard, key| {
-            Ok(KeyAnswer::Read(self.held(guard, key, whole)?))
+            Ok(self.with_round(&guard.topology, key, self.held(guard, key, whole)?))
         })
     }
 
@@ -122,13 +122,23 @@ impl LocalReplica {
         self.must_know_topology()?;
         // held until the records are synced, so that the epoch cannot settle before
         let guard = self.topology.guard(epoch)?;
+        let written = entries
+            .iter()
+            .map(|(key, record)| (key.clone(), record.max_hlc()));
+        let written: Vec<_> = written.collect();
         let (answers, accepted) = screen(entries, |(key, record)| {
             self.must_hold(&guard, guard.topology.partition_of(&key))?;
             self.must_not_be_far_ahead(record.max_hlc())?;
             Ok((key, Arc::unwrap_or_clone(record)))
         });
         let merged = self.store.merge_each(accepted, issued).await;
-        Ok(with_results(answers, merged))
+        let mut answers = with_results(answers, merged);
+        for (answer, (key, hlc)) in answers.iter_mut().zip(written) {
+            if matches!(answer, BatchAnswer::Done) && self.is_overtaken(&key, hlc) {
+                *answer = BatchAnswer::Overtaken;
+            }
+        }
+        Ok(Response::Batch { answers })
     }
 
     pub(super) async fn accept_group(
@@ -149,7 +159,8 @@ impl LocalReplica {
             Ok((key, proposal))
         });
         let stored = self.store.propose_each(accepted, issued).await;
-        Ok(with_results(answers, stored))
+        let answers = with_results(answers, stored);
+        Ok(Response::Batch { answers })
     }
 }
 
@@ -168,7 +179,7 @@ fn screen<T, U>(
 }
 
 /// Completes the answers of [`screen`] with the results of the store.
-fn with_results(mut answers: Vec<BatchAnswer>, stored: Vec<MergeResult>) -> Response {
+fn with_results(mut answers: Vec<BatchAnswer>, stored: Vec<MergeResult>) -> Vec<BatchAnswer> {
     let accepted = answers.iter_mut();
     let accepted = accepted.filter(|answer| matches!(answer, BatchAnswer::Done));
     for (answer, result) in accepted.zip(stored) {
@@ -176,12 +187,12 @@ fn with_results(mut answers: Vec<BatchAnswer>, stored: Vec<MergeResult>) -> Resp
             *answer = ReplicaRefusal::from(error).into();
         }
     }
-    Response::Batch { answers }
+    answers
 }
 
 fn answer_weight(answer: &KeyAnswer) -> usize {
     let (held, proposal) = match answer {
-        KeyAnswer::Read(held) => (held, None),
+        KeyAnswer::Read(held) | KeyAnswer::ReadWithRound { held, .. } => (held, None),
         KeyAnswer::Promised { held, proposal } => (held, proposal.as_ref()),
     };
     let stored = match held {

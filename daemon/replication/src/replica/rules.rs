@@ -3,9 +3,12 @@
 use ringd_base::failpoints::broken;
 use ringd_rpc::frames::TombstoneState;
 use ringmaster_shared::{
+    clock::Hlc,
     proposal::{Proposal, WriteBallot},
     version::VersionVector,
 };
+
+use crate::rounds;
 
 /// Refuses a proposal whose round the stored record has decided, and names the ballot to outbid.
 pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<(), WriteBallot> {
@@ -14,6 +17,17 @@ pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<()
         return Err(WriteBallot { round, tie });
     }
     Ok(())
+}
+
+/// Whether a query needs the promised round, besides the timestamp of the stored record.
+pub fn reports_round(promised: u64, stored: Hlc) -> bool {
+    rounds::least_timestamp(promised) > stored && !broken("round-in-query")
+}
+
+/// Whether an election that has this replica's promise may hide a write with this timestamp, without having seen it.
+pub fn is_overtaken(written: Hlc, promised: u64, are_promises_lost: bool) -> bool {
+    let is_unknown = are_promises_lost && !broken("lost-cutoffs");
+    (is_unknown || written < rounds::cutoff(promised)) && !broken("overtaken")
 }
 
 /// Whether a proposal that is copied from another replica takes the place of this replica's own.

@@ -30,8 +30,8 @@ impl Update for Add {
         Some(number(count(held) + self.0))
     }
 
-    fn only_deletes(&self) -> bool {
-        false
+    fn scope(&self) -> crate::coordinator::Scope {
+        crate::coordinator::Scope::Store
     }
 
     fn may_set_deadline(&self) -> bool {

@@ -57,7 +57,7 @@ impl Pair<'_> {
         let n = self.records.len() as u64 + 1;
         let sibling = Sibling::new(
             dot(&format!("w{n}"), 1),
-            Hlc(n),
+            Hlc::from_parts(self.now - self.random.random_range(0..6000), 0),
             self.random.random_bool(0.4).then(|| number(n)),
         );
         self.records
@@ -159,7 +159,7 @@ async fn the_replica_in_memory_answers_as_the_real_one() {
         key: key("k"),
         records: Vec::new(),
         random: StdRng::seed_from_u64(1),
-        now: 10,
+        now: 10_000,
         compared: Vec::new(),
     };
     for step in 0..3000 {
@@ -185,7 +185,16 @@ async fn the_replica_in_memory_answers_as_the_real_one() {
         }
     }
     for kind in [
-        "Version", "Record", "Done", "Promised", "Outbid", "Stale", "Holds", "Differs",
+        "Version",
+        "Record",
+        "ReadWithRound",
+        "Done",
+        "Overtaken",
+        "Promised",
+        "Outbid",
+        "Stale",
+        "Holds",
+        "Differs",
     ] {
         let times = pair
             .compared

@@ -43,6 +43,30 @@ pub fn needs() -> Needs {
     }
 }
 
+/// While replica 0 gains the other two. These are filled at epoch 1.
+pub fn needs_while_growing(epoch: u64) -> Needs {
+    let (old, new) = (ReplicaGroup::majority_of(vec![node_id(0)]), needs());
+    let joint = new
+        .write
+        .groups
+        .iter()
+        .cloned()
+        .chain([old.clone()])
+        .collect();
+    let old = QuorumRequirement::from_iter([old]);
+    match epoch {
+        0 => Needs {
+            read: old.clone(),
+            write: old,
+        },
+        1 => Needs {
+            read: old,
+            write: joint,
+        },
+        _ => new,
+    }
+}
+
 /// The watermark that refuses what was issued up to this millisecond; none for 0.
 pub fn end_of(ms: u64) -> Hlc {
     Hlc::from_parts(ms, if ms == 0 { 0 } else { u16::MAX })
@@ -94,8 +118,8 @@ impl Replica {
         let version = record.as_ref().map(Record::version);
         let read_only = Err(Refusal::Failed(fails(FailureKind::ReadOnly)));
         let answer = match request {
-            ReplicaRequest::Version => ReplicaResponse::Version(version),
-            ReplicaRequest::Record => ReplicaResponse::Record(record),
+            ReplicaRequest::Version => self.with_round(ReplicaResponse::Version(version)),
+            ReplicaRequest::Record => self.with_round(ReplicaResponse::Record(record)),
             ReplicaRequest::Store(record) => {
                 let merged = self.stored.merge(&record);
                 if is_stale && merged != self.stored {
@@ -104,7 +128,12 @@ impl Replica {
                 if merged != self.stored && self.has_no_space_for(&merged) {
                     return read_only;
                 }
+                let is_judged = merged != self.stored || !broken("overtaken-if-stored");
                 self.merge(&record);
+                let (written, promised) = (record.max_hlc(), self.promises.round_of(KEY));
+                if is_judged && rules::is_overtaken(written, promised, self.is_recovering()) {
+                    return Ok(ReplicaResponse::Overtaken);
+                }
                 ReplicaResponse::Stored
             }
             ReplicaRequest::Prepare { ballot } => {
@@ -143,6 +172,15 @@ impl Replica {
         } else {
             answer
         })
+    }
+
+    fn with_round(&self, answer: ReplicaResponse) -> ReplicaResponse {
+        let promised = self.promises.round_of(KEY);
+        if !rules::reports_round(promised, self.stored.max_hlc()) {
+            return answer;
+        }
+        let answer = Box::new(answer);
+        ReplicaResponse::WithRound { promised, answer }
     }
 
     fn has_no_space_for(&self, record: &Record) -> bool {

@@ -112,6 +112,7 @@ impl Trio {
             reach,
             hold_elections: true,
             accepts_anchors: true,
+            has_cutoffs: true,
         };
         let (ballot, step) = Ballot::begin(&attempt.election, ballot, &replicas, &id(attempt.name));
         attempt.ballot = Some(ballot);

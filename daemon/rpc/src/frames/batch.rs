@@ -35,6 +35,11 @@ pub enum BatchAnswer {
     Outbid {
         promised: WriteBallot,
     },
+    ReadWithRound {
+        held: Held,
+        promised: u64,
+    },
+    Overtaken,
 }
 
 impl From<Response> for BatchAnswer {
@@ -54,6 +59,8 @@ impl From<Response> for BatchAnswer {
             Response::Refused { code, reason } => Self::Refused { code, reason },
             Response::Promised { held, proposal } => Self::Promised { held, proposal },
             Response::Outbid { promised } => Self::Outbid { promised },
+            Response::ReadWithRound { held, promised } => Self::ReadWithRound { held, promised },
+            Response::Overtaken => Self::Overtaken,
             _ => Self::Skipped,
         }
     }
@@ -76,6 +83,8 @@ impl BatchAnswer {
             Self::Refused { code, reason } => Response::Refused { code, reason },
             Self::Promised { held, proposal } => Response::Promised { held, proposal },
             Self::Outbid { promised } => Response::Outbid { promised },
+            Self::ReadWithRound { held, promised } => Response::ReadWithRound { held, promised },
+            Self::Overtaken => Response::Overtaken,
             Self::Skipped => return None,
         })
     }

@@ -466,7 +466,34 @@ fn responses() -> Vec<Response> {
     all.push(Response::Usage {
         json: "{}".to_owned(),
     });
+    all.extend(responses_with_cutoffs());
     all
+}
+
+fn responses_with_cutoffs() -> [Response; 4] {
+    let (held, promised) = (|| Held::Version(None), 2);
+    let answers = vec![
+        BatchAnswer::ReadWithRound {
+            held: held(),
+            promised,
+        },
+        BatchAnswer::Overtaken,
+    ];
+    [
+        Response::ReadWithRound {
+            held: held(),
+            promised,
+        },
+        Response::Overtaken,
+        Response::Batch { answers },
+        Response::ReadOnly {
+            takes_deletes: true,
+            answer: Box::new(KeyAnswer::ReadWithRound {
+                held: held(),
+                promised,
+            }),
+        },
+    ]
 }
 
 /// One line for each message: its variant and its bytes.

@@ -50,15 +50,9 @@ pub fn update(
     timeout: Duration,
     caller: Caller<Updated>,
 ) {
-    let only_deletes = update.only_deletes();
+    let kind = PlaceKind::Updates(update.scope());
     let waiter = Waiter::Update(WaitingUpdate { update, caller });
-    enqueue(
-        inner,
-        key,
-        PlaceKind::Updates { only_deletes },
-        timeout,
-        waiter,
-    );
+    enqueue(inner, key, kind, timeout, waiter);
 }
 
 fn enqueue(inner: &Arc<Inner>, key: Key, kind: PlaceKind, timeout: Duration, waiter: Waiter) {

@@ -137,6 +137,11 @@ impl Inner {
             let why = "holds a version stamped more than a year in the future";
             return Err(failed(FailureKind::NotDone, why));
         }
+        let promised = response.promised_round();
+        if promised > 0 && self.ctx.replica.is_round_too_far_ahead(promised) {
+            // the others would refuse a timestamp that follows it
+            return Ok(response.bare());
+        }
         Ok(response)
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ringd_rpc::frames::{Held, Request, Response};
+use ringd_rpc::frames::{Held, KeyAnswer, Request, Response};
 use ringmaster_shared::{clock::Hlc, key::Key, proposal::Proposal, version::Record};
 
 use super::multiplexer::Source;
@@ -74,6 +74,11 @@ impl ReplicaResponse {
             Response::Version { version } => Self::Version(version),
             Response::Record { record } => Self::Record(record),
             Response::Done => Self::Stored,
+            Response::Overtaken => Self::Overtaken,
+            Response::ReadWithRound { held, promised } => Self::WithRound {
+                promised,
+                answer: Box::new(Self::from_wire(KeyAnswer::Read(held).into())?),
+            },
             Response::Outbid { promised } => Self::Outbid(promised),
             Response::Promised { held, proposal } => {
                 let (record, gc_watermark) = match held {
@@ -105,8 +110,8 @@ impl ReplicaResponse {
             Self::Record(record) | Self::Promised(Promise { record, .. }) => {
                 record.as_ref().map(Record::max_hlc)
             }
-            Self::ReadOnly { answer, .. } => answer.hlc(),
-            Self::Stored | Self::Outbid(_) => None,
+            Self::ReadOnly { answer, .. } | Self::WithRound { answer, .. } => answer.hlc(),
+            Self::Stored | Self::Overtaken | Self::Outbid(_) => None,
         }
     }
 }

@@ -435,6 +435,7 @@ impl Driver {
             reach: self.reach.clone(),
             hold_elections: self.quorums.topology.holds_elections(),
             accepts_anchors: self.quorums.topology.accepts_anchors,
+            has_cutoffs: self.quorums.topology.accepts_format_6,
         }
     }
 

@@ -14,7 +14,8 @@
 //! tombstone GC has removed the record, because replicas remember their promises.
 //!
 //! **Directly after its base.** The record inherits the anchor of the winner among the promised records. So a plain
-//! write that the promises missed ranks below that base, or above the record.
+//! write that the promises missed ranks below that base, or above the record. The anchor is at least the
+//! [cutoff](crate::rounds::cutoff) of the first proposal, so an old write that failed does not return to outrank it.
 //!
 //! **The same record again.** A write that was outbid may still win, because another coordinator can
 //! finish it. So it stays the same record. Its dot in a version vector tells that it has won; its round or a

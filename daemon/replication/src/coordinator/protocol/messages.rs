@@ -49,6 +49,8 @@ pub enum ReplicaResponse {
     Record(Option<Record>),
     /// The record is stored, or the proposal accepted.
     Stored,
+    /// The record is stored, but its timestamp is before the cutoff of a promised round.
+    Overtaken,
     Promised(Promise),
     /// The replica has promised this later ballot.
     Outbid(WriteBallot),
@@ -57,15 +59,30 @@ pub enum ReplicaResponse {
         takes_deletes: bool,
         answer: Box<Self>,
     },
+    /// A version or record, and the round that the replica has promised for the key.
+    WithRound {
+        promised: u64,
+        answer: Box<Self>,
+    },
 }
 
 impl ReplicaResponse {
-    /// The response as a writable replica gives it.
+    /// The response without what only a new write needs to know: full disks and rounds.
     #[must_use]
-    pub fn without_read_only(self) -> Self {
+    pub fn bare(self) -> Self {
         match self {
-            Self::ReadOnly { answer, .. } => *answer,
+            Self::ReadOnly { answer, .. } | Self::WithRound { answer, .. } => answer.bare(),
+            Self::Overtaken => Self::Stored,
             other => other,
+        }
+    }
+
+    /// The round that a read reports; 0 without one.
+    pub fn promised_round(&self) -> u64 {
+        match self {
+            Self::WithRound { promised, .. } => *promised,
+            Self::ReadOnly { answer, .. } => answer.promised_round(),
+            _ => 0,
         }
     }
 }

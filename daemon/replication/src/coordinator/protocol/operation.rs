@@ -49,6 +49,8 @@ pub struct Replicas {
     pub hold_elections: bool,
     /// False while a member may run 0.3.0.
     pub accepts_anchors: bool,
+    /// False while a member may run 0.4.0, which takes an overtaken write for a successful one.
+    pub has_cutoffs: bool,
 }
 
 /// What the driver has to do next.

@@ -165,6 +165,20 @@ impl QuorumTracker {
         self.reserve.retain(|id| id != replica);
     }
 
+    /// The same responses for another requirement, as if these replicas had failed.
+    #[must_use]
+    pub fn without(&self, replicas: &[NodeId], why: &str, need: QuorumRequirement) -> Self {
+        let mut others = Self {
+            need,
+            ..self.clone()
+        };
+        others.answered.retain(|id| !replicas.contains(id));
+        for replica in replicas {
+            others.failed(replica, why.to_owned());
+        }
+        others
+    }
+
     pub fn is_met(&self) -> bool {
         self.need.is_met_by(&self.answered)
     }

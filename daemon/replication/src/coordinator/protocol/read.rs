@@ -172,7 +172,7 @@ impl ReadMachine {
         replica: &NodeId,
         response: ReplicaResponse,
     ) -> MachineStep<ReadDone> {
-        match (&self.phase, response.without_read_only()) {
+        match (&self.phase, response.bare()) {
             (ReadPhase::Query, ReplicaResponse::Record(record)) => {
                 self.merge_response(replica, record.unwrap_or_default());
                 self.query.answered(replica);

@@ -15,7 +15,7 @@ use ringmaster_shared::{
 };
 
 pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
-use super::update::Chain;
+use super::update::{Chain, Scope};
 
 #[derive(Debug, Clone)]
 pub struct WriteRequest {
@@ -86,9 +86,24 @@ impl WriteRequest {
 
     pub fn may_store_value(&self) -> bool {
         match &self.condition {
-            Condition::ChangedBy(chain) => !chain.only_deletes(),
+            Condition::ChangedBy(chain) => chain.scope == Scope::Store,
             _ => self.value.is_some(),
         }
+    }
+
+    /// Whether this is a delete whose client learns only that `base` had a value. That stays true if it follows a put
+    /// which it has missed. So it needs no anchor, and hides failed writes of any age.
+    pub fn ranks_as_plain_delete(&self, base: &Record) -> bool {
+        let is_bare = match &self.condition {
+            Condition::ChangedBy(chain) => {
+                chain.scope == Scope::BareDelete
+                    || (broken("only-bare-delete") && chain.scope == Scope::Delete)
+            }
+            Condition::Present => self.value.is_none() && self.context.is_none(),
+            _ => false,
+        };
+        let has_value = base.presence().has_value() || broken("empty-delete");
+        is_bare && has_value && !broken("bare-delete")
     }
 
     /// The sibling that this write adds to a key that holds `base`.

@@ -9,15 +9,25 @@
 use std::{fmt, sync::Arc};
 
 use parking_lot::Mutex;
+use ringd_base::failpoints::broken;
 use ringmaster_shared::version::{Record, Value};
+
+/// The most that an update can do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Scope {
+    /// It deletes, and reports only whether there was a value.
+    BareDelete,
+    /// It stores no value, so full disks take it.
+    Delete,
+    Store,
+}
 
 /// What a client does to one key.
 pub trait Update: fmt::Debug + Send + Sync {
     /// The key's next value. Pure, because each ballot may call it. `now` is in Unix milliseconds.
     fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value>;
 
-    /// Whether it never stores a value, so that full disks take it.
-    fn only_deletes(&self) -> bool;
+    fn scope(&self) -> Scope;
 
     /// Whether a deadline may count from `now`, which then needs fresh readings of the clocks.
     fn may_set_deadline(&self) -> bool;
@@ -31,6 +41,7 @@ pub fn value_of(record: &Record) -> Option<&Value> {
 /// Updates that take effect directly after each other. Only the last value is stored.
 pub struct Chain {
     updates: Vec<Arc<dyn Update>>,
+    pub scope: Scope,
     pub now: u64,
     /// The latest result of [`Self::values`]: the steps of an election mostly find the same value.
     latest: Mutex<Arc<[Option<Value>]>>,
@@ -39,15 +50,13 @@ pub struct Chain {
 impl Chain {
     pub fn new(updates: Vec<Arc<dyn Update>>, now: u64) -> Arc<Self> {
         let latest = Mutex::default();
+        let scope = updates.iter().map(|update| update.scope()).max();
         Arc::new(Self {
+            scope: scope.unwrap_or(Scope::Store),
             updates,
             now,
             latest,
         })
-    }
-
-    pub fn only_deletes(&self) -> bool {
-        self.updates.iter().all(|update| update.only_deletes())
     }
 
     /// The value that each update finds, and then the one that the last leaves.
@@ -67,8 +76,11 @@ impl Chain {
         self.values(value_of(held))[self.updates.len()].clone()
     }
 
+    /// A delete also removes the values of siblings that have lost.
     pub fn changes(&self, held: &Record) -> bool {
-        self.value_after(held).as_ref() != value_of(held)
+        let after = self.value_after(held);
+        let clears = after.is_none() && self.scope != Scope::Store && !broken("losing-values");
+        after.as_ref() != value_of(held) || (clears && !held.is_deleted())
     }
 }
 

@@ -9,6 +9,8 @@
 //!   A second record with a new dot could make the write take effect twice: a client may have read
 //!   and overwritten the first, and would see the value return. The write starts over only when
 //!   every replica that was sent the record is known not to have stored it (refused as stale).
+//! - An election may hide a write that it has not seen, if that is older than its cutoff. So a quorum must have stored
+//!   the record before it was [overtaken](ReplicaResponse::Overtaken).
 //!
 //! **Conditional writes** win an election before they come here: see `election`.
 //! In a batch, and while nodes of 0.1.0 are members, they end with a [`final_query`] instead.
@@ -34,10 +36,13 @@ use super::{
     step::{MachineStep, OperationFailure},
     update::value_of,
 };
+use crate::rounds;
 
 /// Restarts of a write that was refused as stale. One is usually enough: the coordinator then knows
 /// the GC watermark, which rises at most twice per grace period.
 pub const AGAIN_MAX: u32 = 3;
+/// Why a replica does not count although it has stored the record.
+const OVERTAKEN: &str = "stored it too late to rule out that a conditional write hides it";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Written {
@@ -93,6 +98,8 @@ pub struct WriteMachine {
     quorum: QuorumRequirement,
     phase: WritePhase,
     responses: QuorumTracker,
+    /// Those of the responders that report an election which may hide the record.
+    overtaken: Vec<NodeId>,
     seen: Seen,
     /// A replica refused the record as read-only or stale, so all others may refuse it too.
     refused: bool,
@@ -145,6 +152,7 @@ impl WriteMachine {
             needs,
             quorum,
             phase: WritePhase::Query,
+            overtaken: Vec::new(),
             seen: Seen::default(),
             refused: false,
             stale: false,
@@ -244,7 +252,14 @@ impl WriteMachine {
         replica: &NodeId,
         response: ReplicaResponse,
     ) -> MachineStep<Written> {
-        match (&self.phase, response) {
+        let least = rounds::least_timestamp(response.promised_round());
+        self.seen.hlc = self.seen.hlc.max(least);
+        let needs_order =
+            self.exclusion != Exclusion::Elected && self.request.consistency != Consistency::One;
+        if needs_order && matches!(response, ReplicaResponse::Overtaken) {
+            self.overtaken.push(replica.clone());
+        }
+        match (&self.phase, response.bare()) {
             (WritePhase::Query, ReplicaResponse::Version(version)) => {
                 self.seen.version(&version.unwrap_or_default());
             }
@@ -303,7 +318,11 @@ impl WriteMachine {
                 final_query: Some(_),
                 ..
             } => self.after_final_query(),
-            WritePhase::Store { .. } if self.responses.is_met() => self.stored(),
+            WritePhase::Store { .. } if self.responses.is_met() => match self.lacks_order() {
+                None => self.stored(),
+                Some(in_time) if in_time.can_be_met() => MachineStep::Wait,
+                Some(in_time) => MachineStep::Failed(in_time.unanswered(true)),
+            },
             // disks often fill up on all replicas at once, and so do GC watermarks rise: once
             // the last replica has refused too, it is certain that nothing was stored
             WritePhase::Store { .. }
@@ -317,6 +336,15 @@ impl WriteMachine {
             WritePhase::Store { .. } if !self.responses.can_be_met() => self.restart_or_fail(),
             _ => MachineStep::Wait,
         }
+    }
+
+    /// The responses of the replicas that stored the record in time, if those are no quorum.
+    fn lacks_order(&self) -> Option<QuorumTracker> {
+        self.overtaken.first()?;
+        let in_time = self
+            .responses
+            .without(&self.overtaken, OVERTAKEN, self.quorum.clone());
+        (!in_time.is_met()).then_some(in_time)
     }
 
     /// Restarts a stale write with another dot if no replica can have stored it. With a single copy
@@ -387,6 +415,7 @@ impl WriteMachine {
     ) -> MachineStep<Written> {
         self.responses = QuorumTracker::open_all(self.needs.write.clone(), unreachable);
         (self.refused, self.stale) = (false, false);
+        self.overtaken.clear();
         let feasible = self.responses.can_be_met();
         let possible = Nodes::from(if feasible {
             self.responses.waiting()
@@ -442,12 +471,13 @@ impl WriteMachine {
     }
 
     pub fn on_deadline(&self) -> OperationFailure {
+        let in_time = self.lacks_order();
         let responses = match &self.phase {
             WritePhase::Store {
                 final_query: Some(final_query),
                 ..
             } => &final_query.responses,
-            _ => &self.responses,
+            _ => in_time.as_ref().unwrap_or(&self.responses),
         };
         responses.unanswered(self.may_have_written())
     }

@@ -8,7 +8,7 @@ use ringmaster_shared::{
 };
 
 use super::{
-    super::replica::{Answer, Refusal, index_of, needs, node_id},
+    super::replica::{Answer, Refusal, index_of, needs, needs_while_growing, node_id},
     scenario::{Known, Op, Program, When},
     updates::chain_of,
     verdict::{Call, Effect, Outcome, Report, Requires, Times, WriteId},
@@ -23,7 +23,7 @@ use crate::{
             operation::{Replicas, Requests, Step, WriteOperation},
             quorum::Reach,
             read::{ReadDone, ReadMachine},
-            request::Condition,
+            request::{Condition, Needs},
             step::{MachineStep, OperationFailure},
             unresolved::UnresolvedDots,
         },
@@ -104,6 +104,7 @@ pub fn replicas() -> Replicas {
         reach: Reach::default(),
         hold_elections: true,
         accepts_anchors: true,
+        has_cutoffs: true,
     }
 }
 
@@ -161,6 +162,26 @@ impl Turn<'_> {
         self.program.first_id + self.client.ended as WriteId
     }
 
+    fn clock(&self) -> u64 {
+        self.now.max(1 + self.program.later)
+    }
+
+    fn needs(&self) -> Needs {
+        if self.program.ring_grows {
+            needs_while_growing(self.client.epoch)
+        } else {
+            needs()
+        }
+    }
+
+    fn replicas(&self) -> Replicas {
+        let needs = self.needs();
+        Replicas {
+            needs,
+            ..replicas()
+        }
+    }
+
     fn handle(&mut self, input: Input) {
         match (input, self.client.running.take()) {
             (Input::Start, _) => self.start(),
@@ -189,7 +210,7 @@ impl Turn<'_> {
                     Err(Refusal::Newer(epoch)) => {
                         self.client.epoch = epoch;
                         self.drop_pending();
-                        operation.on_topology_change(Some(&from), replicas())
+                        operation.on_topology_change(Some(&from), self.replicas())
                     }
                 };
                 self.write(operation, step);
@@ -215,7 +236,15 @@ impl Turn<'_> {
 
     fn call(&mut self, call: Call) {
         let (now, deadline) = (self.program.time, self.program.deadline);
-        let called = Report::Called(call, Times { now, deadline });
+        let clock = self.clock();
+        let called = Report::Called(
+            call,
+            Times {
+                now,
+                clock,
+                deadline,
+            },
+        );
         self.output.reports.push((self.id(), called));
     }
 
@@ -225,7 +254,7 @@ impl Turn<'_> {
             Op::Read => {
                 self.call(Call::Read);
                 let (machine, step) =
-                    ReadMachine::start(Consistency::Quorum, needs(), &Reach::default());
+                    ReadMachine::start(Consistency::Quorum, self.needs(), &Reach::default());
                 return self.read(Box::new(machine), step);
             }
             Op::Superseded => {
@@ -264,14 +293,17 @@ impl Turn<'_> {
             _ if op == Op::Sweep || self.client.is_expiring => WriteOperation::in_place(
                 WriteRequest::without_client(key("k")),
                 InPlace::Expiry { now },
-                replicas(),
+                self.replicas(),
                 me,
             ),
-            Op::Finish => WriteOperation::finishing(key("k"), replicas(), me),
-            Op::Renew(_, deadline) => {
-                WriteOperation::in_place(request, InPlace::Renewal { deadline }, replicas(), me)
-            }
-            _ => WriteOperation::new(request, replicas(), me),
+            Op::Finish => WriteOperation::finishing(key("k"), self.replicas(), me),
+            Op::Renew(_, deadline) => WriteOperation::in_place(
+                request,
+                InPlace::Renewal { deadline },
+                self.replicas(),
+                me,
+            ),
+            _ => WriteOperation::new(request, self.replicas(), me),
         };
         self.write(Box::new(operation), Step::Attempt);
     }
@@ -402,7 +434,7 @@ impl Turn<'_> {
                 };
             }
             MachineStep::Failed(_) => {
-                let Some((second, step)) = machine.among_read_only(needs(), &Reach::default())
+                let Some((second, step)) = machine.among_read_only(self.needs(), &Reach::default())
                 else {
                     return self.end(Outcome::NoEffect);
                 };
@@ -451,12 +483,12 @@ impl Turn<'_> {
                 }
                 Step::Failed(_) if self.client.is_expiring => return self.end(Outcome::NoEffect),
                 Step::Failed(OperationFailure::MayBeDue { .. }) => return self.expire(),
-                Step::Done(Some(written)) if matches!(self.op(), Op::Apply(_)) => {
-                    let found = written.found.map(|value| bits(&value).ilog2() as WriteId);
-                    return self.end_write(&operation, Outcome::Found(found));
-                }
                 Step::Done(written) => {
                     if let Some(written) = written {
+                        if let Op::Apply(function) = self.op() {
+                            let found = written.found.map(|value| bits(&value).ilog2() as WriteId);
+                            return self.end_write(&operation, function.outcome(found));
+                        }
                         if let Some(fence) = written.fence.filter(|_| self.program.reports_fences) {
                             self.output.reports.push((self.id(), Report::Fence(fence)));
                         }
@@ -503,6 +535,7 @@ impl Turn<'_> {
         self.drop_pending();
         let first = u64::from(self.id()) * DOTS_OF_A_WRITE;
         let dots = 1 + u64::from(self.is_coalesced());
+        let (id, now) = (self.id(), self.clock());
         let (client, me) = (&mut *self.client, node_id(self.program.node));
         client.dots += dots;
         assert!(client.dots < DOTS_OF_A_WRITE);
@@ -512,7 +545,9 @@ impl Turn<'_> {
             client.actor_epoch += 1;
             dot.actor.epoch = client.actor_epoch;
         }
-        client.clock = client.clock.next(seen, self.now);
+        client.clock = client.clock.next(seen, now);
+        let stamped = Report::Stamped(client.clock.unix_ms());
+        self.output.reports.push((id, stamped));
         operation.stamp(dot, client.clock)
     }
 

@@ -1,6 +1,6 @@
 //! Exhaustive checks of reads and writes: small cases in every order of delivery, with three replicas.
 //!
-//! The steps are those of the real [`WriteOperation`](crate::coordinator::operation::WriteOperation), with its
+//! The steps are those of the real [`WriteOperation`](crate::coordinator::protocol::operation::WriteOperation), with its
 //! elections, of the real read machine, and of the replica's rules. Only the network, the disks and the time are
 //! modelled. Clocks stand still, so rounds are equal whenever they can be.
 //!
@@ -9,6 +9,7 @@
 mod batches;
 mod client;
 mod expiry;
+mod failed_writes;
 mod mixed;
 mod scenario;
 mod search;

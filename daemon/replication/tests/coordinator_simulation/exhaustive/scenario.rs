@@ -3,7 +3,7 @@
 use ringmaster_shared::{api::data::Consistency, version::Record};
 
 use super::verdict::{Promise, WriteId};
-use crate::testing::record;
+use crate::{rounds, testing::record};
 
 pub const CLIENTS_MAX: usize = 4;
 /// For [`Faults::interruptions`].
@@ -37,6 +37,8 @@ pub enum Function {
     Create,
     /// Deletes the value if there is one.
     Take,
+    /// The same, and reports only whether there was one.
+    Del,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,11 +75,15 @@ pub struct Program {
     pub tie: u64,
     /// Milliseconds by which its timestamps are ahead.
     pub clock_lead: u64,
+    /// Milliseconds after the first client. It may still run before that one, whose clock is then slow.
+    pub later: u64,
     /// What two clocks tell its coordinator. A client with an earlier time is one that was paused.
     pub time: u64,
     /// Of the values that it writes.
     pub deadline: Option<u64>,
     pub reports_fences: bool,
+    /// See [`Faults::ring_changes`].
+    pub ring_grows: bool,
     pub initial: Record,
 }
 
@@ -99,6 +105,8 @@ pub struct Faults {
     pub collections: u8,
     /// The disk of a replica fills up.
     pub full_disks: u8,
+    /// The key begins on replica 0 alone, and the other two join it.
+    pub ring_changes: u8,
 }
 
 #[derive(Debug, Clone)]
@@ -150,6 +158,8 @@ impl Scenario {
             least_round: 1,
             tie: self.programs.len() as u64,
             clock_lead: 0,
+            later: 0,
+            ring_grows: false,
             time: 0,
             deadline: None,
             reports_fences: self.promise == Promise::Fenced,
@@ -171,6 +181,13 @@ impl Scenario {
     /// The timestamps of the last client's coordinator are later than those of the others.
     pub fn with_fast_clock(mut self) -> Self {
         self.last().clock_lead = 1;
+        self
+    }
+
+    /// The last client's clock shows so many milliseconds more, for its timestamps and its rounds.
+    pub fn later(mut self, ms: u64) -> Self {
+        self.last().later = ms;
+        self.last().least_round = rounds::least(ms + 1, 0);
         self
     }
 

@@ -37,7 +37,8 @@ use crate::{
 
 /// In place of a client: no coordinator waits for the answer.
 const ABANDONED: u8 = u8::MAX;
-/// The tombstone GC watermark. Operations are issued at it until the first check, and above it from then on.
+/// The least tombstone GC watermark. Operations are issued at it until the first check, and above the watermark from
+/// then on.
 const WATERMARK: u64 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -64,6 +65,10 @@ struct State {
     messages: Vec<Message>,
     faults_left: Faults,
     collection: Collection,
+    /// Of the collection: not below the timestamp of its tombstone.
+    watermark: u64,
+    /// The replicas that a ring change has yet to fill, one bit for each.
+    unfilled: u8,
     /// The client whose answer comes next, if it is not any client's turn.
     turn: Option<u8>,
 }
@@ -108,9 +113,10 @@ impl Search {
             wipes,
             collections,
             full_disks,
+            ring_changes,
             ..
         } = self.faults;
-        is_store && broken_connections + wipes + collections + full_disks == 0
+        is_store && broken_connections + wipes + collections + full_disks + ring_changes == 0
     }
 
     /// The different results of `act` on a replica that may first serve requests without an answer. A result
@@ -132,7 +138,7 @@ impl Search {
     }
 
     fn with_input(&mut self, mut state: State, client: u8, input: ClientInput) -> State {
-        let now = WATERMARK + u64::from(state.collection != Collection::Idle);
+        let now = state.watermark + u64::from(state.collection != Collection::Idle);
         let id = &mut state.clients[usize::from(client)];
         let step = self.steps.client_step((client.into(), *id, input, now));
         *id = step.next;
@@ -293,7 +299,13 @@ impl Search {
                     .id(Replica::wiped(at, replica.epoch + 1));
                 next.push((Event::Fault("replica 0 is wiped"), state));
             }
-            for from in replica.recovers_from.iter().copied() {
+            let gains = state.unfilled & (1 << at) != 0 && self.epoch(state) == 1;
+            for from in replica
+                .recovers_from
+                .iter()
+                .copied()
+                .chain(gains.then_some(0))
+            {
                 for source in self
                     .steps
                     .reachable(state.replicas[from], &silent[from])
@@ -303,8 +315,24 @@ impl Search {
                     let copy = |source: &mut Replica| replica.copy_from(from, source);
                     state.replicas[from] = self.steps.change_replica(*source, copy);
                     state.replicas[at] = self.steps.replicas.id(replica);
-                    next.push((Event::Fault("replica 0 copies another one"), state));
+                    state.unfilled &= !(1 << at);
+                    next.push((Event::Fault("a replica copies another one"), state));
                 }
+            }
+        }
+    }
+
+    fn epoch(&self, state: &State) -> u64 {
+        self.steps.replicas.get(state.replicas[0]).epoch
+    }
+
+    /// The next epoch of the ring change. Every operation of the earlier one needs replica 0, and learns it there.
+    fn ring_change(&mut self, state: &State, silent: &[Id], next: &mut Vec<(Event, State)>) {
+        let is_last = self.epoch(state) == 1;
+        if state.faults_left.ring_changes > 0 && (!is_last || state.unfilled == 0) {
+            for mut state in self.changed(state, 0, silent, |replica| replica.epoch += 1) {
+                state.faults_left.ring_changes -= u8::from(is_last);
+                next.push((Event::Fault("the ring change takes a step"), state));
             }
         }
     }
@@ -313,7 +341,8 @@ impl Search {
         if let Collection::Dropping(tombstone) = state.collection {
             for (at, silent) in silent.iter().enumerate() {
                 if self.steps.replicas.get(state.replicas[at]).watermark == 0 {
-                    let drop = |replica: &mut Replica| replica.drop_tombstone(tombstone, WATERMARK);
+                    let drop =
+                        |replica: &mut Replica| replica.drop_tombstone(tombstone, state.watermark);
                     let dropped = self.changed(state, at, silent, drop).into_iter();
                     next.extend(
                         dropped.map(|state| (Event::Fault("a replica drops the tombstone"), state)),
@@ -345,6 +374,8 @@ impl Search {
                 }
                 _ => continue,
             };
+            let deleted = self.steps.replicas.get(*first).stored.max_hlc();
+            let watermark = state.watermark.max(deleted.unix_ms());
             let holds = |id: &&Id| confirms(self.steps.replicas.get(**id).facts(), tombstone);
             for second in b.iter().filter(|id| holds(&first) && holds(id)) {
                 for third in c.iter().filter(holds) {
@@ -352,6 +383,7 @@ impl Search {
                     let state = State {
                         replicas,
                         collection,
+                        watermark,
                         ..state.clone()
                     };
                     next.push((Event::Fault("all members confirm the tombstone"), state));
@@ -369,7 +401,11 @@ impl Search {
             return Ok(next);
         }
         let reachable = [0, 1, 2].map(|at| self.steps.reachable(state.replicas[at], &silent[at]));
-        for (first, second) in [(0, 1), (0, 2), (1, 2)] {
+        let quorums: &[_] = match state.faults_left.ring_changes {
+            0 => &[(0, 1), (0, 2), (1, 2)],
+            _ => &[(0, 0)],
+        };
+        for &(first, second) in quorums {
             for a in reachable[first].iter() {
                 let mut others = reachable[second].iter();
                 if let Some(broken) = others.find_map(|b| self.steps.judge(state.history, *a, *b)) {
@@ -379,6 +415,7 @@ impl Search {
         }
         self.client_events(state, &mut next);
         self.replica_faults(state, &silent, &mut next);
+        self.ring_change(state, &silent[0], &mut next);
         if self.faults.collections > 0 {
             self.collections(state, &silent, &mut next);
         }
@@ -502,17 +539,23 @@ pub fn search(scenario: Scenario) -> Searched {
     let Scenario {
         promise,
         initial,
-        programs,
+        mut programs,
         faults,
         read_only,
         with_watermark,
     } = scenario;
-    let is_symmetric = faults.wipes == 0 && programs.iter().all(|p| p.node >= REPLICAS);
+    let ring_grows = faults.ring_changes > 0;
+    for program in &mut programs {
+        program.ring_grows = ring_grows;
+    }
+    let is_symmetric =
+        faults.wipes == 0 && !ring_grows && programs.iter().all(|p| p.node >= REPLICAS);
     let mut steps = Steps::new(programs);
     let first = State {
         clients: std::array::from_fn(|n| steps.clients.id((n, Client::new(&initial)))),
         replicas: std::array::from_fn(|at| {
-            let mut replica = Replica::holding(initial.clone());
+            let held = (at == 0 || !ring_grows).then(|| initial.clone());
+            let mut replica = Replica::holding(held.unwrap_or_default());
             replica.is_read_only = at < read_only;
             replica.watermark = if at < with_watermark { WATERMARK } else { 0 };
             steps.replicas.id(replica)
@@ -521,6 +564,8 @@ pub fn search(scenario: Scenario) -> Searched {
         messages: Vec::new(),
         faults_left: faults,
         collection: Collection::Idle,
+        watermark: WATERMARK,
+        unfilled: if ring_grows { 0b110 } else { 0 },
         turn: None,
     };
     let mut search = Search {

@@ -10,7 +10,7 @@ use super::{
     expiry::{DUE, RENEW, expiring},
     holds, needs,
     scenario::{
-        Function::{self, Create, Swap, Take},
+        Function::{self, Create, Del, Swap, Take},
         Op::{Apply, Delete, Finish, Put, Read},
         Scenario,
         When::Always,
@@ -21,12 +21,17 @@ use super::{
     },
 };
 use crate::{
-    coordinator::protocol::update::{Chain, Update},
+    coordinator::protocol::update::{Chain, Scope, Update},
     testing::number,
 };
 
 pub fn chain_of(function: Function, id: WriteId) -> Arc<Chain> {
-    Chain::new(vec![Arc::new((function, id))], 0)
+    let update = |function| Arc::new((function, id)) as Arc<dyn Update>;
+    match function {
+        // the second finds nothing, and must not make the chain rank as it would alone
+        Take => Chain::new(vec![update(Take), update(Del)], 0),
+        _ => Chain::new(vec![update(function)], 0),
+    }
 }
 
 impl Update for (Function, WriteId) {
@@ -36,12 +41,16 @@ impl Update for (Function, WriteId) {
             (Swap, Some(deadline)) => Some(own.until(deadline)),
             (Swap, None) => Some(own),
             (Create, _) => held.cloned().or(Some(own)),
-            (Take, _) => None,
+            (Take | Del, _) => None,
         }
     }
 
-    fn only_deletes(&self) -> bool {
-        self.0 == Take
+    fn scope(&self) -> Scope {
+        match self.0 {
+            Del => Scope::BareDelete,
+            Take => Scope::Delete,
+            Swap | Create => Scope::Store,
+        }
     }
 
     fn may_set_deadline(&self) -> bool {

@@ -2,6 +2,9 @@
 //!
 //! A [`History`] keeps every linearization that is still possible, so runs with the same possibilities are one
 //! state of the search.
+//!
+//! It is stricter than linearizability: a failed plain write takes no effect after a write that began [`LIFE`] later.
+//! It is also weaker, in one case: see [`Hidden`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +24,10 @@ pub enum Promise {
     Register,
     /// The same with plain writes. These leave siblings, so `If-Match` may fail although the value is unchanged.
     Mixed,
+    /// As `Mixed`, and no read is [excused](Hidden).
+    Strict,
+    /// As `Mixed`, and no sibling has a value once an operation has returned.
+    Emptied,
     /// As `Register`, and the fencing tokens grow from each winner to the next.
     Fenced,
     /// Every acknowledged element stays in the set.
@@ -64,6 +71,8 @@ pub enum Call {
 pub struct Times {
     /// It must not find a value that is due by this.
     pub now: u64,
+    /// Of its coordinator, in milliseconds.
+    pub clock: u64,
     /// Of the value that it writes.
     pub deadline: Option<u64>,
 }
@@ -72,6 +81,8 @@ pub struct Times {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Report {
     Called(Call, Times),
+    /// The milliseconds of its timestamp.
+    Stamped(u64),
     /// Just before it is acknowledged.
     Fence(u64),
     Returned(Outcome),
@@ -79,8 +90,31 @@ pub enum Report {
 
 /// The version after an expiry, which no client of a scenario names.
 const EXPIRED: WriteId = WriteId::MAX;
+/// Milliseconds from the timestamp of a failed plain write until every write hides it.
+pub const LIFE: u64 = 5000;
+/// No election hides a younger one.
+const LIFE_MIN: u64 = 4000;
 
 impl Call {
+    fn is_plain(self) -> bool {
+        matches!(
+            self,
+            Self::Write {
+                requires: Requires::Nothing,
+                effect: Effect::Put | Effect::Delete,
+            }
+        )
+    }
+
+    /// Whether it hides failed writes of any age.
+    fn hides_at_once(self) -> bool {
+        let delete = Self::Write {
+            requires: Requires::Present,
+            effect: Effect::Delete,
+        };
+        self.is_plain() || self == delete || self == Self::Apply(Function::Del)
+    }
+
     fn condition(self) -> Option<Requires> {
         match self {
             Self::Write { requires, .. } if requires != Requires::Nothing => Some(requires),
@@ -106,6 +140,18 @@ enum Progress {
     /// A renewal has taken effect, and is repeated because its coordinator does not know that.
     Repeating,
     Ended(Outcome),
+    /// A plain write that can neither take effect nor succeed any more.
+    Outlived,
+}
+
+/// The excused read: an old failed write is visible while elections run that have not seen it. The winner of one then
+/// replaces the state from before that write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Hidden {
+    /// Version, value and deadline.
+    before: (Option<WriteId>, Option<WriteId>, Option<u64>),
+    /// One bit for each.
+    elections: u64,
 }
 
 /// One order in which the operations so far can have taken effect.
@@ -118,6 +164,7 @@ struct Linearization {
     winners: Vec<WriteId>,
     /// The operations that have not returned, and those with an unknown outcome.
     open: BTreeMap<WriteId, Progress>,
+    hidden: Option<Hidden>,
 }
 
 impl Linearization {
@@ -138,7 +185,14 @@ pub struct History {
     times: BTreeMap<WriteId, Times>,
     /// The latest time that any operation has found. No value may expire before its deadline has come by this.
     now: u64,
+    /// The latest clock of any coordinator, which may have lifted the rounds of the others.
+    clock: u64,
     fences: BTreeMap<WriteId, u64>,
+    /// Of plain writes: the timestamp, and whether the write has failed.
+    stamps: BTreeMap<WriteId, (u64, bool)>,
+    /// For each operation: the failed writes that it hides if it writes.
+    outlives: BTreeMap<WriteId, Vec<WriteId>>,
+    has_answered: bool,
     possible: BTreeSet<Linearization>,
     /// Conditional writes that have ended with an unknown outcome, and may still take effect.
     unknown: BTreeSet<WriteId>,
@@ -157,13 +211,18 @@ impl History {
             deadline: initial.presence().deadline(),
             winners: Vec::new(),
             open: BTreeMap::new(),
+            hidden: None,
         };
         Self {
             promise,
             calls: BTreeMap::new(),
             times: BTreeMap::new(),
             now: 0,
+            clock: 0,
             fences: BTreeMap::new(),
+            stamps: BTreeMap::new(),
+            outlives: BTreeMap::new(),
+            has_answered: false,
             possible: [first].into(),
             unknown: BTreeSet::new(),
             unknown_before: BTreeMap::new(),
@@ -175,6 +234,10 @@ impl History {
     pub fn take(&mut self, id: WriteId, report: Report) {
         match report {
             Report::Called(call, times) => self.call(id, call, times),
+            Report::Stamped(ms) if self.calls.get(&id).is_some_and(|call| call.is_plain()) => {
+                self.stamps.insert(id, (ms, false));
+            }
+            Report::Stamped(_) => {}
             Report::Fence(fence) => drop(self.fences.insert(id, fence)),
             Report::Returned(outcome) => self.returned(id, outcome),
         }
@@ -185,10 +248,16 @@ impl History {
             return;
         }
         self.now = self.now.max(times.now);
+        self.clock = self.clock.max(times.clock);
         let mut left: Vec<_> = std::mem::take(&mut self.possible).into_iter().collect();
         if call != Call::Sweep {
             self.calls.insert(id, call);
             self.times.insert(id, times);
+            let life = if call.hides_at_once() { 1 } else { LIFE };
+            let stamps = self.stamps.iter();
+            let old =
+                stamps.filter(|(_, (ms, has_failed))| *has_failed && ms + life <= times.clock);
+            self.outlives.insert(id, old.map(|(id, _)| *id).collect());
             for order in &mut left {
                 order.open.insert(id, Progress::Called);
             }
@@ -201,6 +270,8 @@ impl History {
                 for id in order.open.keys() {
                     left.extend(self.advance(&order, *id));
                     left.extend(self.renew_unnoticed(&order, *id));
+                    left.extend(self.show_briefly(&order, *id));
+                    left.extend(self.replace_hidden(&order, *id));
                 }
                 left.extend(self.expire(&order));
             }
@@ -226,30 +297,54 @@ impl History {
         (progress == Some(Progress::Ended(Outcome::Acknowledged))).then_some(next)
     }
 
+    /// The order in which this write is visible until a running election hides it.
+    fn show_briefly(&self, order: &Linearization, id: WriteId) -> Option<Linearization> {
+        let is_old = self.times[&id].clock + LIFE_MIN < self.clock;
+        if self.promise == Promise::Strict || !self.calls[&id].is_plain() || !is_old {
+            return None;
+        }
+        let is_electing = |(id, progress): &(&WriteId, &Progress)| {
+            let call = self.calls[id];
+            **progress == Progress::Called && call != Call::Read && !call.is_plain()
+        };
+        let elections = order.open.iter().filter(is_electing);
+        let hidden = order.hidden.unwrap_or(Hidden {
+            before: (order.version, order.value, order.deadline),
+            elections: elections.map(|(id, _)| 1 << id).sum(),
+        });
+        let mut next = self.advance(order, id).filter(|_| hidden.elections != 0)?;
+        next.open.insert(id, Progress::Outlived);
+        next.hidden = Some(hidden);
+        Some(next)
+    }
+
+    /// The order in which this election wins without having seen the write that is visible.
+    fn replace_hidden(&self, order: &Linearization, id: WriteId) -> Option<Linearization> {
+        let hidden = order.hidden.filter(|h| h.elections & (1 << id) != 0)?;
+        let mut unseen = order.clone();
+        (unseen.version, unseen.value, unseen.deadline) = hidden.before;
+        self.advance(&unseen, id)
+            .filter(|next| next.version == Some(id))
+    }
+
     /// The order in which this operation takes the next step.
     fn advance(&self, order: &Linearization, id: WriteId) -> Option<Linearization> {
         let (mut next, call, times) = (order.clone(), self.calls[&id], self.times[&id]);
         let is_due = order.deadline.is_some_and(|deadline| deadline <= times.now);
-        let looks = !matches!(
-            call,
-            Call::Write {
-                requires: Requires::Nothing,
-                effect: Effect::Put | Effect::Delete,
-            }
-        );
+        let looks = !call.is_plain();
         let progress = match (call, order.open[&id]) {
-            (Call::Sweep, _) | (_, Progress::Ended(_)) => return None,
+            (Call::Sweep, _) | (_, Progress::Ended(_) | Progress::Outlived) => return None,
             (_, Progress::Called | Progress::Repeating) if looks && is_due => return None,
             (Call::Read, _) => Progress::Ended(Outcome::Found(order.value)),
             (Call::Apply(function), _) => {
                 match (function, order.value) {
-                    (Function::Create, Some(_)) | (Function::Take, None) => {}
-                    (Function::Take, Some(_)) => {
+                    (Function::Create, Some(_)) | (Function::Take | Function::Del, None) => {}
+                    (Function::Take | Function::Del, Some(_)) => {
                         (next.version, next.value, next.deadline) = (Some(id), None, None);
                     }
                     _ => (next.version, next.value) = (Some(id), Some(id)),
                 }
-                Progress::Ended(Outcome::Found(order.value))
+                Progress::Ended(function.outcome(order.value))
             }
             (Call::Renew { requires, deadline }, _)
                 if order.fits(requires) && order.deadline.is_some() =>
@@ -271,14 +366,22 @@ impl History {
         if self.promise == Promise::Fenced && progress == Progress::Ended(Outcome::Acknowledged) {
             next.winners.push(id);
         }
+        if next.version == Some(id) {
+            next.hidden = None;
+            for old in &self.outlives[&id] {
+                if next.open[old] == Progress::Called {
+                    next.open.insert(*old, Progress::Outlived);
+                }
+            }
+        }
         next.open.insert(id, progress);
         Some(next)
     }
 
     pub fn returned(&mut self, id: WriteId, outcome: Outcome) {
         let condition = self.calls.get(&id).and_then(|call| call.condition());
-        let shows_nothing =
-            self.promise == Promise::Mixed && matches!(condition, Some(Requires::Version(_)));
+        let shows_nothing = matches!(self.promise, Promise::Mixed | Promise::Strict)
+            && matches!(condition, Some(Requires::Version(_)));
         let outcome = match outcome {
             Outcome::Refused if shows_nothing => Outcome::NoEffect,
             outcome => outcome,
@@ -292,10 +395,13 @@ impl History {
             }
         }
         match outcome {
-            Outcome::Unknown => return self.unknown.extend(condition.map(|_| id)),
+            Outcome::Unknown => {
+                self.stamps.entry(id).and_modify(|stamp| stamp.1 = true);
+                return self.unknown.extend(condition.map(|_| id));
+            }
             Outcome::Acknowledged => self.acknowledged |= 1 << id,
             Outcome::Refused | Outcome::NoEffect => self.without_effect |= 1 << id,
-            Outcome::Found(_) => {}
+            Outcome::Found(_) => self.has_answered = self.promise == Promise::Emptied,
         }
         self.close(id, |progress| match outcome {
             Outcome::NoEffect => progress == Progress::Called,
@@ -307,6 +413,8 @@ impl History {
     fn close(&mut self, id: WriteId, fits: impl Fn(Progress) -> bool) {
         self.calls.remove(&id);
         self.times.remove(&id);
+        self.stamps.remove(&id);
+        self.outlives.remove(&id);
         let closed =
             |mut order: Linearization| order.open.remove(&id).is_none_or(&fits).then_some(order);
         let before = std::mem::take(&mut self.possible);
@@ -326,6 +434,9 @@ impl History {
         if self.possible.is_empty() {
             return Some("the answers are not linearizable");
         }
+        if self.has_answered && !record.is_deleted() {
+            return Some("a value stays");
+        }
         let values = record.siblings.iter().filter(|s| s.value.is_some());
         if self.promise == Promise::Register && values.count() > 1 {
             return Some("two conditional writes have replaced one version");
@@ -343,5 +454,12 @@ impl History {
             .iter()
             .any(|order| (order.value, order.deadline) == found);
         (!is_allowed).then_some("a read would not be linearizable")
+    }
+}
+
+impl Function {
+    /// What its client learns if it finds the value of this write.
+    pub fn outcome(self, found: Option<WriteId>) -> Outcome {
+        Outcome::Found(found.map(|write| if self == Self::Del { 0 } else { write }))
     }
 }

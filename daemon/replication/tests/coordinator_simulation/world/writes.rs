@@ -24,6 +24,7 @@ impl Simulation {
             reach: self.unreachable(),
             hold_elections: self.elections,
             accepts_anchors: self.elections,
+            has_cutoffs: self.elections,
         }
     }
 

@@ -6,7 +6,7 @@ use futures_util::{TryFutureExt, future::join_all};
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Access, Job, Pipeline, Plan, Program, REPLY_BYTES_MAX, Reply, Scan};
 use ringd_replication::coordinator::{
-    ListRequest, ReadOutcome, SINGLES_AT_ONCE, Update, WriteRequest, value_of,
+    ListRequest, ReadOutcome, SINGLES_AT_ONCE, Scope, Update, WriteRequest, value_of,
 };
 use ringmaster_shared::{
     api::data::{BATCH_MAX, Consistency::Quorum},
@@ -103,8 +103,18 @@ impl Update for AsUpdate {
         self.0.run(held, now).0
     }
 
-    fn only_deletes(&self) -> bool {
-        self.0.0.iter().all(|p| p.access() == Access::Delete)
+    fn scope(&self) -> Scope {
+        let of_program = |program: &Arc<Program>| match program.access() {
+            Access::Delete if program.is_bare_delete() => Scope::BareDelete,
+            Access::Delete => Scope::Delete,
+            _ => Scope::Store,
+        };
+        self.0
+            .0
+            .iter()
+            .map(of_program)
+            .max()
+            .unwrap_or(Scope::Store)
     }
 
     fn may_set_deadline(&self) -> bool {

@@ -115,7 +115,7 @@ impl RecordPusher {
             let call = self
                 .peers
                 .call(&id, Class::Bulk, topology.epoch, request, CALL_TIMEOUT);
-            match call.await.map(Response::without_read_only) {
+            match call.await.map(Response::bare) {
                 Ok(Response::Version { version }) if has_seen(version.as_ref(), seen) => {
                     holding.insert(id);
                 }

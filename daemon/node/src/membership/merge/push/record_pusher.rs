@@ -256,7 +256,7 @@ impl RecordPusher {
         answer: Result<Response, PeerError>,
     ) -> Result<Response, WriteError> {
         let trouble = |why: String| Err(WriteError::Failed(why));
-        match answer.map(Response::without_read_only) {
+        match answer.map(Response::bare) {
             Ok(
                 response @ (Response::Done | Response::Version { .. } | Response::Record { .. }),
             ) => Ok(response),

@@ -3,6 +3,7 @@
 //! - A write joins a place only before that reads a clock or a replica. Otherwise it could miss a write that was
 //!   acknowledged before it was sent, or get a deadline that counts from an earlier moment.
 //! - Deletes share only with deletes, because a full disk takes these and refuses values.
+//!   Bare deletes share only with their kind, because they rank differently.
 //! - A place ends by the deadline of its first write. So a later write joins only if it loses little of its timeout.
 
 use std::{collections::HashMap, time::Duration};
@@ -10,7 +11,7 @@ use std::{collections::HashMap, time::Duration};
 use ringmaster_shared::{api::data::Consistency, key::Key};
 use tokio::time::Instant;
 
-use crate::coordinator::WriteRequest;
+use crate::coordinator::{Scope, WriteRequest};
 
 /// Joining a place costs a write at most its timeout divided by this.
 const TIMEOUT_PARTS: u32 = 10;
@@ -24,9 +25,7 @@ pub enum PlaceKind {
         is_delete: bool,
         consistency: Consistency,
     },
-    Updates {
-        only_deletes: bool,
-    },
+    Updates(Scope),
     /// A write with a context or a condition.
     Alone,
 }
@@ -45,7 +44,7 @@ impl PlaceKind {
     fn capacity(self) -> usize {
         match self {
             Self::PlainWrites { .. } => usize::MAX,
-            Self::Updates { .. } => CHAIN_MAX,
+            Self::Updates(_) => CHAIN_MAX,
             Self::Alone => 1,
         }
     }
@@ -170,14 +169,20 @@ mod tests {
     #[test]
     fn updates_share_a_place_until_it_is_full_or_closed() {
         let (mut places, now, k) = (Places::default(), Instant::now(), key("k"));
-        let updates = |only_deletes| PlaceKind::Updates { only_deletes };
+        let updates = PlaceKind::Updates;
         let mut enter = |kind, n| places.enter(&k, kind, now, TIMEOUT, n);
-        let mut ids: Vec<_> = (0..600).filter_map(|n| enter(updates(false), n)).collect();
-        ids.extend(enter(updates(true), 600));
+        let mut ids: Vec<_> = (0..600)
+            .filter_map(|n| enter(updates(Scope::Store), n))
+            .collect();
+        ids.extend(enter(updates(Scope::Delete), 600));
         let closed: Vec<_> = ids.into_iter().map(|t| places.close(&k, t)).collect();
         assert!(closed.iter().map(Vec::len).eq([256, 256, 88, 1]));
         assert!(closed.concat().into_iter().eq(0..=600));
         assert!(places.of_keys.is_empty());
-        assert!(places.enter(&k, updates(false), now, TIMEOUT, 0).is_some());
+        assert!(
+            places
+                .enter(&k, updates(Scope::Store), now, TIMEOUT, 0)
+                .is_some()
+        );
     }
 }

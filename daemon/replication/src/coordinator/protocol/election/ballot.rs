@@ -20,6 +20,7 @@ use crate::coordinator::protocol::{
     step::{MachineStep, OperationFailure},
     update::value_of,
 };
+use crate::rounds;
 
 /// One attempt to decide a write.
 #[derive(Debug, Clone)]
@@ -27,6 +28,8 @@ pub struct Ballot {
     number: WriteBallot,
     need: QuorumRequirement,
     accepts_anchors: bool,
+    /// Zero in a cluster without cutoffs.
+    cutoff: Hlc,
     /// To the requests of this phase.
     responses: QuorumTracker,
     phase: Phase,
@@ -75,10 +78,12 @@ impl Ballot {
             promised: Promised::default(),
             held_back: own_place.map(|place| first.remove(place)),
         };
+        let has_cutoff = replicas.has_cutoffs && !broken("cutoff");
         let ballot = Self {
             number,
             need: needs.write.clone(),
             accepts_anchors: replicas.accepts_anchors,
+            cutoff: rounds::cutoff(if has_cutoff { number.round } else { 0 }),
             responses,
             phase,
             outbid: None,
@@ -289,7 +294,7 @@ impl Ballot {
     }
 
     fn await_stamp(&mut self, promised: Promised) -> MachineStep<Decision> {
-        let seen = promised.base.max_hlc();
+        let seen = promised.base.max_hlc().max(self.cutoff);
         self.phase = Phase::Stamping(promised);
         MachineStep::Stamp { seen }
     }
@@ -333,8 +338,8 @@ impl Ballot {
             return MachineStep::Wait;
         };
         let mut write = request.sibling(&promised.base, dot.clone(), hlc);
-        if self.accepts_anchors {
-            write = promised.anchored(write);
+        if self.accepts_anchors && !request.ranks_as_plain_delete(&promised.base) {
+            write = promised.anchored(write, self.cutoff);
         }
         let record = in_round(request.over(&promised.base, write), self.number.round);
         election.own = Some(Own {

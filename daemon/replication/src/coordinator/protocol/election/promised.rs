@@ -52,11 +52,11 @@ impl Promised {
         }
     }
 
-    /// The write, ranked directly after the base.
+    /// The write, ranked after the base and the ballot's `cutoff`. Only failed writes come between it and the base.
     ///
     /// Without a base it ranks at the lowest tombstone GC watermark. That is above the collected tombstones, which
     /// may return. An acknowledged write that the promises missed has passed one of the watermarks, and ranks higher.
-    pub fn anchored(&self, mut write: Sibling) -> Sibling {
+    pub fn anchored(&self, mut write: Sibling, cutoff: Hlc) -> Sibling {
         let mut anchor = match self.base.winner() {
             Some(_) if broken("base-anchor") => return write,
             Some(base) => base.anchor_for_next(),
@@ -82,7 +82,11 @@ impl Promised {
         if broken("own-timestamp") {
             write.hlc = anchor.hlc;
         }
-        write.anchor = Some(anchor);
+        let cutoff = Anchor {
+            hlc: cutoff,
+            dot: None,
+        };
+        write.anchor = Some(anchor.max(cutoff));
         write
     }
 }

@@ -41,7 +41,11 @@ impl WriteOperation {
             unreachable.insert(replica.clone(), why.clone());
             return self.on_failure(replica, ReplicaFailure { kind, why });
         }
-        let response = response.without_read_only();
+        if let Phase::Write(machine) = &mut self.phase {
+            let step = machine.on_response(replica, response);
+            return self.after_write(step);
+        }
+        let response = response.bare();
         match (&mut self.phase, &mut self.election) {
             (Phase::Look(_), _) => match response {
                 ReplicaResponse::Version(version) => {
@@ -67,11 +71,11 @@ impl WriteOperation {
                 let step = machine.on_response(replica, response);
                 self.after_read(step)
             }
-            (Phase::Write(machine) | Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
+            (Phase::StoreOwn(machine) | Phase::StoreOther(machine), _) => {
                 let step = machine.on_response(replica, response);
                 self.after_write(step)
             }
-            (Phase::Before(_) | Phase::Ballot(_), _) => Step::Wait,
+            (Phase::Before(_) | Phase::Ballot(_) | Phase::Write(_), _) => Step::Wait,
         }
     }
 

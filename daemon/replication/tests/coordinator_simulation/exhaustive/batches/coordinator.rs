@@ -111,6 +111,7 @@ impl Coordinator {
             Kind::Sweeps => Call::Sweep,
         };
         let times = Times {
+            clock: 0,
             now: if call == Call::Sweep { DUE } else { 0 },
             deadline: None,
         };
