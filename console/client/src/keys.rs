@@ -74,7 +74,7 @@ impl Client {
     /// pauses and begins again, so `change` may run several times. When the pauses add up to
     /// [`retry_for`](crate::ClientBuilder::retry_for), it fails with [`ErrorCode::PreconditionFailed`].
     ///
-    /// The change is stored at most once. If the key has siblings, `change` gets the newest value, and its result
+    /// The change is stored at most once. If the key has siblings, `change` gets the winning value, and its result
     /// supersedes them all.
     ///
     /// The new value [keeps the deadline](Write::keep_ttl) of the old one. If the key has no value, the new one never

@@ -22,13 +22,13 @@ use crate::{Error, ErrorKind, Outcome, Result, expiry::time_left};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Entry<T> {
-    /// The newest value.
+    /// The value of the winning sibling, which need not be the newest.
     pub value: T,
     /// The other values that were written concurrently; usually none.
     pub siblings: Vec<T>,
     /// Names these versions for a later write.
     pub context: Context,
-    /// The time that the newest value has left. `None` if it never expires, and always in the entries of a watch.
+    /// The time that the winning value has left. `None` if it never expires, and always in the entries of a watch.
     pub ttl: Option<Duration>,
     /// Its deadline, by the clocks of the cluster. `None` whenever `ttl` is.
     pub expires_at: Option<SystemTime>,
@@ -38,7 +38,7 @@ pub struct Entry<T> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Siblings<T> {
-    /// The newest first. Several were written concurrently.
+    /// The winner first. Several were written concurrently.
     pub values: Vec<T>,
     /// Names these versions for a later write, also if there are none.
     pub context: Context,
@@ -171,7 +171,7 @@ pub struct Version {
 }
 
 impl Versions {
-    /// All versions, the newest value first, and their context.
+    /// All versions, the winning value first, and their context.
     pub fn into_parts(self) -> (Vec<Version>, String) {
         let only = || {
             vec![Version {

@@ -325,9 +325,9 @@ impl Node {
         self.reached.lock().is_awaited()
     }
 
-    /// Whether this process was paused a moment ago.
-    pub fn was_paused(&self) -> bool {
-        self.pauses.lock().has_just_resumed(Instant::now())
+    /// Whether this process was paused a moment ago, for at least so long.
+    pub fn was_paused(&self, least: std::time::Duration) -> bool {
+        self.pauses.lock().has_just_resumed(least, Instant::now())
     }
 
     /// Whether the cluster is new, and nodes that will hold replicas are not in the ring yet.

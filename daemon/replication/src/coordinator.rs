@@ -40,9 +40,9 @@ use ringmaster_shared::{
     id::{NodeId, PartitionId},
     key::Key,
     topology::Topology,
-    version::{Record, Value, VersionVector},
+    version::{Record, VersionVector},
 };
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -52,7 +52,7 @@ use self::{
         replica_selector::ReplicaSelector,
     },
     expiry::ExpiryCounters,
-    protocol::request::SIBLINGS_WARN,
+    protocol::{request::SIBLINGS_WARN, update::Evaluation},
 };
 use super::{
     anti_entropy::AntiEntropy,
@@ -104,12 +104,12 @@ pub struct WriteOutcome {
     pub record: Arc<Record>,
     /// The client's next context.
     pub context: VersionVector,
-    /// Time spent waiting for earlier writes of the same key.
+    /// Time spent waiting for other writes of the same key, also through other nodes.
     pub waited: Duration,
     /// After an election: the round in which the record was first proposed.
     pub fence: Option<u64>,
-    /// The value to which an update was applied.
-    pub found: Option<Value>,
+    /// What the updates of a chain have found.
+    pub found: Option<Arc<Evaluation>>,
 }
 
 pub type WriteResult = Result<WriteOutcome, ReplicationError>;
@@ -127,6 +127,8 @@ pub struct ReadOutcome {
     pub quorum_achieved: bool,
     /// Merged from all responses; without siblings when no replica holds the key.
     pub record: Arc<Record>,
+    /// Time spent waiting for the expiry of a value.
+    pub waited: Duration,
 }
 
 /// Cheap to clone.
@@ -215,20 +217,22 @@ impl Coordinator {
 
     /// [`Self::write_then`] without a callback.
     pub async fn write(&self, request: WriteRequest) -> WriteResult {
-        self.write_then(request, |_| {}).await
+        self.write_then(request, Instant::now(), |_| {}).await
     }
 
     /// Stores a value or a tombstone. The write continues when the caller stops waiting; `ended` is
     /// called, and dropped, when it has ended.
     ///
     /// A condition is checked atomically with the write, through any coordinator; see `election`.
+    /// The timeout counts from `arrived`, and the write gets no timestamp after it.
     pub async fn write_then(
         &self,
         request: WriteRequest,
+        arrived: Instant,
         ended: impl FnOnce(&WriteResult) + Send + 'static,
     ) -> WriteResult {
         let slot = self.inner.admit()?;
-        let (caller, answer) = Caller::new(move |result| {
+        let (caller, answer) = Caller::new(arrived, request.timeout, move |result| {
             drop(slot);
             ended(result);
         });
@@ -243,13 +247,14 @@ impl Coordinator {
         &self,
         key: Key,
         update: Arc<dyn Update>,
+        arrived: Instant,
         timeout: Duration,
     ) -> Result<Updated, ReplicationError> {
         let slot = self.inner.admit()?;
         // such a cluster also holds elections
         self.check_deadlines_accepted()?;
-        let (caller, answer) = Caller::new(|_| drop(slot));
-        key_queue::update(&self.inner, key, update, timeout, caller);
+        let (caller, answer) = Caller::new(arrived, timeout, |_| drop(slot));
+        key_queue::update(&self.inner, key, update, caller);
         answer.await
     }
 
@@ -258,11 +263,12 @@ impl Coordinator {
     pub async fn write_batch_then(
         &self,
         requests: Vec<WriteRequest>,
+        arrived: Instant,
         ended: impl FnOnce(&[WriteResult]) + Send + 'static,
     ) -> Result<Vec<WriteResult>, ReplicationError> {
         let (slot, inner) = (self.inner.admit()?, self.inner.clone());
         let writing = tokio::spawn(async move {
-            let results = batches::write(&inner, requests).await;
+            let results = batches::write(&inner, requests, arrived).await;
             drop(slot);
             ended(&results);
             results

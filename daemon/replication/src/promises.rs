@@ -103,6 +103,11 @@ impl Promises {
         Ok(())
     }
 
+    /// Whether this ballot is later than all that were promised for the key.
+    pub fn is_new(&self, key: &Key, ballot: WriteBallot) -> bool {
+        self.table.lock().is_new(key.hash(), ballot)
+    }
+
     /// No later round was promised for this key.
     pub fn round_of(&self, key: &Key) -> u64 {
         let hash = key.hash();
@@ -199,6 +204,11 @@ impl PromiseTable {
         let least = self.least;
         self.highest
             .retain(|_, (promised, _)| promised.round > least);
+    }
+
+    pub fn is_new(&self, key_hash: u64, ballot: WriteBallot) -> bool {
+        let promised = self.highest.get(&key_hash);
+        ballot.round > self.least && promised.is_none_or(|(promised, _)| *promised < ballot)
     }
 
     pub fn round_of(&self, key_hash: u64) -> u64 {

@@ -22,13 +22,15 @@ const LEASE_MIN: u64 = 500;
 /// With a step of the clock, every cutoff has passed a timestamp after 5 s.
 const CUTOFF_LAG: u64 = 4_000;
 
-/// The time of one round. A paced ballot lasts so long, and so does the shortest pause of an outbid coordinator.
+/// The time of one round. A paced ballot lasts so long, and an outbid coordinator pauses so long for each round.
 /// These are the two ways in which a round leads to the next, so rounds cannot gain on the clocks.
 pub const PACE: Duration = Duration::from_millis(1);
 
-/// Rounds that an outbid update skips. A node with a busy key holds one election after the other, so the next round
+/// Rounds that an outbid update skips, and any other write from its second loss on. A node with a busy key holds one election after the other, so the next round
 /// is nearly always taken, and the local replica may not know the last.
 pub const OVERTAKE: u64 = 2;
+/// The shortest pause of an outbid coordinator: [`PACE`] for each round that it gains.
+pub const PAUSE_MIN: Duration = Duration::from_millis(OVERTAKE + 1);
 
 /// An outbid update pauses for up to so many elections, and at least half as long.
 const ELECTIONS_OF_A_PAUSE: u64 = 8;

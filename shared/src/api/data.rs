@@ -257,10 +257,10 @@ pub struct BatchResult {
 pub struct ListResponse {
     /// In byte order.
     pub keys: Vec<String>,
-    /// With `sizes=true`, one for each key: the bytes of its newest value, or null if they are not known.
+    /// With `sizes=true`, one for each key: the bytes of its winning value, or null if they are not known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sizes: Vec<Option<u64>>,
-    /// If a key of the page expires, one for each key: the seconds that its newest value has left, or null.
+    /// If a key of the page expires, one for each key: the seconds that its winning value has left, or null.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ttls: Vec<Option<f64>>,
     /// With a `delimiter`: the common prefixes of the keys that are not in `keys`, in byte order.
@@ -303,7 +303,7 @@ pub struct RecordsResponse {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RecordView {
     pub key: String,
-    /// The newest first. Several are siblings.
+    /// The winner first. Several are siblings.
     pub values: Vec<RecordValue>,
 }
 

@@ -40,7 +40,7 @@ pub fn is_lock_value(value: &JsonText) -> bool {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct State {
     pub context: String,
-    /// The locks that are not released, the newest first.
+    /// The locks that are not released, the winner first.
     pub(super) claims: Vec<Claim>,
     /// A value that `lock` has not written. It counts as the claim of another process.
     is_foreign: bool,

@@ -147,7 +147,7 @@ impl Node<'_> {
         Ok((Vec::new(), blank_context(&cluster, key)))
     }
 
-    /// The newest value as it is stored, the number of siblings, and the time that the value has left.
+    /// The winning value as it is stored, the number of siblings, and the time that the value has left.
     pub async fn content(self, key: &str) -> Result<(Content, usize, Option<Duration>)> {
         let mut request = get(key_path(key) + self.query());
         request.headers.push((ACCEPT.as_str(), RAW.to_owned()));

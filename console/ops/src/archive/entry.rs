@@ -48,7 +48,7 @@ impl Value {
     }
 }
 
-/// Siblings without repetitions: equal ones are no conflict, and count as one value. The deadline of the newest
+/// Siblings without repetitions: equal ones are no conflict, and count as one value. The deadline of the winning
 /// stays, because an older value never outlives it.
 pub fn distinct(values: Vec<Value>) -> Vec<Value> {
     if values.len() < 2 {
@@ -67,7 +67,7 @@ pub fn distinct(values: Vec<Value>) -> Vec<Value> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
     pub key: String,
-    /// The newest first. Several are siblings.
+    /// The winner first. Several are siblings.
     pub values: Vec<Value>,
 }
 
@@ -199,7 +199,7 @@ impl Entry {
         self.key.len() + values.sum::<usize>()
     }
 
-    /// The deadline of the key: that of its newest value, after which it reads as absent whatever siblings it has.
+    /// The deadline of the key: that of its winning value, after which it reads as absent whatever siblings it has.
     pub fn expires_at(&self) -> Option<Timestamp> {
         self.values.first()?.expires_at
     }

@@ -5,8 +5,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use ringmaster_client::{Outcome, admin::Content};
-use ringmaster_shared::api::data::{BatchPut, BatchPutRequest};
+use ringmaster_client::{Error, Outcome, admin::Content};
+use ringmaster_shared::{
+    api::data::{BatchPut, BatchPutRequest},
+    json_text::JsonText,
+};
 
 use super::{Cluster, restoring::BATCHED_BYTES_MAX};
 use crate::archive::{Entry, Value};
@@ -25,8 +28,12 @@ impl Forecast {
             .store(2 * absent < keys as u64, Relaxed);
     }
 
+    pub fn is_supported(&self) -> bool {
+        !self.is_unsupported.load(Relaxed)
+    }
+
     fn is_good(&self) -> bool {
-        !self.is_unsupported.load(Relaxed) && !self.most_keys_exist.load(Relaxed)
+        self.is_supported() && !self.most_keys_exist.load(Relaxed)
     }
 }
 
@@ -35,11 +42,23 @@ pub(super) struct Added {
     pub count: u64,
     /// The entries that need a read.
     pub rest: Vec<Entry>,
-    /// Their keys that were stored, but at the same moment as a client's write.
+    /// Their keys that were stored at the same moment as a client's write, by a node of 0.4.0 or earlier.
     pub concurrent: Vec<String>,
 }
 
 impl Cluster {
+    pub(super) async fn put_if_absent(
+        &self,
+        request: &BatchPutRequest,
+    ) -> Result<Vec<Result<JsonText, Error>>, Error> {
+        let writing = self.client.write(|node| node.put_batch_if_absent(request));
+        writing.await.inspect_err(|error| {
+            self.forecast
+                .is_unsupported
+                .fetch_or(error.is_unsupported(), Relaxed);
+        })
+    }
+
     pub(super) async fn add_absent(&self, entries: Vec<Entry>) -> Added {
         let mut added = Added::default();
         let mut request = BatchPutRequest {
@@ -68,12 +87,8 @@ impl Cluster {
         if request.entries.is_empty() {
             return added;
         }
-        let writing = self.client.write(|node| node.put_batch_if_absent(&request));
-        let results = writing.await.unwrap_or_else(|error| {
-            let is_unsupported = &self.forecast.is_unsupported;
-            is_unsupported.fetch_or(error.is_unsupported(), Relaxed);
-            vec![Err(error); request.entries.len()]
-        });
+        let results = self.put_if_absent(&request).await;
+        let results = results.unwrap_or_else(|error| vec![Err(error); request.entries.len()]);
         for (put, result) in request.entries.into_iter().zip(results) {
             let Err(error) = result else {
                 added.count += 1;

@@ -2,7 +2,10 @@
 //!
 //! Each key is read first, written with the context of that read, and read again. If a client wrote the key in
 //! between, both values are siblings, and the client's replaces the restored one. A restore that was interrupted
-//! continues where it ended. Absent keys take a [shortcut](super::adding) without these reads.
+//! continues where it ended.
+//!
+//! A key that is absent and gets one value is created with a condition instead, because a client's create could be
+//! stored after the last read. Most such keys take a [shortcut](super::adding) without these reads.
 //!
 //! A value that is due is not written: it would supersede the key's value, and then expire.
 
@@ -15,8 +18,8 @@ use std::{
 use anyhow::{anyhow, bail};
 use jiff::Timestamp;
 use ringmaster_client::{
-    Error as ClientError,
-    admin::{Content, Mutation, blank_context},
+    Error as ClientError, Outcome,
+    admin::{Condition, Content, Mutation, blank_context},
 };
 use ringmaster_shared::{
     api::data::{BATCH_MAX, BatchPut, BatchPutRequest},
@@ -147,7 +150,8 @@ struct Tried {
 /// An entry to write, with the context of the read.
 struct Write {
     entry: Entry,
-    context: String,
+    /// `None`: only if the key is still absent.
+    context: Option<String>,
 }
 
 impl Cluster {
@@ -199,6 +203,9 @@ impl Cluster {
             for (mut entry, found) in entries.into_iter().zip(found) {
                 let before = tried.get(&entry.key);
                 let is_ours = |value: &Value| entry.has(value);
+                let creates = matches!(found, Found::Nothing(_))
+                    && entry.values.len() == 1
+                    && self.forecast.is_supported();
                 let (context, now) = match (found, before) {
                     (Found::Unreadable(why), _) => bail!("cannot read {:?}: {why}", entry.key),
                     (Found::Values(found, _), _) if entry.is_same(&found, time) => {
@@ -240,8 +247,8 @@ impl Cluster {
                         };
                         (context, replaces)
                     }
-                    // An earlier attempt stored a part of the siblings. Replaced by all of them, the newest one
-                    // stays the newest.
+                    // An earlier attempt stored a part of the siblings. Replaced by all of them, the winner
+                    // stays the winner.
                     (Found::Values(found, context), Some(before)) if found.iter().all(is_ours) => {
                         (context, *before)
                     }
@@ -259,6 +266,7 @@ impl Cluster {
                     ..now
                 };
                 tried.insert(entry.key.clone(), now);
+                let context = (!creates).then_some(context);
                 writes.push(Write { entry, context });
             }
             entries = Vec::new();
@@ -354,7 +362,9 @@ impl Cluster {
                 && values.all(|value| matches!(value.content, Content::Json(_)))
         };
         let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
-        let mut written = self.write_batch(json).await?;
+        let (creates, json) = json.into_iter().partition(|write| write.context.is_none());
+        let mut written = self.write_batch(creates, true).await?;
+        written.extend(self.write_batch(json, false).await?);
         for write in others {
             let outcome = self.write_one(&write).await?;
             written.push((write, outcome));
@@ -362,18 +372,28 @@ impl Cluster {
         Ok(written)
     }
 
-    async fn write_batch(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
+    async fn write_batch(
+        &self,
+        writes: Vec<Write>,
+        if_absent: bool,
+    ) -> anyhow::Result<Vec<(Write, Written)>> {
         if writes.is_empty() {
             return Ok(Vec::new());
         }
         let request = BatchPutRequest {
             entries: writes.iter().flat_map(puts).collect(),
         };
-        let mut results = match self.client.write(|node| node.put_batch(&request)).await {
+        let sent = if if_absent {
+            self.put_if_absent(&request).await
+        } else {
+            self.client.write(|node| node.put_batch(&request)).await
+        };
+        let mut results = match sent {
             Ok(results) => results.into_iter(),
             Err(error) => {
                 let why = error.to_string();
-                if let Written::Refused(why) = outcome(&error)? {
+                let can_do_without = if_absent && error.is_unsupported();
+                if !can_do_without && let Written::Refused(why) = outcome(&error)? {
                     bail!(why);
                 }
                 let unsure = |write| (write, Written::Unsure(why.clone()));
@@ -398,7 +418,8 @@ impl Cluster {
     async fn write_one(&self, write: &Write) -> anyhow::Result<Written> {
         for value in write.entry.values.iter().rev() {
             let put = Mutation::put(value.content.clone())
-                .with_context(Some(write.context.clone()))
+                .with_context(write.context.clone())
+                .with_condition(write.context.is_none().then_some(Condition::Absent))
                 .with_expiry(value.expires_at.map(SystemTime::from));
             match self.send(&write.entry.key, &put).await? {
                 Written::Done => {}
@@ -425,7 +446,7 @@ fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
             key: write.entry.key.clone(),
             value: json.clone(),
             raw: false,
-            context: Some(write.context.clone()),
+            context: write.context.clone(),
             ttl: None,
             expires_at: value.expires_at,
         }),
@@ -442,7 +463,11 @@ fn outcome(error: &ClientError) -> anyhow::Result<Written> {
         Some(ErrorCode::ReadOnly | ErrorCode::NotAuthenticated | ErrorCode::NotAllowed) => {
             Err(anyhow!(why))
         }
-        Some(_) if error.is_temporary() => Ok(Written::Unsure(why)),
+        // a client has created the key
+        Some(ErrorCode::PreconditionFailed) => Ok(Written::Unsure(why)),
+        Some(_) if error.is_temporary() || error.outcome() == Outcome::Stored => {
+            Ok(Written::Unsure(why))
+        }
         Some(_) => Ok(Written::Refused(why)),
     }
 }

@@ -437,10 +437,10 @@ fn a_damaged_file_is_refused() {
             "{what}: {why}"
         );
     }
-    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 6", 1)).expect("writes");
+    fs::write(&path, good.replacen("\"format\": 2", "\"format\": 7", 1)).expect("writes");
     assert!(matches!(
         refusal(dir.path(), "node-1"),
-        IdentityError::NewerFormat { found: 6, .. }
+        IdentityError::NewerFormat { found: 7, .. }
     ));
     fs::write(&path, good.replacen("\"format\": 2", "\"format\": 1", 1)).expect("writes");
     assert_eq!(open(&dir).topology(), Some(topology(4)), "the first format");

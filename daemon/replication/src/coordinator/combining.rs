@@ -14,6 +14,8 @@ pub mod due_values;
 pub mod groups;
 pub mod key_queue;
 
+use std::time::Duration;
+
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{ReplicationError, interrupted};
@@ -24,6 +26,7 @@ pub struct Queues {
     keys: key_queue::KeyQueues,
     groups: groups::GroupQueue,
     turns: batches::Turns,
+    expiries: due_values::RunningExpiries,
 }
 
 type Answer<T> = Result<T, ReplicationError>;
@@ -32,6 +35,9 @@ type Ended<T> = Box<dyn FnOnce(&Answer<T>) + Send>;
 /// The request that waits for a write. The write continues when the request is dropped.
 pub struct Caller<T> {
     began: Instant,
+    /// The whole timeout of the request, and its end.
+    timeout: Duration,
+    deadline: Instant,
     ended: Ended<T>,
     answer: oneshot::Sender<Answer<T>>,
 }
@@ -39,11 +45,15 @@ pub struct Caller<T> {
 impl<T> Caller<T> {
     /// A caller and its answer. `ended` runs when the write has ended, even if that future was dropped.
     pub fn new(
+        arrived: Instant,
+        timeout: Duration,
         ended: impl FnOnce(&Answer<T>) + Send + 'static,
     ) -> (Self, impl Future<Output = Answer<T>>) {
         let (answer, result) = oneshot::channel();
         let caller = Self {
             began: Instant::now(),
+            timeout,
+            deadline: arrived + timeout,
             ended: Box::new(ended),
             answer,
         };

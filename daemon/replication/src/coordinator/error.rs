@@ -9,7 +9,10 @@ use ringmaster_shared::{
 };
 use thiserror::Error;
 
-use super::protocol::request::{SIBLING_BYTES_MAX, SIBLINGS_MAX};
+use super::protocol::{
+    request::{SIBLING_BYTES_MAX, SIBLINGS_MAX},
+    step::CONTENDED,
+};
 
 #[derive(Debug, Clone, Error)]
 pub enum ReplicationError {
@@ -61,7 +64,7 @@ pub enum ReplicationError {
         "too many recent writes of this key through this node had an unknown outcome; nothing was stored: write through another node, or retry in a few minutes"
     )]
     TooManyUnknownOutcomes,
-    /// The coordinator expires the value and begins again. A client gets this only if that happens time after time.
+    /// The coordinator expires the value and begins again. A client gets this only if that lasts until its deadline.
     #[error("values of the key expired during each attempt; nothing was stored: retry")]
     MayBeDue { deadline: u64 },
     #[error("the value has no deadline; to give it one, write it again with a ttl")]
@@ -75,6 +78,13 @@ pub enum ReplicationError {
     NoTime(String),
     #[error("{0}")]
     Storage(String),
+}
+
+impl ReplicationError {
+    /// Whether the time ran out while other writes of the key were winning.
+    pub fn is_contention(&self) -> bool {
+        matches!(self, Self::Deadline { missing, .. } if missing.values().any(|why| why == CONTENDED))
+    }
 }
 
 pub fn names_with_reasons(missing: &BTreeMap<NodeId, String>) -> String {
@@ -116,6 +126,9 @@ fn deadline_message(
     } else {
         "nothing was changed; retry"
     };
+    if needed > 0 && answered >= needed {
+        return format!("the request timed out on this node; {outcome}");
+    }
     let missing = if missing.is_empty() {
         String::new()
     } else {

@@ -13,8 +13,8 @@ use ringmaster_shared::key::Key;
 use tokio::time::Instant;
 
 use super::{
-    Condition, Coordinator, ReplicationError, WriteOutcome, WriteRequest, WriteResult,
-    combining::due_values, driver::writing::Purpose, protocol::in_place::InPlace,
+    Condition, Coordinator, ReplicationError, WriteRequest, WriteResult, combining::due_values,
+    driver::writing::Purpose, protocol::in_place::InPlace,
 };
 
 /// Since the start of this process, for the elections that this node has coordinated.
@@ -52,12 +52,10 @@ impl Coordinator {
     }
 
     /// The moment from which the `ttl` of a request counts, in Unix milliseconds. It asks other members.
-    pub async fn time_for_deadlines(&self, timeout: Duration) -> Result<u64, ReplicationError> {
+    pub async fn time_for_deadlines(&self, until: Instant) -> Result<u64, ReplicationError> {
         let _slot = self.inner.admit()?;
         self.check_deadlines_accepted()?;
-        self.inner
-            .time_for_deadlines(Instant::now() + timeout)
-            .await
+        self.inner.time_for_deadlines(until).await
     }
 
     /// The time in Unix milliseconds, as far as this node knows without asking.
@@ -70,13 +68,13 @@ impl Coordinator {
         Duration::from_millis(deadline.saturating_sub(self.inner.time_to_show()))
     }
 
-    /// Lets the newest value of a key live at least until `deadline`, if the condition holds.
+    /// Lets the value of a key live at least until `deadline`, if the condition holds.
     pub async fn renew(
         &self,
         key: Key,
         condition: Condition,
         deadline: u64,
-        timeout: Duration,
+        until: Instant,
     ) -> WriteResult {
         let (inner, began) = (&self.inner, Instant::now());
         let _slot = inner.admit()?;
@@ -84,14 +82,15 @@ impl Coordinator {
             condition,
             // of its arrival, so that waiting for the key does not make it late
             time: inner.remembered_time(),
-            ..WriteRequest::plain(key, None, timeout)
+            ..WriteRequest::without_client(key)
         };
         let renewal = Purpose::Change(InPlace::Renewal { deadline });
         let renewing = async {
-            let locked = inner.lock(request, renewal, began + timeout).await?;
+            let locked = inner.lock(request, renewal, until).await?;
             let waited = began.elapsed();
-            let outcome = due_values::write(inner, locked, began + timeout).await?;
-            Ok(WriteOutcome { waited, ..outcome })
+            let mut outcome = due_values::write(inner, locked, until).await?;
+            outcome.waited += waited;
+            Ok(outcome)
         };
         let result = renewing.await;
         let counter = match result {

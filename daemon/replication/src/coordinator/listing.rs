@@ -287,7 +287,7 @@ impl Inner {
         })
     }
 
-    /// The bytes of each key's newest value, in one query. A replica sends one page of records, so a size is unknown
+    /// The bytes of each key's winning value, in one query. A replica sends one page of records, so a size is unknown
     /// unless a read quorum has sent the key.
     async fn sizes(
         &self,

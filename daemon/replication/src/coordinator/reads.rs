@@ -7,15 +7,13 @@ use ringmaster_shared::{
     api::data::Consistency::{self, Quorum},
     id::NodeId,
     key::Key,
+    version::Record,
 };
 use tokio::time::Instant;
 
 use super::{
-    Coordinator, Inner, ReadOutcome, ReadResult, ReadResults, SINGLES_AT_ONCE,
-    combining::due_values,
-    driver::{multiplexer::Source, reading},
-    interrupted,
-    protocol::in_place::AfterRead,
+    Coordinator, Inner, ReadOutcome, ReadResult, ReadResults, ReplicationError, SINGLES_AT_ONCE,
+    combining::due_values, driver::reading, interrupted, protocol::in_place::AfterRead,
 };
 
 fn deadline_of(result: &ReadResult) -> Option<u64> {
@@ -139,7 +137,18 @@ impl Inner {
                     AfterRead::Answer => {}
                     AfterRead::Hide(record) => found.record = Arc::new(record),
                     AfterRead::Expire => {
-                        expiring.push(self.expire_for_read(key.clone(), *now, until, result));
+                        expiring.push(async move {
+                            let (found, began) = (result.clone(), Instant::now());
+                            let record = self.expire_for_read(key, consistency, *now, until).await;
+                            *result = found.and_then(|found| {
+                                let (record, waited) = (record?, began.elapsed());
+                                Ok(ReadOutcome {
+                                    record,
+                                    waited,
+                                    ..found
+                                })
+                            });
+                        });
                     }
                 },
                 (Err(error), _) => *result = Err(error.clone()),
@@ -152,20 +161,23 @@ impl Inner {
             .await;
     }
 
+    /// The record of a key, once nothing in it is due at `now`.
     async fn expire_for_read(
         self: &Arc<Self>,
-        key: Key,
+        key: &Key,
+        consistency: Consistency,
         now: u64,
         until: Instant,
-        result: &mut ReadResult,
-    ) {
-        match (
-            due_values::expire(self, key, now, until, Source::SingleRequests).await,
-            &mut *result,
-        ) {
-            (Ok(record), Ok(found)) => found.record = record,
-            (Err(error), _) => *result = Err(error),
-            (Ok(_), Err(_)) => {}
+    ) -> Result<Arc<Record>, ReplicationError> {
+        loop {
+            if let Some(record) = due_values::expire_once(self, key, now, until).await? {
+                return Ok(record);
+            }
+            let read = reading::read(self, slice::from_ref(key), consistency, None, until).await;
+            let record = read?.pop().flatten().ok_or_else(interrupted)??.record;
+            if AfterRead::of(&record, consistency, now) == AfterRead::Answer {
+                return Ok(record);
+            }
         }
     }
 }

@@ -19,6 +19,12 @@ pub fn check_undecided(proposal: &Proposal, stored: &VersionVector) -> Result<()
     Ok(())
 }
 
+/// Whether a read-only replica refuses a proposal. If it has promised the ballot, the coordinator either knows of the
+/// full disk and must finish this proposal before it deletes, or began before the disk filled up.
+pub fn needs_space(proposal: &Proposal, is_new_ballot: bool) -> bool {
+    !proposal.record.is_deleted() && (is_new_ballot || broken("read-only-proposal"))
+}
+
 /// Whether a query needs the promised round, besides the timestamp of the stored record.
 pub fn reports_round(promised: u64, stored: Hlc) -> bool {
     rounds::least_timestamp(promised) > stored && !broken("round-in-query")

@@ -12,7 +12,7 @@ use ringmaster_shared::{
 };
 
 use super::{LocalReplica, PAGE_BYTES_MAX, ReplicaRefusal, SKEWED, refusal, rules};
-use crate::promises::Vote;
+use crate::{coordinator::protocol::messages::READ_ONLY, promises::Vote};
 
 pub(super) fn outbid(promised: WriteBallot) -> ReplicaRefusal {
     ReplicaRefusal::with(Response::Outbid { promised })
@@ -82,6 +82,11 @@ impl LocalReplica {
 
     /// Refuses a proposal, or votes for it. The key must stay locked until the proposal is stored.
     pub(super) fn vote_locked(&self, key: &Key, proposal: &Proposal) -> Result<(), ReplicaRefusal> {
+        if self.store.is_read_only()
+            && rules::needs_space(proposal, self.promises.is_new(key, proposal.ballot))
+        {
+            return Err(refusal(RefusalCode::ReadOnly, READ_ONLY));
+        }
         self.promise(key, proposal.ballot, Vote::Accept)?;
         self.must_not_be_far_ahead(proposal.record.max_hlc())?;
         let stored = self.store.version(key)?.unwrap_or_default();

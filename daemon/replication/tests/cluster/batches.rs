@@ -6,8 +6,10 @@ use ringd_rpc::frames::Request;
 use ringmaster_shared::{
     api::data::Consistency,
     clock::Hlc,
+    member::MemberStatus,
     version::{Value, VersionVector},
 };
+use tokio::time::Instant;
 
 use crate::{
     coordinator::{Condition, ReadResult, ReplicationError, WriteRequest, WriteResult},
@@ -36,7 +38,10 @@ fn puts(keys: &[String], base: u64) -> Vec<WriteRequest> {
 }
 
 async fn write(lab: &TestCluster, at: &str, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
-    let writing = lab.node(at).coordinator.write_batch_then(requests, |_| {});
+    let writing = lab
+        .node(at)
+        .coordinator
+        .write_batch_then(requests, Instant::now(), |_| {});
     writing.await.expect("admitted")
 }
 
@@ -240,13 +245,13 @@ async fn large_records_leave_their_batch() {
 fn adds(keys: &[String], base: u64) -> Vec<WriteRequest> {
     let mut requests = puts(keys, base);
     for request in &mut requests {
-        request.condition = Condition::AbsentWithoutElection;
+        request.condition = Condition::Absent;
     }
     requests
 }
 
 #[tokio::test]
-async fn a_batch_that_only_adds_keys_reports_values_and_concurrent_writes() {
+async fn without_elections_a_batch_that_only_adds_keys_reports_values_and_concurrent_writes() {
     let (lab, keys) = (three(), names(4));
     lab.put("b", "k1", 7).await.expect("written");
     lab.put("b", "k2", 7).await.expect("written");
@@ -283,4 +288,55 @@ async fn a_batch_that_only_adds_keys_reports_values_and_concurrent_writes() {
         .collect();
     assert_eq!(siblings, [1, 1, 2, 1]);
     assert_eq!(head(&lab.get("a", "k1").await.expect("read").record), 7);
+}
+
+#[tokio::test]
+async fn a_batch_that_only_adds_keys_and_a_create_have_one_winner() {
+    let (lab, keys) = (three(), names(4));
+    lab.use_latest_format().await;
+    lab.put("b", "k1", 7).await.expect("written");
+    lab.hold(|_, request| matches!(request, Request::PrepareGroup { .. }));
+    let between = async {
+        until("its ballots are under way", || lab.held() > 0).await;
+        let create = adds(&keys, 0).remove(2);
+        lab.node("b").coordinator.write(create).await.expect("won");
+        lab.hold(|_, _| false);
+    };
+    let (results, ()) = tokio::join!(write(&lab, "a", adds(&keys, 100)), between);
+    let is_refused = |result| matches!(result, &Err(ReplicationError::Precondition { .. }));
+    assert!(
+        results
+            .iter()
+            .map(is_refused)
+            .eq([true, false, true, false]),
+        "{results:?}"
+    );
+    let value = |read: Option<ReadResult>| {
+        let record = read.expect("not skipped").expect("read").record;
+        (head(&record), record.siblings.len())
+    };
+    let values = read(&lab, "c", &keys).await.into_iter().map(value);
+    assert!(values.eq([(7, 1), (102, 1), (3, 1), (104, 1)]));
+}
+
+#[tokio::test]
+async fn a_key_of_a_batch_that_is_outbid_after_its_proposal_learns_that_it_has_won() {
+    let (lab, keys) = (three(), names(3));
+    lab.use_latest_format().await;
+    lab.hold(|_, request| matches!(request, Request::ProposeGroup { .. }));
+    let between = async {
+        let is_proposed = || lab.node("a").replica.store.has_proposal(&key("k2"));
+        until("its own replica has accepted", is_proposed).await;
+        // its ballot has the promise of a, and finishes the proposal
+        lab.gossip("c", MemberStatus::Dead);
+        let create = adds(&keys, 0).remove(1);
+        let refused = lab.node("b").coordinator.write(create).await;
+        assert!(
+            matches!(refused, Err(ReplicationError::Precondition { .. })),
+            "{refused:?}"
+        );
+        lab.hold(|_, _| false);
+    };
+    tokio::join!(write_all(&lab, "a", adds(&keys, 100)), between);
+    expect_values(&lab, "b", &keys, 100).await;
 }

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use ringd_base::{jobs::Job, time::unix_ms};
 use ringd_rpc::frames::{KeyFilter, Request};
 use ringmaster_shared::{
     api::data::Consistency, event::EventCode, member::MemberStatus, version::Presence,
 };
+use tokio::time::Instant;
 
 use crate::{
     coordinator::{Condition, ReplicationError, WriteRequest},
@@ -86,7 +88,7 @@ async fn no_request_finds_a_due_value() {
             key("renewed"),
             Condition::Present,
             unix_ms() + HOUR_MS,
-            PATIENCE,
+            Instant::now() + PATIENCE,
         )
         .await;
     assert!(
@@ -107,9 +109,9 @@ async fn no_request_finds_a_due_value() {
         assert_eq!(written.is_ok(), holds, "{written:?}");
     }
     put_until(&lab, "restored", PAST).await;
-    let batch = ["restored", "live"].map(|k| conditional(k, Condition::AbsentWithoutElection));
+    let batch = ["restored", "live"].map(|k| conditional(k, Condition::Absent));
     let results = coordinator
-        .write_batch_then(batch.into(), |_| {})
+        .write_batch_then(batch.into(), Instant::now(), |_| {})
         .await
         .expect("admitted");
     assert!(
@@ -129,7 +131,7 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
         let coordinator = &lab.node("b").coordinator;
         let before = unix_ms();
         let time = coordinator
-            .time_for_deadlines(PATIENCE)
+            .time_for_deadlines(Instant::now() + PATIENCE)
             .await
             .expect("three clocks");
         assert!((before..=unix_ms()).contains(&time));
@@ -154,7 +156,9 @@ async fn one_wrong_clock_changes_nothing_and_is_named() {
 
         // two clocks that disagree set no deadline, and expire nothing early
         lab.wire("c", Wire::Cut);
-        let refused = coordinator.time_for_deadlines(PATIENCE).await;
+        let refused = coordinator
+            .time_for_deadlines(Instant::now() + PATIENCE)
+            .await;
         assert!(
             matches!(refused, Err(ReplicationError::NoTime(_))),
             "{refused:?}"
@@ -172,7 +176,10 @@ async fn a_silent_clock_is_not_waited_for() {
     let rules: [fn(&str, &Request) -> bool; 2] = [|to, _| to == "b", |to, _| to == "c"];
     for rule in rules {
         lab.hold(rule);
-        let asking = lab.node("a").coordinator.time_for_deadlines(PATIENCE * 2);
+        let asking = lab
+            .node("a")
+            .coordinator
+            .time_for_deadlines(Instant::now() + PATIENCE * 2);
         tokio::time::timeout(PATIENCE, asking)
             .await
             .expect("hedged")
@@ -219,7 +226,10 @@ async fn backlog(lab: &TestCluster, count: usize) -> Vec<String> {
     let names: Vec<String> = names.take(count).collect();
     let due = |(deadline, k): (u64, &String)| plain(k, Some(number(1).until(deadline)));
     let requests = (PAST..).zip(&names).map(due).collect();
-    let writing = lab.node("a").coordinator.write_batch_then(requests, |_| {});
+    let writing = lab
+        .node("a")
+        .coordinator
+        .write_batch_then(requests, Instant::now(), |_| {});
     assert!(writing.await.expect("admitted").iter().all(Result::is_ok));
     let is_stored = |name| expiring_keys(lab, name) == count as u64;
     until("all replicas have them", || {
@@ -287,7 +297,7 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
             key("lock"),
             Condition::Exactly(context.clone()),
             asked,
-            PATIENCE,
+            Instant::now() + PATIENCE,
         );
         let renewed = renewing.await.expect("renewed");
         assert_eq!(renewed.record.presence(), Presence::Until(kept));
@@ -299,10 +309,29 @@ async fn renewals_keep_the_context_and_raise_the_fencing_number() {
     let renewed = lab
         .node("a")
         .coordinator
-        .renew(key("lock"), Condition::Present, deadline, PATIENCE)
+        .renew(
+            key("lock"),
+            Condition::Present,
+            deadline,
+            Instant::now() + PATIENCE,
+        )
         .await;
     assert!(
         matches!(renewed, Err(ReplicationError::NoDeadline)),
         "{renewed:?}"
     );
+}
+
+#[tokio::test]
+async fn the_readers_of_a_due_value_share_its_expiry_and_report_their_wait() {
+    let lab = with_deadlines(&[]).await;
+    put_until(&lab, "k", PAST).await;
+    let promises = &lab.node("a").replica.promises;
+    let reads = join_all((0..300).map(|_| lab.get("a", "k"))).await;
+    let reads: Vec<_> = reads.into_iter().map(|read| read.expect("read")).collect();
+    assert!(reads.iter().all(|read| read.record.is_deleted()));
+    assert!(reads.iter().any(|read| !read.waited.is_zero()));
+    // each further ballot takes a round, counted from the last full second
+    let ballots = promises.round_of(&key("k")) % 1000;
+    assert!(ballots < 30, "{ballots} ballots");
 }

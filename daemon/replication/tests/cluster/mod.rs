@@ -7,6 +7,7 @@ mod coalescing;
 mod damage;
 mod elections;
 mod expiry;
+mod failed_writes;
 mod groups;
 mod mixed_writes;
 mod repairing;

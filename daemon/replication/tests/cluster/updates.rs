@@ -1,13 +1,14 @@
 //! Updates with the real driver and real stores.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use ringd_rpc::frames::Request;
 use ringmaster_shared::version::Value;
+use tokio::time::Instant;
 
 use crate::{
-    coordinator::{ReplicationError, Update},
+    coordinator::{ReplicationError, Scope, Update},
     testing::{
         head, key,
         lab::{PATIENCE, TestCluster, Wire, settled, until},
@@ -30,8 +31,8 @@ impl Update for Add {
         Some(number(count(held) + self.0))
     }
 
-    fn scope(&self) -> crate::coordinator::Scope {
-        crate::coordinator::Scope::Store
+    fn scope(&self) -> Scope {
+        Scope::Store
     }
 
     fn may_set_deadline(&self) -> bool {
@@ -48,7 +49,7 @@ async fn three() -> TestCluster {
 /// Returns the count before.
 async fn add(lab: &TestCluster, at: &str, amount: u64) -> Result<u64, ReplicationError> {
     let coordinator = &lab.node(at).coordinator;
-    let updating = coordinator.update(key("k"), Arc::new(Add(amount)), PATIENCE);
+    let updating = coordinator.update(key("k"), Arc::new(Add(amount)), Instant::now(), PATIENCE);
     Ok(count(updating.await?.found.as_ref()))
 }
 
@@ -84,7 +85,7 @@ async fn an_outbid_update_reports_the_time_that_it_lost_as_waiting() {
     lab.wire("c", Wire::Cut);
     lab.hold(|to, request| to == "b" && matches!(request, Request::Prepare { .. }));
     let coordinator = &lab.node("a").coordinator;
-    let outbid = coordinator.update(key("k"), Arc::new(Add(1)), PATIENCE);
+    let outbid = coordinator.update(key("k"), Arc::new(Add(1)), Instant::now(), PATIENCE);
     let overtake = async {
         until("a has sent its ballot", || lab.held() > 0).await;
         let began = Instant::now();

@@ -149,13 +149,14 @@ impl Replica {
             ReplicaRequest::Propose { ballot, record } => {
                 let record = (*record).clone();
                 let proposal = Proposal { ballot, record };
+                let is_new = self.promises.is_new(KEY, ballot);
+                if self.is_read_only && rules::needs_space(&proposal, is_new) {
+                    return read_only;
+                }
                 let promised = self.promises.promise(KEY, ballot, Vote::Accept);
                 match promised.and(rules::check_undecided(&proposal, &self.stored.clock)) {
                     Err(promised) => ReplicaResponse::Outbid(promised),
                     Ok(()) if is_stale => return stale,
-                    Ok(()) if self.has_no_space_for(&proposal.record) => {
-                        return read_only;
-                    }
                     Ok(()) => {
                         self.proposal = Some(proposal);
                         ReplicaResponse::Stored
@@ -185,7 +186,8 @@ impl Replica {
 
     fn has_no_space_for(&self, record: &Record) -> bool {
         let stored = || Some(self.stored.clone());
-        self.is_read_only && !read_only::accepts(record, Origin::Coordinator, stored)
+        self.is_read_only
+            && !read_only::accepts(record, Origin::Coordinator, self.proposal.clone(), stored)
     }
 
     fn merge(&mut self, record: &Record) {

@@ -4,6 +4,10 @@ pub mod sending_half;
 
 use std::net::{IpAddr, SocketAddr};
 
+use tokio::time::Instant;
+
+use self::sending_half::SendingHalf;
+
 /// Where a request comes from.
 #[derive(Debug, Clone, Copy)]
 pub struct ClientConnection {
@@ -14,4 +18,7 @@ pub struct ClientConnection {
 tokio::task_local! {
     /// Of the connection that this task serves. As an extension of each request, it would cost a read 2 % more.
     pub static CONNECTED_FROM: IpAddr;
+    pub static SENDING_HALF: SendingHalf;
+    /// When the request arrived, if it has waited for this node to serve.
+    pub static ARRIVED: Instant;
 }

@@ -117,7 +117,7 @@ impl Forwarder {
             let (node, began) = (&self.state.node, Instant::now());
             sleep(WAIT_INSTEAD).await;
             if serves(node) {
-                return Forwarded::Here(request);
+                return Forwarded::Here(request, Instant::now());
             }
             (*request.uri_mut(), waited) = (plain, began.elapsed());
         }
@@ -133,18 +133,19 @@ impl Forwarder {
 
 pub enum Forwarded {
     Answered(Response),
-    /// This node serves by now.
-    Here(Request),
+    /// This node serves by now. The request arrived at this time.
+    Here(Request, Instant),
 }
 
 async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwarded> {
     let node = &state.node;
     let _elsewhere = node.metrics.elsewhere_guard();
-    let deadline = Instant::now() + node.config.limits.request_timeout;
     let forwarded = request.headers().contains_key(HEADER_FORWARDED_BY);
     let (parts, body) = request.into_parts();
     // read in any case, so that the connection can be reused
     let body = whole(state, &parts, body).await?;
+    let arrived = Instant::now();
+    let deadline = arrived + node.config.limits.request_timeout;
     let _slot = node.admission.enter(body.len())?;
     let mut states = node.lifecycle.watch();
     let mut attempt = 0;
@@ -162,7 +163,7 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
         match decide(situation) {
             Course::Here => {
                 let request = Request::from_parts(parts, Body::from(body));
-                return Ok(Forwarded::Here(request));
+                return Ok(Forwarded::Here(request, arrived));
             }
             Course::Refuse if forwarded => return Err(not_serving(node).for_forwarder()),
             Course::Refuse => return Err(not_serving(node)),
@@ -181,7 +182,11 @@ async fn forward_or_wait(state: &ApiState, request: Request) -> ApiResult<Forwar
                 () = sleep(BACKOFF.jittered(attempt)) => {}
             }
         };
-        if is_last_attempt || timeout_at(deadline, change).await.is_err() {
+        // after a pause of the process, both are ready
+        if is_last_attempt
+            || timeout_at(deadline, change).await.is_err()
+            || Instant::now() >= deadline
+        {
             return Err(not_serving(node));
         }
         attempt += 1;

@@ -26,6 +26,7 @@ use ringmaster_shared::{
 
 use super::{
     browser_guard::BrowserGuard,
+    client_connection::ARRIVED,
     data::wait,
     error::ApiError,
     forwarding::{Forwarded, Forwarder},
@@ -193,14 +194,16 @@ async fn if_allowed<F: Future<Output = Response>>(
 async fn here_or_forwarded<F: Future<Output = Response>>(
     frame: &Frame,
     route: &str,
-    mut request: Request,
+    request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
     if let Some(forwarder) = frame.forwarder.as_ref().filter(|f| f.is_needed(route)) {
         // rare, so boxed: its state would enlarge the future of every request
         match Box::pin(forwarder.forward(request)).await {
             Forwarded::Answered(answer) => return answer,
-            Forwarded::Here(returned) => request = returned,
+            Forwarded::Here(request, arrived) => {
+                return Box::pin(ARRIVED.scope(arrived, handler(request))).await;
+            }
         }
     }
     handler(request).await

@@ -45,7 +45,7 @@ use tower::{Service, util::BoxCloneSyncService};
 
 use super::{
     client_connection::{
-        CONNECTED_FROM,
+        CONNECTED_FROM, SENDING_HALF,
         sending_half::{Half, SendingHalf},
     },
     data::{wait, watch},
@@ -344,7 +344,8 @@ async fn answer(
             request.extensions_mut().insert(client.clone());
         }
     }
-    let Ok(mut answer) = router.call(request.map(Body::new)).await;
+    let answering = router.call(request.map(Body::new));
+    let Ok(mut answer) = SENDING_HALF.scope(client.clone(), answering).await;
     if is_over_limit {
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);

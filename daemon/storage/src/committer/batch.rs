@@ -238,8 +238,14 @@ impl Batch {
         origin: Origin,
     ) -> Result<(), StorageError> {
         let stored = || self.current(key, place).ok().flatten();
+        let open = || self.core.proposal(key).ok().flatten();
+        self.must_have_space(|| read_only::accepts(record, origin, open(), stored))
+    }
+
+    /// Fails if the store is read-only, unless it has space for deletes and this one is as urgent.
+    fn must_have_space(&self, is_urgent: impl FnOnce() -> bool) -> Result<(), StorageError> {
         match &self.read_only {
-            Some(full) if !(full.takes_deletes && read_only::accepts(record, origin, stored)) => {
+            Some(full) if !(full.takes_deletes && is_urgent()) => {
                 Err(StorageError::ReadOnly(full.why.clone()))
             }
             _ => Ok(()),
@@ -301,8 +307,7 @@ impl Batch {
         if watermark > Hlc::default() && issued <= watermark {
             return Err(StorageError::Stale { watermark });
         }
-        let place = self.records.get(&key).copied();
-        self.may_store(&key, place, &proposal.record, Origin::Coordinator)?;
+        self.must_have_space(|| true)?;
         self.ops.push(LogOp::Propose { key, proposal });
         Ok(true)
     }

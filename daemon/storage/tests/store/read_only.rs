@@ -142,24 +142,29 @@ async fn a_read_only_store_takes_a_renewal_from_a_coordinator_but_not_from_repai
     let dir = tempfile::tempdir().expect("temp dir");
     let session = |counter, deadline| expiring(record("a", counter, counter, 10), deadline);
     let store = read_only_with(dir.path(), session(1, 10)).await;
-    let propose = |name, record| {
-        let ballot = WriteBallot { round: 1, tie: 0 };
-        store.propose(key(name), Proposal { ballot, record }, Hlc(u64::MAX))
-    };
     for (name, new_value) in [("k", session(2, 20)), ("missed", session(1, 20))] {
-        assert!(refused(&propose(name, new_value.clone()).await), "{name}");
         assert!(refused(&store.merge(key(name), new_value).await), "{name}");
     }
     let repair = vec![(key("k"), session(1, 20))];
     assert!(refused(&store.merge_many(repair).await));
 
-    assert_eq!(propose("k", session(1, 20)).await, Ok(()));
     assert_eq!(store.merge(key("k"), session(1, 20)).await, Ok(true));
-    // its coordinator may have to propose it again
-    assert_eq!(propose("k", session(1, 20)).await, Ok(()));
     let write_back = vec![(key("k"), session(1, 30))];
     let written = store.merge_each(write_back, Hlc(u64::MAX)).await;
     assert_eq!(written, [Ok(true)]);
+}
+
+#[tokio::test]
+async fn a_read_only_store_takes_the_record_of_its_open_proposal() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let value = |counter| record("a", counter, counter, 10);
+    let store = read_only_with(dir.path(), value(1)).await;
+    assert!(refused(&store.merge(key("k"), value(2)).await));
+    let (ballot, record) = (WriteBallot { round: 1, tie: 0 }, value(2));
+    let proposing = store.propose(key("k"), Proposal { ballot, record }, Hlc(u64::MAX));
+    assert_eq!(proposing.await, Ok(()));
+    assert!(refused(&store.merge(key("k"), value(3)).await));
+    assert_eq!(store.merge(key("k"), value(2)).await, Ok(true));
 }
 
 #[tokio::test]

@@ -70,7 +70,7 @@ impl Answered {
             .map_or(0, |_| sibling)
     }
 
-    /// Of a sibling, if it expires. The newest one is the first.
+    /// Of a sibling, if it expires. The winner is the first.
     pub fn deadline(&self, sibling: usize) -> Option<(Timestamp, Countdown)> {
         let (deadline, ttl) = match self.answer.result.as_ref().ok()? {
             DataOutcome::Read(read) => {

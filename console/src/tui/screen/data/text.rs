@@ -70,7 +70,7 @@ pub fn copied(content: &Content) -> String {
 }
 
 impl Answered {
-    /// The value of a sibling, if it has one. The newest one is the first.
+    /// The value of a sibling, if it has one. The winner is the first.
     pub fn content(&self, sibling: usize) -> Option<Content> {
         match (self.answer.result.as_ref().ok()?, &self.answer.op) {
             (DataOutcome::Read(read), _) => match read.siblings.iter().flatten().nth(sibling) {

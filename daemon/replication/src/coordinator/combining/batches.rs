@@ -9,31 +9,36 @@ mod turns;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use tokio::time::Instant;
+use tokio::{sync::oneshot, time::Instant};
 
 pub use self::{parts::batch_parts, turns::Turns};
-use super::{Caller, key_queue};
+use super::{Caller, groups, key_queue};
 use crate::coordinator::{
     Inner, ReplicationError, SINGLES_AT_ONCE, WriteRequest, WriteResult,
     driver::{
         multiplexer::Source,
-        writing::{Locked, Purpose, Writes},
+        writing::{Ending, Locked, Purpose, Writes},
     },
+    interrupted,
 };
 
 /// Writes each key, and returns the results in their order. The keys differ, and the timeouts are equal.
-pub async fn write(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec<WriteResult> {
+pub async fn write(
+    inner: &Arc<Inner>,
+    requests: Vec<WriteRequest>,
+    arrived: Instant,
+) -> Vec<WriteResult> {
     let mut results = if inner.ctx.replica.jobs.clients().has_single_writes() {
-        let write = |some| write_free_keys(inner, some);
+        let write = |some| write_free_keys(inner, some, arrived);
         inner.queues.turns.write(&requests, write).await
     } else {
-        write_free_keys(inner, &requests).await
+        write_free_keys(inner, &requests, arrived).await
     };
     let others = results.iter_mut().zip(requests);
     let others = others.filter(|(result, _)| result.is_none());
     stream::iter(others)
         .for_each_concurrent(SINGLES_AT_ONCE, |(result, request)| async move {
-            let (caller, answer) = Caller::new(|_| {});
+            let (caller, answer) = Caller::new(arrived, request.timeout, |_| {});
             key_queue::write(inner, request, caller);
             *result = Some(answer.await);
         })
@@ -41,10 +46,11 @@ pub async fn write(inner: &Arc<Inner>, requests: Vec<WriteRequest>) -> Vec<Write
     results.into_iter().flatten().collect()
 }
 
-/// `None` for the requests that were left out, skipped by a replica, or have met a value that may be due.
+/// `None` for the requests that were left out, were skipped or outbid before their proposal, or have met a value that may be due.
 async fn write_free_keys(
     inner: &Arc<Inner>,
     requests: &[WriteRequest],
+    arrived: Instant,
 ) -> Vec<Option<WriteResult>> {
     let mut results = vec![None; requests.len()];
     let Some(first) = requests.first() else {
@@ -52,8 +58,7 @@ async fn write_free_keys(
     };
     let time = inner.remembered_time();
     let lock = |(at, request): (usize, &WriteRequest)| {
-        let is_alike = request.value.is_some() == first.value.is_some();
-        if !is_alike || request.needs_election() {
+        if request.value.is_some() != first.value.is_some() {
             return None;
         }
         let locked = Locked {
@@ -68,13 +73,33 @@ async fn write_free_keys(
     };
     let (indexes, locked): (Vec<_>, Vec<_>) = requests.iter().enumerate().filter_map(lock).unzip();
     // each single write reports why this failed
-    let deadline = Instant::now() + first.timeout;
+    let deadline = arrived + first.timeout;
     let Ok(mut writes) = Writes::new(Arc::clone(inner), locked, Source::Batch, deadline) else {
         return results;
     };
-    for (at, result) in indexes.into_iter().zip(writes.run_to_results().await) {
-        results[at] = result.filter(|r| !matches!(r, Err(ReplicationError::MayBeDue { .. })));
-    }
+    let mut proposed = Vec::new();
+    let report = |at: usize, ending| match ending {
+        Ending::Ended(result) => results[indexes[at]] = Some(result),
+        Ending::Alone(alone) if !alone.can_be_repeated() => {
+            let (reply, result) = oneshot::channel();
+            tokio::spawn(groups::run_alone(
+                Arc::clone(inner),
+                Source::Batch,
+                alone,
+                reply,
+            ));
+            proposed.push((indexes[at], result));
+        }
+        // its record may be large, so it waits for its turn
+        Ending::Alone(_) | Ending::Finished => {}
+    };
+    writes.run(report).await;
     tokio::spawn(writes.tail());
+    for (at, result) in proposed {
+        results[at] = Some(result.await.unwrap_or_else(|_| Err(interrupted())));
+    }
+    for result in &mut results {
+        result.take_if(|r| matches!(r, Err(ReplicationError::MayBeDue { .. })));
+    }
     results
 }

@@ -8,9 +8,10 @@ use tokio::time::Instant;
 use super::{Caller, due_values};
 use crate::{
     coordinator::{
-        Inner, ReplicationError, WriteOutcome, WriteRequest,
+        Inner, ReplicationError, WriteRequest,
         driver::writing::{Locked, Purpose},
-        protocol::update::{Chain, Update},
+        interrupted,
+        protocol::update::{Chain, Evaluation, Update},
     },
     key_locks::KeyGuard,
 };
@@ -41,13 +42,12 @@ pub async fn run(
     let (updates, callers): (Vec<_>, Vec<_>) =
         waiting.into_iter().map(|w| (w.update, w.caller)).unzip();
     match store(inner, key, updates, lock, until).await {
-        Ok((chain, outcome)) => {
-            let values = chain.values(outcome.found.as_ref());
-            for (caller, found) in callers.into_iter().zip(values.iter()) {
+        Ok((evaluation, waited)) => {
+            for (caller, found) in callers.into_iter().zip(&evaluation.values) {
                 let answer = Updated {
                     found: found.clone(),
-                    now: chain.now,
-                    waited: started - caller.began + outcome.waited,
+                    now: evaluation.now,
+                    waited: started - caller.began + waited,
                 };
                 caller.answer(Ok(answer));
             }
@@ -66,17 +66,19 @@ async fn store(
     updates: Vec<Arc<dyn Update>>,
     lock: KeyGuard,
     until: Instant,
-) -> Result<(Arc<Chain>, WriteOutcome), ReplicationError> {
+) -> Result<(Arc<Evaluation>, Duration), ReplicationError> {
     let now = if updates.iter().any(|update| update.may_set_deadline()) {
         inner.time_for_deadlines(until).await?
     } else {
         inner.time_to_show()
     };
-    let chain = Chain::new(updates, now);
+    let asked = Instant::now();
+    let chain = Chain::new(updates, move || now + asked.elapsed().as_millis() as u64);
     let locked = Locked {
-        request: WriteRequest::update(key, Arc::clone(&chain)),
+        request: WriteRequest::update(key, chain),
         purpose: Purpose::Write { dots: 1 },
         lock,
     };
-    Ok((chain, due_values::write(inner, locked, until).await?))
+    let outcome = due_values::write(inner, locked, until).await?;
+    Ok((outcome.found.ok_or_else(interrupted)?, outcome.waited))
 }

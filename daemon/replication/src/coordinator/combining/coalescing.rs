@@ -46,13 +46,13 @@ pub async fn run(
     for (distance, superseded) in (1..).zip(writes.into_iter().rev()) {
         let earlier = result.clone().map(|last| WriteOutcome {
             context: earlier_context(&last.record, distance),
-            waited: started - superseded.caller.began,
+            waited: last.waited + (started - superseded.caller.began),
             ..last
         });
         superseded.caller.answer(earlier);
     }
     if let Ok(outcome) = &mut result {
-        outcome.waited = started - caller.began;
+        outcome.waited += started - caller.began;
     }
     caller.answer(result);
 }

@@ -109,7 +109,12 @@ async fn run_group(inner: Arc<Inner>, first: Profile, group: Vec<(Locked, Reply)
     writes.tail().await;
 }
 
-async fn run_alone(inner: Arc<Inner>, source: Source, mut write: Box<Writes>, reply: Reply) {
+pub(super) async fn run_alone(
+    inner: Arc<Inner>,
+    source: Source,
+    mut write: Box<Writes>,
+    reply: Reply,
+) {
     let singles = &inner.queues.groups.background_singles;
     let turn = match source {
         // the turns may be taken by keys without a quorum, and clients must not wait for those
@@ -119,7 +124,7 @@ async fn run_alone(inner: Arc<Inner>, source: Source, mut write: Box<Writes>, re
         },
         Source::SingleRequests | Source::Batch => None,
     };
-    let result = write.run_to_results().await.pop().flatten();
+    let result = write.run_to_result().await;
     drop(turn);
     let _ = reply.send(result.unwrap_or_else(|| Err(interrupted())));
     write.tail().await;

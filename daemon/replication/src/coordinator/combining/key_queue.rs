@@ -27,48 +27,60 @@ pub enum Waiter {
 }
 
 pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutcome>) {
-    let (key, timeout) = (request.key.clone(), request.timeout);
+    let (key, times) = (request.key.clone(), (caller.deadline, caller.timeout));
     let write = WaitingWrite { request, caller };
     if let Some(lock) = inner.ctx.replica.own_writes.try_lock(&key) {
-        let deadline = write.caller.began + timeout;
         tokio::spawn(coalescing::run(
             Arc::clone(inner),
             vec![write],
             lock,
-            deadline,
+            times.0,
         ));
     } else {
         let kind = PlaceKind::of(&write.request);
-        enqueue(inner, key, kind, timeout, Waiter::Write(write));
+        enqueue(inner, key, kind, times, Waiter::Write(write));
     }
 }
 
-pub fn update(
-    inner: &Arc<Inner>,
-    key: Key,
-    update: Arc<dyn Update>,
-    timeout: Duration,
-    caller: Caller<Updated>,
-) {
-    let kind = PlaceKind::Updates(update.scope());
-    let waiter = Waiter::Update(WaitingUpdate { update, caller });
-    enqueue(inner, key, kind, timeout, waiter);
+pub fn update(inner: &Arc<Inner>, key: Key, update: Arc<dyn Update>, caller: Caller<Updated>) {
+    let (kind, times) = (
+        PlaceKind::Updates(update.scope()),
+        (caller.deadline, caller.timeout),
+    );
+    enqueue(
+        inner,
+        key,
+        kind,
+        times,
+        Waiter::Update(WaitingUpdate { update, caller }),
+    );
 }
 
-fn enqueue(inner: &Arc<Inner>, key: Key, kind: PlaceKind, timeout: Duration, waiter: Waiter) {
-    let mut places = inner.queues.keys.lock();
-    // read under the mutex, so that no write seems older than the place that it finds
-    let now = Instant::now();
-    let opened = places.enter(&key, kind, now, timeout, waiter);
-    drop(places);
+fn enqueue(
+    inner: &Arc<Inner>,
+    key: Key,
+    kind: PlaceKind,
+    (deadline, timeout): (Instant, Duration),
+    waiter: Waiter,
+) {
+    let opened = inner
+        .queues
+        .keys
+        .lock()
+        .enter(&key, kind, deadline, timeout, waiter);
     if let Some(id) = opened {
-        tokio::spawn(run_place(Arc::clone(inner), key, id, now + timeout));
+        tokio::spawn(run_place(Arc::clone(inner), key, id, deadline));
     }
 }
 
 async fn run_place(inner: Arc<Inner>, key: Key, id: PlaceId, deadline: Instant) {
     let lock = inner.lock_key(&key, deadline).await;
     let waiters = inner.queues.keys.lock().close(&key, id);
+    let deadlines = waiters.iter().map(|waiter| match waiter {
+        Waiter::Write(write) => write.caller.deadline,
+        Waiter::Update(update) => update.caller.deadline,
+    });
+    let deadline = deadlines.fold(deadline, Ord::min);
     let (mut writes, mut updates) = (Vec::new(), Vec::new());
     for waiter in waiters {
         match (waiter, &lock) {

@@ -3,7 +3,7 @@
 //!
 //! A read stores nothing new, so it can restart at any time.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use ringmaster_shared::{api::data::Consistency, id::NodeId, key::Key};
 use tokio::time::Instant;
@@ -166,6 +166,7 @@ impl Reads {
                     repaired: done.repaired,
                     quorum_achieved: done.quorum_achieved,
                     record: done.record,
+                    waited: Duration::ZERO,
                 };
                 self.end(at, Some(Ok(outcome)));
             }

@@ -212,17 +212,23 @@ impl Writes {
         }
     }
 
-    /// The result of each key. `None` for a finished proposal, and for a write that would continue alone: that is
-    /// dropped, so several keys must hold no elections.
-    pub async fn run_to_results(&mut self) -> Vec<Option<WriteResult>> {
-        let mut results = vec![None; self.keys.len()];
-        let report = |at: usize, ending| {
+    /// For a single key. `None` for a finished proposal.
+    pub async fn run_to_result(&mut self) -> Option<WriteResult> {
+        let mut last = None;
+        let report = |_, ending| {
             if let Ending::Ended(result) = ending {
-                results[at] = Some(result);
+                last = Some(result);
             }
         };
         self.run(report).await;
-        results
+        last
+    }
+
+    /// Whether no replica can have a record of these writes, so that they may be dropped and repeated.
+    pub fn can_be_repeated(&self) -> bool {
+        self.keys
+            .iter()
+            .all(|write| write.operation.dot_state().is_none())
     }
 
     /// Releases the lock of a single key until `turn` is ready. Only for an expiry, which has no dot.
@@ -315,7 +321,7 @@ impl Writes {
                         // it grows slowly, because a whole chain waits
                         rounds::update_backoff(election_ms).jittered(self.backoffs / 2)
                     } else {
-                        rand::rng().random_range(rounds::PACE..BACKOFF.delay(self.backoffs))
+                        rand::rng().random_range(rounds::PAUSE_MIN..BACKOFF.delay(self.backoffs))
                     };
                     self.backoffs += 1;
                     let until = (Instant::now() + pause).min(driver.deadline);
@@ -337,13 +343,14 @@ impl Writes {
                 }
                 Step::Done(Some(written)) => {
                     let mut outcome = driver.outcome(at, write, written);
-                    if write.operation.is_update() {
+                    let is_update = write.operation.is_update();
+                    if is_update || self.backoffs > 0 {
                         // the earlier attempts have lost against other writes of the key
                         outcome.waited = self.attempt_began - self.began;
-                        if outcome.fence.is_some() {
-                            let took_ms = self.attempt_began.elapsed().as_millis() as u64;
-                            driver.inner.election_ms.store(took_ms + 1, Relaxed);
-                        }
+                    }
+                    if is_update && outcome.fence.is_some() {
+                        let took_ms = self.attempt_began.elapsed().as_millis() as u64;
+                        driver.inner.election_ms.store(took_ms + 1, Relaxed);
                     }
                     return self.end(at, Ending::Ended(Ok(outcome)));
                 }
@@ -490,6 +497,10 @@ impl Driver {
         let failed = |error: IdentityError| ReplicationError::Storage(error.to_string());
         let dot = identity.next_dots(write.dots).map_err(failed)?;
         let hlc = self.inner.ctx.stamp_version(seen).map_err(failed)?;
+        // last, so that no pause of the process gives an old request a timestamp above later writes
+        if Instant::now() >= self.deadline {
+            return Err(self.error(at, operation.on_deadline()));
+        }
         Ok((dot, hlc))
     }
 

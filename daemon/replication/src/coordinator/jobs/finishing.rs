@@ -73,6 +73,5 @@ async fn finish(inner: &Arc<Inner>, key: Key) -> Result<(), ReplicationError> {
         Source::Background,
         deadline,
     )?;
-    let result = writes.run_to_results().await.pop().flatten();
-    result.transpose().map(drop)
+    writes.run_to_result().await.transpose().map(drop)
 }

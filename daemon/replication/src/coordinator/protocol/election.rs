@@ -29,11 +29,11 @@ use std::sync::Arc;
 use ringd_base::failpoints::broken;
 use ringmaster_shared::{
     proposal::WriteBallot,
-    version::{Dot, Record, Value, VersionVector},
+    version::{Dot, Record, VersionVector},
 };
 
 pub use self::ballot::Ballot;
-use super::{in_place::InPlace, request::WriteRequest, step::OperationFailure};
+use super::{in_place::InPlace, request::WriteRequest, step::OperationFailure, update::Evaluation};
 
 /// How a ballot has ended.
 #[derive(Debug, Clone, PartialEq)]
@@ -78,8 +78,8 @@ struct Own {
     dot: Dot,
     /// The round of its latest proposal.
     round: u64,
-    /// The value from which an update has computed it.
-    found: Option<Value>,
+    /// How an update has computed it.
+    found: Option<Arc<Evaluation>>,
 }
 
 impl Election {
@@ -137,8 +137,8 @@ impl Election {
         self.own.as_ref().map(|own| own.record.clone())
     }
 
-    /// The value from which the record of an update was computed.
-    pub fn found(&self) -> Option<Value> {
+    /// How the record of an update was computed.
+    pub fn found(&self) -> Option<Arc<Evaluation>> {
         self.own.as_ref()?.found.clone()
     }
 

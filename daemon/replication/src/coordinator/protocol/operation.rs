@@ -5,7 +5,7 @@
 //! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
 //! - An update runs as a conditional write does. Its look reads the value. If it changes nothing, it ends as a quorum read.
-//! - A renewal runs as a conditional write does. An expiry needs no look, and ends with the record that a read returns.
+//! - A renewal runs as a conditional write does. An expiry looks only after it was outbid, and ends with the record that a read returns.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
 //! - A replica that reports a full disk in the version query or with its promise does not count for the write.
@@ -117,6 +117,7 @@ pub struct WriteOperation {
     used_round: u64,
     /// Rounds that the next ballot skips.
     skipped_rounds: u64,
+    was_outbid: bool,
     dot: Option<Dot>,
     /// Further attempts after a stale refusal, or a refusal that the quorum read did not confirm.
     attempts_left: u32,
@@ -134,6 +135,7 @@ impl WriteOperation {
             only_finishes: false,
             used_round: 0,
             skipped_rounds: 0,
+            was_outbid: false,
             dot: None,
             attempts_left: AGAIN_MAX,
         }
@@ -168,6 +170,11 @@ impl WriteOperation {
 
     pub fn is_update(&self) -> bool {
         self.request.is_update()
+    }
+
+    /// Whether it succeeds as a quorum read if the record needs no change.
+    fn may_change_nothing(&self) -> bool {
+        self.is_update() || matches!(self.change_in_place(), Some(InPlace::Expiry { .. }))
     }
 
     fn change_in_place(&self) -> Option<InPlace> {
@@ -230,7 +237,7 @@ impl WriteOperation {
             Phase::Look(responses) if !responses.can_be_met() => self.next(Start::Ballot),
             _ if replicas.is_empty() => Step::Wait,
             _ => {
-                let request = if self.is_update() {
+                let request = if self.may_change_nothing() {
                     ReplicaRequest::Record
                 } else {
                     ReplicaRequest::Version
@@ -247,7 +254,9 @@ impl WriteOperation {
         let fate = self.election.as_mut().map(|e| e.fate(&clock));
         match fate {
             Some(Fate::Won) => self.next(Start::Read),
-            Some(Fate::NotProposed) if !holds && self.is_update() => self.next(Start::Read),
+            Some(Fate::NotProposed) if !holds && self.may_change_nothing() => {
+                self.next(Start::Read)
+            }
             Some(Fate::NotProposed) if !holds => {
                 let present = presence.has_value();
                 self.refuse(OperationFailure::Precondition { clock, present })
@@ -293,11 +302,9 @@ impl WriteOperation {
                 if promised.ends_round() {
                     step
                 } else {
-                    self.skipped_rounds = if self.is_update() {
-                        rounds::OVERTAKE
-                    } else {
-                        0
-                    };
+                    let overtakes =
+                        std::mem::replace(&mut self.was_outbid, true) || self.is_update();
+                    self.skipped_rounds = if overtakes { rounds::OVERTAKE } else { 0 };
                     Step::BackOff
                 }
             }
@@ -365,7 +372,7 @@ impl WriteOperation {
                 return Step::Wait;
             }
             MachineStep::Ask(requests) => return Step::Ask(requests),
-            MachineStep::Failed(failure) => return Step::Failed(self.for_client(failure)),
+            MachineStep::Failed(failure) => return self.after_failed_read(failure),
             MachineStep::Done(_) if self.only_finishes => return Step::Done(None),
             MachineStep::Done(done) => done.record,
         };
@@ -390,9 +397,13 @@ impl WriteOperation {
             return Step::Failed(refusal);
         }
         if self.request.changes_nothing(&record) {
-            return Step::Done(Some(Written::unchanged(record)));
+            let found = self.request.evaluation(&record);
+            return Step::Done(Some(Written {
+                found,
+                ..Written::unchanged(record)
+            }));
         }
-        if self.is_update() {
+        if self.may_change_nothing() {
             // this is common on a busy lock, so only the deadline limits the attempts
             return self.next(start);
         }
@@ -402,6 +413,18 @@ impl WriteOperation {
         }
         let again = self.retry(start);
         again.unwrap_or(Step::Failed(OperationFailure::Contended))
+    }
+
+    fn after_failed_read(&mut self, failure: OperationFailure) -> Step {
+        let Replicas { needs, reach, .. } = &self.replicas;
+        if let Phase::Read(machine) = &mut self.phase
+            && let Some((second, MachineStep::Ask(requests))) =
+                machine.among_read_only(needs.clone(), reach)
+        {
+            *machine = second;
+            return Step::Begin(requests);
+        }
+        Step::Failed(self.for_client(failure))
     }
 
     /// The failure of a step, with the outcome of the whole write.
@@ -423,7 +446,9 @@ impl WriteOperation {
                 true
             }
             Phase::Write(machine) => earlier.is_at_risk(actor, key, |dot| !machine.has_seen(dot)),
-            Phase::Ballot(ballot) => earlier.is_at_risk(actor, key, |dot| !ballot.has_seen(dot)),
+            Phase::Ballot(ballot) => {
+                earlier.is_at_risk_in_election(actor, key, |dot| !ballot.has_seen(dot))
+            }
             _ => false,
         }
     }
@@ -453,14 +478,19 @@ impl WriteOperation {
     /// `None` if no replica has the dot, and none ever will.
     pub fn dot_state(&self) -> Option<DotState> {
         let dot = self.dot.clone()?;
-        let may_exist = match (&self.phase, &self.election) {
-            (Phase::Write(machine) | Phase::StoreOwn(machine), _) if machine.is_on_quorum() => {
-                return Some(DotState::OnQuorum(dot));
+        match &self.phase {
+            Phase::Write(machine) | Phase::StoreOwn(machine) if machine.is_on_quorum() => {
+                Some(DotState::OnQuorum(dot))
             }
-            (Phase::Write(machine), _) => machine.may_have_written(),
-            (_, election) => election.as_ref().is_some_and(|e| e.may_have_won()),
-        };
-        may_exist.then_some(DotState::Unresolved(dot))
+            Phase::Write(machine) => machine
+                .may_have_written()
+                .then_some(DotState::Unresolved(dot)),
+            _ => self
+                .election
+                .as_ref()?
+                .may_have_won()
+                .then_some(DotState::Proposed(dot)),
+        }
     }
 
     /// After the end: the machine that stores this write, for the replicas that have not answered yet.

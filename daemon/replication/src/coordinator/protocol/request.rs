@@ -15,7 +15,7 @@ use ringmaster_shared::{
 };
 
 pub use self::condition::{Condition, SIBLING_BYTES_MAX, SIBLINGS_MAX, SIBLINGS_WARN};
-use super::update::{Chain, Scope};
+use super::update::{Chain, Evaluation, Scope};
 
 #[derive(Debug, Clone)]
 pub struct WriteRequest {
@@ -104,6 +104,14 @@ impl WriteRequest {
         };
         let has_value = base.presence().has_value() || broken("empty-delete");
         is_bare && has_value && !broken("bare-delete")
+    }
+
+    /// What an update does with `held`; `None` for other writes.
+    pub fn evaluation(&self, held: &Record) -> Option<Arc<Evaluation>> {
+        match &self.condition {
+            Condition::ChangedBy(chain) => Some(chain.evaluate(held)),
+            _ => None,
+        }
     }
 
     /// The sibling that this write adds to a key that holds `base`.

@@ -6,6 +6,9 @@ use ringmaster_shared::{clock::Hlc, id::NodeId, version::VersionVector};
 
 use super::messages::ReplicaRequest;
 
+/// Why the replicas are missing for a write whose deadline passed between two attempts.
+pub const CONTENDED: &str = "busy with other writes of the key";
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperationFailure {
     /// Too few replicas are available; nothing was stored.

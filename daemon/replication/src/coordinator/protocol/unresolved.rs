@@ -6,6 +6,8 @@
 //! context or a condition would otherwise drop, unseen, what a client may have read. So it takes
 //! its dot from a new actor.
 //!
+//! An elected write may cover an unresolved proposal: its ballot would have found one that can win, and defeats any other.
+//!
 //! A query that reaches no quorum may miss acknowledged dots too. So such a write takes a new actor unless
 //! no write of its partition has reached a quorum under the current one.
 //!
@@ -31,15 +33,23 @@ const RANGES: u16 = 256;
 pub enum DotState {
     OnQuorum(Dot),
     Unresolved(Dot),
+    /// Unresolved, and stored only if it has won an election.
+    Proposed(Dot),
+}
+
+/// The highest unresolved counters of a key. A write that has seen or superseded one has dealt with the lower ones.
+#[derive(Debug, Clone, Copy, Default)]
+struct Highest {
+    of_all: u64,
+    without_election: Option<u64>,
 }
 
 #[derive(Debug, Clone, Default)]
 pub struct UnresolvedDots {
     /// The actor of the tracked dots. Dots of earlier actors are safe: no new dot can cover them.
     actor: Option<Actor>,
-    /// The highest unresolved counter, by key hash: a write that has seen or superseded it has
-    /// dealt with the lower ones.
-    counters: HashMap<u64, u64>,
+    /// By key hash.
+    counters: HashMap<u64, Highest>,
     /// Every key counts as unresolved.
     every_key: bool,
     on_quorum: QuorumKeys,
@@ -79,12 +89,13 @@ impl UnresolvedDots {
     pub fn record(&mut self, key: &Key, state: &DotState) {
         match state {
             DotState::OnQuorum(dot) => self.settle(key, dot),
-            DotState::Unresolved(dot) => self.note(key, dot),
+            DotState::Unresolved(dot) => self.note(key, dot, false),
+            DotState::Proposed(dot) => self.note(key, dot, true),
         }
     }
 
     /// Records that the write of `key` with `dot` ended without being confirmed by a write quorum.
-    fn note(&mut self, key: &Key, dot: &Dot) {
+    fn note(&mut self, key: &Key, dot: &Dot, is_proposal: bool) {
         let known = self.actor.as_ref().map(|a| a.epoch);
         if known.is_some_and(|epoch| epoch > dot.actor.epoch) {
             return;
@@ -101,8 +112,11 @@ impl UnresolvedDots {
             self.every_key = true;
             return;
         }
-        let counter = self.counters.entry(hash).or_default();
-        *counter = dot.counter.max(*counter);
+        let highest = self.counters.entry(hash).or_default();
+        highest.of_all = highest.of_all.max(dot.counter);
+        if !is_proposal {
+            highest.without_election = highest.without_election.max(Some(dot.counter));
+        }
     }
 
     /// Records that `dot` is on a write quorum after all, where every later query sees it.
@@ -121,7 +135,12 @@ impl UnresolvedDots {
         }
         let same = self.actor.as_ref() == Some(&dot.actor);
         // a higher counter belongs to a later write, which has seen or superseded this one
-        if same && self.counters.get(&hash).is_some_and(|n| *n <= dot.counter) {
+        if same
+            && self
+                .counters
+                .get(&hash)
+                .is_some_and(|n| n.of_all <= dot.counter)
+        {
             self.counters.remove(&hash);
         }
     }
@@ -139,14 +158,34 @@ impl UnresolvedDots {
 
     /// Whether the next dot of `actor` for `key` would cover an unresolved one that is `unseen`.
     pub fn is_at_risk(&self, actor: &Actor, key: &Key, unseen: impl Fn(&Dot) -> bool) -> bool {
+        self.covers_unseen(actor, key, |highest| Some(highest.of_all), unseen)
+    }
+
+    /// The same for a write that has the promises of a ballot.
+    pub fn is_at_risk_in_election(
+        &self,
+        actor: &Actor,
+        key: &Key,
+        unseen: impl Fn(&Dot) -> bool,
+    ) -> bool {
+        self.covers_unseen(actor, key, |highest| highest.without_election, unseen)
+    }
+
+    fn covers_unseen(
+        &self,
+        actor: &Actor,
+        key: &Key,
+        which: fn(&Highest) -> Option<u64>,
+        unseen: impl Fn(&Dot) -> bool,
+    ) -> bool {
         if self.is_resolved(actor) || broken("new-actor") {
             return false;
         }
-        let dot = |counter: &u64| Dot {
+        let dot = |counter| Dot {
             actor: actor.clone(),
-            counter: *counter,
+            counter,
         };
-        let kept = self.counters.get(&key.hash());
+        let kept = self.counters.get(&key.hash()).and_then(which);
         self.every_key || kept.is_some_and(|counter| unseen(&dot(counter)))
     }
 }

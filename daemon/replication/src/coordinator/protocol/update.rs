@@ -38,42 +38,54 @@ pub fn value_of(record: &Record) -> Option<&Value> {
     record.winner()?.value.as_ref()
 }
 
+/// What a [`Chain`] does with one value.
+#[derive(Debug, PartialEq)]
+pub struct Evaluation {
+    /// Read after the value was found. So its deadline does not count from a later moment.
+    pub now: u64,
+    /// The value that each update finds, and then the one that the last leaves.
+    pub values: Vec<Option<Value>>,
+}
+
 /// Updates that take effect directly after each other. Only the last value is stored.
 pub struct Chain {
     updates: Vec<Arc<dyn Update>>,
     pub scope: Scope,
-    pub now: u64,
-    /// The latest result of [`Self::values`]: the steps of an election mostly find the same value.
-    latest: Mutex<Arc<[Option<Value>]>>,
+    /// In Unix milliseconds.
+    clock: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// The steps of an election mostly find the same value.
+    latest: Mutex<Option<Arc<Evaluation>>>,
 }
 
 impl Chain {
-    pub fn new(updates: Vec<Arc<dyn Update>>, now: u64) -> Arc<Self> {
-        let latest = Mutex::default();
+    pub fn new(
+        updates: Vec<Arc<dyn Update>>,
+        clock: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> Arc<Self> {
         let scope = updates.iter().map(|update| update.scope()).max();
         Arc::new(Self {
             scope: scope.unwrap_or(Scope::Store),
             updates,
-            now,
-            latest,
+            clock: Box::new(clock),
+            latest: Mutex::default(),
         })
     }
 
-    /// The value that each update finds, and then the one that the last leaves.
-    pub fn values(&self, held: Option<&Value>) -> Arc<[Option<Value>]> {
+    pub fn evaluate(&self, held: &Record) -> Arc<Evaluation> {
         let mut latest = self.latest.lock();
-        if latest.first().map(Option::as_ref) != Some(held) {
-            let mut values = vec![held.cloned()];
+        latest.take_if(|known| known.values[0].as_ref() != value_of(held));
+        let evaluation = latest.get_or_insert_with(|| {
+            let (now, mut values) = ((self.clock)(), vec![value_of(held).cloned()]);
             for (at, update) in self.updates.iter().enumerate() {
-                values.push(update.apply(values[at].as_ref(), self.now));
+                values.push(update.apply(values[at].as_ref(), now));
             }
-            *latest = values.into();
-        }
-        Arc::clone(&latest)
+            Arc::new(Evaluation { now, values })
+        });
+        Arc::clone(evaluation)
     }
 
     pub fn value_after(&self, held: &Record) -> Option<Value> {
-        self.values(value_of(held))[self.updates.len()].clone()
+        self.evaluate(held).values[self.updates.len()].clone()
     }
 
     /// A delete also removes the values of siblings that have lost.
@@ -86,7 +98,7 @@ impl Chain {
 
 impl fmt::Debug for Chain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} at {}", self.updates, self.now)
+        self.updates.fmt(f)
     }
 }
 
@@ -98,3 +110,20 @@ impl PartialEq for Chain {
 }
 
 impl Eq for Chain {}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    use super::*;
+    use crate::testing::record;
+
+    #[test]
+    fn the_time_is_read_again_for_a_value_that_another_write_has_left() {
+        let ticks = AtomicU64::new(1);
+        let chain = Chain::new(Vec::new(), move || ticks.fetch_add(1, Relaxed));
+        let (first, later) = (record("a", 1, 1), record("a", 2, 2));
+        let times = [&first, &first, &later].map(|held| chain.evaluate(held).now);
+        assert_eq!(times, [1, 1, 2]);
+    }
+}

@@ -13,7 +13,7 @@
 //!   the record before it was [overtaken](ReplicaResponse::Overtaken).
 //!
 //! **Conditional writes** win an election before they come here: see `election`.
-//! In a batch, and while nodes of 0.1.0 are members, they end with a [`final_query`] instead.
+//! While nodes of 0.1.0 are members, they end with a [`final_query`] instead.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use ringmaster_shared::{
     clock::Hlc,
     id::NodeId,
     quorum::QuorumRequirement,
-    version::{Dot, Record, RecordVersion, Value},
+    version::{Dot, Record, RecordVersion},
 };
 
 pub mod final_query;
@@ -34,7 +34,7 @@ use super::{
     quorum::{Nodes, QuorumTracker, Reach},
     request::{Needs, WriteRequest, needs_at},
     step::{MachineStep, OperationFailure},
-    update::value_of,
+    update::Evaluation,
 };
 use crate::rounds;
 
@@ -54,15 +54,15 @@ pub struct Written {
     pub quorum_achieved: bool,
     /// After an election: the round in which the record was first proposed.
     pub fence: Option<u64>,
-    /// The value to which an update was applied.
-    pub found: Option<Value>,
+    /// What the updates of a chain have found.
+    pub found: Option<Arc<Evaluation>>,
 }
 
 impl Written {
     /// The result of an expiry or update that changes nothing in this record, which a quorum has.
     pub fn unchanged(record: Arc<Record>) -> Self {
         Self {
-            found: value_of(&record).cloned(),
+            found: None,
             record,
             successful: Vec::new(),
             slowest: None,

@@ -486,7 +486,8 @@ impl Turn<'_> {
                 Step::Done(written) => {
                     if let Some(written) = written {
                         if let Op::Apply(function) = self.op() {
-                            let found = written.found.map(|value| bits(&value).ilog2() as WriteId);
+                            let found = written.found.expect("an evaluation").values[0].clone();
+                            let found = found.map(|value| bits(&value).ilog2() as WriteId);
                             return self.end_write(&operation, function.outcome(found));
                         }
                         if let Some(fence) = written.fence.filter(|_| self.program.reports_fences) {

@@ -208,7 +208,7 @@ fn a_due_value_is_read_although_disks_fill_up_during_its_renewal() {
         .client(4, &[Read])
         .at(DUE)
         .with(|faults| faults.full_disks = 2);
-    let broken = while_broken("read-only-renewal", || outcomes(&scenario, 2));
+    let broken = while_broken("read-only-proposal", || outcomes(&scenario, 2));
     assert!(broken.contains(&Outcome::NoEffect), "{broken:?}");
     let mut ended = outcomes(&scenario, 2);
     // a timeout, which needs no full disk

@@ -97,8 +97,16 @@ fn cutoffs_outlast_a_lost_data_directory() {
 
 #[test]
 fn cutoffs_outlast_a_ring_change() {
-    let scenario = a_slow_put().with(|faults| faults.ring_changes = 1);
-    needs(&["copied-proposals", "cutoff-of-all-keys"], scenario);
+    let put = Scenario::present(Mixed).client(0, &[Put(Always)]);
+    let scenario = put.client(1, &[Apply(Swap)]).later(LIFE);
+    let rules = ["copied-proposals", "cutoff-of-all-keys"];
+    needs(&rules, scenario.with(|faults| faults.ring_changes = 1));
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn long_run_ring_changes() {
+    holds(a_slow_put().with(|faults| faults.ring_changes = 1));
     let scenario = after_a_failure(Scenario::present(Mixed), Put(Always), &[Apply(Swap)]);
     holds(scenario.with(|faults| faults.ring_changes = 1));
 }

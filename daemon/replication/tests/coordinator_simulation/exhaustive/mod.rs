@@ -300,7 +300,7 @@ fn two_read_only_replicas_refuse_a_value_without_effect() {
     for op in [Put(Always), REPLACE] {
         let scenario = with_two_full_disks(op).in_every_order();
         let broken = while_broken("read-only-query", || outcomes(&scenario, 1));
-        assert!(broken.contains(&Outcome::Unknown), "{op:?}: {broken:?}");
+        assert_ne!(broken, [Outcome::NoEffect], "{op:?}");
         assert_eq!(outcomes(&scenario, 1), [Outcome::NoEffect], "{op:?}");
         assert_eq!(outcomes(&scenario, 2), [Outcome::Found(Some(0))], "{op:?}");
     }

@@ -3,12 +3,18 @@
 
 use std::sync::Arc;
 
-use ringmaster_shared::version::Value;
+use ringd_base::failpoints::while_broken;
+use ringmaster_shared::{proposal::WriteBallot, version::Value};
 
 use super::{
+    super::{
+        replica::{REPLICAS, node_id},
+        world::request_for,
+    },
     REPLACE,
+    client::replicas,
     expiry::{DUE, RENEW, expiring},
-    holds, needs,
+    holds, needs, outcomes,
     scenario::{
         Function::{self, Create, Del, Swap, Take},
         Op::{Apply, Delete, Finish, Put, Read},
@@ -16,21 +22,28 @@ use super::{
         When::Always,
     },
     verdict::{
+        Outcome,
         Promise::{Mixed, Register},
         WriteId,
     },
 };
 use crate::{
-    coordinator::protocol::update::{Chain, Scope, Update},
-    testing::number,
+    coordinator::protocol::{
+        messages::{ReplicaRequest, ReplicaResponse},
+        operation::{Step, WriteOperation},
+        request::Condition,
+        update::{Chain, Scope, Update},
+    },
+    rounds,
+    testing::{number, record},
 };
 
 pub fn chain_of(function: Function, id: WriteId) -> Arc<Chain> {
     let update = |function| Arc::new((function, id)) as Arc<dyn Update>;
     match function {
         // the second finds nothing, and must not make the chain rank as it would alone
-        Take => Chain::new(vec![update(Take), update(Del)], 0),
-        _ => Chain::new(vec![update(function)], 0),
+        Take => Chain::new(vec![update(Take), update(Del)], || 0),
+        _ => Chain::new(vec![update(function)], || 0),
     }
 }
 
@@ -104,6 +117,52 @@ fn a_lock_of_updates_has_one_holder_although_its_tombstone_is_collected() {
         .client(2, &[Apply(Take)])
         .client(2, &[Apply(Create)]);
     holds(scenario.with(|faults| faults.collections = 1));
+}
+
+#[test]
+fn a_delete_succeeds_although_disks_fill_up_during_an_update() {
+    let scenario = Scenario::present(Register)
+        .client(1, &[Apply(Swap)])
+        .client(4, &[Apply(Del)])
+        .with(|faults| faults.full_disks = 2);
+    for rule in ["read-only-proposal", "read-only-winner"] {
+        let broken = while_broken(rule, || outcomes(&scenario, 2));
+        assert!(broken.contains(&Outcome::NoEffect), "{rule}: {broken:?}");
+    }
+    assert_eq!(outcomes(&scenario, 2), [Outcome::Found(Some(0))]);
+}
+
+#[test]
+fn a_delete_of_nothing_succeeds_although_disks_fill_up_during_a_put() {
+    let scenario = Scenario::absent(Mixed)
+        .client(0, &[Put(Always)])
+        .client(2, &[Apply(Del)])
+        .with(|faults| faults.full_disks = 2);
+    let broken = while_broken("read-only-quorum", || outcomes(&scenario, 2));
+    assert!(broken.contains(&Outcome::NoEffect), "{broken:?}");
+    assert_eq!(outcomes(&scenario, 2), [None, Some(0)].map(Outcome::Found));
+}
+
+#[test]
+fn a_write_that_is_outbid_twice_overtakes_the_updates_of_a_busy_key() {
+    let request = request_for(1, Condition::Present);
+    let mut operation = WriteOperation::new(request, replicas(), node_id(REPLICAS));
+    let (least, replica) = (WriteBallot { round: 1, tie: 0 }, node_id(0));
+    let mut bid = || {
+        operation.attempt(least);
+        let version = Some(record("first", 1, 1).version());
+        operation.on_response(&replica, ReplicaResponse::Version(version));
+        let Step::Ask(requests) = operation.attempt(least) else {
+            panic!("no ballot");
+        };
+        let ReplicaRequest::Prepare { ballot } = requests[0].1 else {
+            panic!("no ballot");
+        };
+        let taken = WriteBallot { tie: 1, ..ballot };
+        operation.on_response(&replica, ReplicaResponse::Outbid(taken));
+        ballot.round
+    };
+    assert_eq!([bid(), bid(), bid()], [1, 2, 3 + rounds::OVERTAKE]);
 }
 
 #[test]

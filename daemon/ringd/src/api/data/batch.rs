@@ -34,6 +34,7 @@ use serde_json::{
     json,
     value::{RawValue, to_raw_value},
 };
+use tokio::time::Instant;
 
 use super::{
     Level, absent, conditions, key,
@@ -114,7 +115,7 @@ impl PutParameters {
             (true, Consistency::One) => Err(ApiError::bad_request(
                 "if_absent needs consistency=quorum or all: one replica cannot tell whether a key is absent",
             )),
-            (true, _) => Ok(Condition::AbsentWithoutElection),
+            (true, _) => Ok(Condition::Absent),
         }
     }
 }
@@ -155,7 +156,12 @@ pub async fn get(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, level.consistency, &headers, permit.as_deref())?;
+    let batch = Batch::new(
+        DataService::open(&node)?,
+        level.consistency,
+        &headers,
+        permit.as_deref(),
+    );
     let wanted: BatchGetRequest = parsed(&headers, &held)?;
     bounded(wanted.keys.len())?;
     let together = batch.read_together(&wanted.keys).await;
@@ -188,7 +194,8 @@ pub async fn put(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, parameters.consistency, &headers, permit.as_deref())?;
+    let service = DataService::open_to_write(&node).await?;
+    let mut batch = Batch::new(service, parameters.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     lifetime::refuse_in_batch(&headers)?;
     let wanted: PutBody = parsed(&headers, &held)?;
@@ -219,7 +226,8 @@ pub async fn delete(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, level.consistency, &headers, permit.as_deref())?;
+    let service = DataService::open_to_write(&node).await?;
+    let mut batch = Batch::new(service, level.consistency, &headers, permit.as_deref());
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchDeleteRequest = parsed(&headers, &held)?;
     let changes = wanted.entries.into_iter().map(|e| Change {
@@ -247,7 +255,12 @@ pub async fn renew(
     body: Body,
 ) -> ApiResult<Response> {
     let held = body_of((&node, &api), &headers, body).await?;
-    let batch = Batch::open(&node, Consistency::Quorum, &headers, permit.as_deref())?;
+    let batch = Batch::new(
+        DataService::open(&node)?,
+        Consistency::Quorum,
+        &headers,
+        permit.as_deref(),
+    );
     conditions::refuse_in_batch(&headers)?;
     let wanted: BatchRenewRequest = parsed(&headers, &held)?;
     bounded(wanted.entries.len())?;
@@ -306,20 +319,20 @@ fn whole(results: Vec<KeyResult>) -> Response {
 }
 
 impl<'a> Batch<'a> {
-    fn open(
-        node: &'a Node,
+    fn new(
+        service: DataService<'a>,
         level: Consistency,
         headers: &'a HeaderMap,
         permit: Option<&'a Permit>,
-    ) -> ApiResult<Self> {
+    ) -> Self {
         let request_id = headers.get(HEADER_REQUEST_ID);
-        Ok(Self {
-            service: DataService::open(node)?,
-            node,
+        Self {
+            node: service.node(),
+            service,
             level,
             permit,
             request_id: request_id.and_then(|v| v.to_str().ok()).unwrap_or_default(),
-        })
+        }
     }
 
     /// For each text: its key and what was read, unless the key has to be read alone.
@@ -365,7 +378,7 @@ impl<'a> Batch<'a> {
     }
 
     async fn change_all(
-        &self,
+        &mut self,
         changes: Vec<Change<'_>>,
         condition: Condition,
     ) -> ApiResult<Response> {
@@ -404,7 +417,9 @@ impl<'a> Batch<'a> {
     async fn finish_renewal(&self, text: String, renewal: ApiResult<(Key, u64)>) -> KeyResult {
         let answer = async {
             let (key, deadline) = renewal?;
-            shown(&Box::pin(renewed(&self.service, key, Condition::Present, deadline)).await?)
+            // a late renewal undoes nothing, so each has its own timeout
+            let service = DataService::open_since(self.node, Instant::now())?;
+            shown(&Box::pin(renewed(&service, key, Condition::Present, deadline)).await?)
         };
         self.result(text, answer.await)
     }
@@ -438,7 +453,7 @@ impl<'a> Batch<'a> {
     }
 
     /// The answers, in the order of the requests.
-    async fn write_all(&self, requests: Vec<ApiResult<WriteRequest>>) -> Vec<Answer> {
+    async fn write_all(&mut self, requests: Vec<ApiResult<WriteRequest>>) -> Vec<Answer> {
         let mut answers = Vec::with_capacity(requests.len());
         let mut writes = Vec::with_capacity(requests.len());
         for (at, request) in requests.into_iter().enumerate() {
@@ -462,6 +477,7 @@ impl<'a> Batch<'a> {
                 });
                 answers.push((at, answer));
             }
+            self.service.begin_next_part();
         }
         answers.sort_by_key(|(at, _)| *at);
         answers.into_iter().map(|(_, answer)| answer).collect()

@@ -1,11 +1,9 @@
 //! Reads and writes of keys, the same for every path: admission, the coordinator, context tokens
 //! and errors.
+//!
+//! All waits of a write end by one deadline, which counts from the arrival of its request.
 
-use std::{
-    iter::repeat_n,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{iter::repeat_n, sync::Arc, time::Duration};
 
 use ringd_base::{large::LARGE_BYTES, time};
 use ringd_node::{Node, admission::AdmissionSlot, stage::Running, status::metrics::rates::Kind};
@@ -22,9 +20,19 @@ use ringmaster_shared::{
     member::Lifecycle,
     version::{Value, VersionVector},
 };
+use tokio::time::{Instant, timeout};
 
 use super::lifetime::TimeLeft;
-use crate::api::error::{ApiError, ApiResult, not_serving};
+use crate::api::{
+    body::busy,
+    client_connection::{ARRIVED, SENDING_HALF},
+    error::{ApiError, ApiResult, not_serving},
+};
+
+/// For the runtime to report what the kernel has already received.
+pub const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
+/// A part of a request that ends so much after its deadline has met a pause of the process.
+const PART_OVERRUN_MAX: Duration = Duration::from_millis(500);
 
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
@@ -39,24 +47,61 @@ pub fn serves(node: &Node) -> bool {
     open && node.running().is_some()
 }
 
+/// Refuses a write that has waited for so long that its client may have written the key through another node.
+pub fn abandoned() -> ApiError {
+    busy("the node was delayed, and the client has closed its side of the connection")
+}
+
 /// Access to the data through a node that serves clients.
 pub struct DataService<'a> {
     node: &'a Node,
     running: Arc<Running>,
     cluster: ClusterId,
+    arrived: Instant,
 }
 
 impl<'a> DataService<'a> {
     /// Whether the node serves was decided when the request arrived (`forwarding.rs`). A second check
     /// would refuse requests that a drain has to finish.
     pub fn open(node: &'a Node) -> ApiResult<Self> {
+        Self::open_since(node, ARRIVED.try_get().unwrap_or_else(|_| Instant::now()))
+    }
+
+    /// For an HTTP request that writes. It may have waited in its socket during a pause of the process.
+    pub async fn open_to_write(node: &'a Node) -> ApiResult<Self> {
+        let service = Self::open(node)?;
+        if node.was_paused(service.timeout())
+            && let Ok(client) = SENDING_HALF.try_get()
+            && Box::pin(timeout(READ_AHEAD_TIME, client.closed()))
+                .await
+                .is_ok()
+        {
+            return Err(abandoned());
+        }
+        Ok(service)
+    }
+
+    pub fn open_since(node: &'a Node, arrived: Instant) -> ApiResult<Self> {
         let parts = node.running().zip(node.identity.cluster_id());
         let (running, cluster) = parts.ok_or_else(|| not_serving(node))?;
         Ok(Self {
             node,
             running,
             cluster,
+            arrived,
         })
+    }
+
+    /// Gives the next part of a request with many keys its own timeout, unless the process was paused past the last one.
+    pub fn begin_next_part(&mut self) {
+        let now = Instant::now();
+        if now <= self.deadline() + PART_OVERRUN_MAX {
+            self.arrived = now;
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        self.arrived + self.timeout()
     }
 
     pub fn node(&self) -> &'a Node {
@@ -88,8 +133,10 @@ impl<'a> DataService<'a> {
         self.count(Kind::Get, began, outcome.as_ref().err());
         // larger values take longer on an idle node too
         let took = began.elapsed();
-        let excused =
-            |done: &ReadOutcome| took.saturating_sub(took / size_factor(&done.record.siblings));
+        let excused = |done: &ReadOutcome| {
+            let own = took.saturating_sub(done.waited) / size_factor(&done.record.siblings);
+            took.saturating_sub(own)
+        };
         release(slot, took, [&outcome], excused);
         outcome.map_err(|error| self.refusal(key, error))
     }
@@ -107,7 +154,10 @@ impl<'a> DataService<'a> {
         let key = request.key.clone();
         // the slot is taken until the write has ended, even if the client disconnects before
         let ended = move |result: &WriteResult| release(slot, began.elapsed(), [result], waited);
-        let outcome = self.coordinator().write_then(request, ended).await;
+        let outcome = self
+            .coordinator()
+            .write_then(request, self.arrived, ended)
+            .await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome.map_err(|error| self.refusal(&key, error))
     }
@@ -139,7 +189,7 @@ impl<'a> DataService<'a> {
         let began = Instant::now();
         let updating = self
             .coordinator()
-            .update(key.clone(), update, self.timeout());
+            .update(key.clone(), update, self.arrived, self.timeout());
         let outcome = updating.await;
         self.count(Kind::Put, began, outcome.as_ref().err());
         outcome
@@ -162,7 +212,7 @@ impl<'a> DataService<'a> {
         let _slot = self.admission_slot()?;
         Ok(self
             .coordinator()
-            .time_for_deadlines(self.timeout())
+            .time_for_deadlines(self.deadline())
             .await?)
     }
 
@@ -175,7 +225,7 @@ impl<'a> DataService<'a> {
         let (slot, began) = (self.admission_slot()?, Instant::now());
         let renewing = self
             .coordinator()
-            .renew(key.clone(), condition, deadline, self.timeout());
+            .renew(key.clone(), condition, deadline, self.deadline());
         let outcome = renewing.await;
         release(slot, began.elapsed(), [&outcome], waited);
         self.count(Kind::Put, began, outcome.as_ref().err());
@@ -197,8 +247,8 @@ impl<'a> DataService<'a> {
         let began = Instant::now();
         let reading = self.coordinator().read_batch(keys, level, self.timeout());
         let results = reading.await?;
-        release(slot, began.elapsed(), results.iter().flatten(), |_| {
-            Duration::ZERO
+        release(slot, began.elapsed(), results.iter().flatten(), |done| {
+            done.waited
         });
         let answered = results.iter().flatten();
         self.count_all(Kind::Get, began, answered.map(|r| r.as_ref().err()));
@@ -219,7 +269,10 @@ impl<'a> DataService<'a> {
         let began = Instant::now();
         let keys: Vec<Key> = requests.iter().map(|request| request.key.clone()).collect();
         let ended = move |results: &[WriteResult]| release(slot, began.elapsed(), results, waited);
-        let results = self.coordinator().write_batch_then(requests, ended).await?;
+        let results = self
+            .coordinator()
+            .write_batch_then(requests, self.arrived, ended)
+            .await?;
         self.count_all(Kind::Put, began, results.iter().map(|r| r.as_ref().err()));
         let judge = |(result, key): (WriteResult, &Key)| result.map_err(|e| self.refusal(key, e));
         Ok(results.into_iter().zip(&keys).map(judge).collect())
@@ -293,7 +346,9 @@ fn release<'r, T: 'r>(
 ) {
     let excused = results.into_iter().filter_map(|result| match result {
         Ok(done) => Some(excused(done)),
-        Err(ReplicationError::Deadline { .. }) => Some(Duration::ZERO),
+        Err(error @ ReplicationError::Deadline { .. }) if !error.is_contention() => {
+            Some(Duration::ZERO)
+        }
         Err(_) => None,
     });
     if let Some(excused) = excused.max() {

@@ -380,6 +380,7 @@ mod tests {
         let raw = Some(Value::Raw(Bytes::from_static(b"\x00\xff")));
         let record = record(&[("a", 1, json("1.50")), ("b", 2, raw.clone())]);
         let read = ReadOutcome {
+            waited: std::time::Duration::ZERO,
             partition: 0,
             replicas: vec![id("a"), id("b")],
             responded: vec![id("a")],

@@ -27,6 +27,7 @@ use super::{
 use crate::api::{
     body::busy,
     client_connection::ClientConnection,
+    data::service::abandoned,
     error::{ApiError, ApiResult, not_serving},
     server::ConnectionSlot,
 };
@@ -129,12 +130,12 @@ impl<'a> Connection<'a> {
             && let following = self.api.port.following_updates(job, &self.transport.input)
             && !following.is_empty()
         {
-            let result = Box::pin(updates::run(node, permit, job, &following)).await;
+            let result = Box::pin(updates::run(node, permit, job, &following, began)).await;
             drop(in_flight);
             let answering = self.answer_all((name, work), following, result, began.elapsed());
             return Box::pin(answering).await;
         }
-        let result = work.run(node, permit).await;
+        let result = work.run(node, permit, began).await;
         drop(in_flight);
         self.answer(name, work, result, began.elapsed()).await
     }
@@ -249,12 +250,11 @@ impl<'a> Connection<'a> {
                 return Err(not_serving(node).into());
             }
         }
-        if work.is_write() && (is_starting || node.was_paused()) && self.transport.has_ended().await
+        if work.is_write()
+            && (is_starting || node.was_paused(Duration::ZERO))
+            && self.transport.has_ended().await
         {
-            return Err(busy(
-                "the node was delayed, and the client has closed its side of the connection",
-            )
-            .into());
+            return Err(abandoned().into());
         }
         Ok(())
     }

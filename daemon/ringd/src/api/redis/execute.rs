@@ -15,6 +15,7 @@ use ringmaster_shared::{
     key::Key,
     version::Value,
 };
+use tokio::time::Instant;
 
 use crate::api::{
     data::service::DataService,
@@ -57,8 +58,13 @@ impl Work {
         matches!(self, Self::Job(job) if job.program.access() != Access::Read)
     }
 
-    pub async fn run(&self, node: &Node, permit: Option<&Permit>) -> ApiResult<Answer> {
-        let service = DataService::open(node)?;
+    pub async fn run(
+        &self,
+        node: &Node,
+        permit: Option<&Permit>,
+        arrived: Instant,
+    ) -> ApiResult<Answer> {
+        let mut service = DataService::open_since(node, arrived)?;
         let job = match self {
             Self::Job(job) => job,
             Self::Scan(request) => {
@@ -81,7 +87,7 @@ impl Work {
                 let reply = job.program.combine(vec![answer.reply]);
                 return Ok(Answer { reply, ..answer });
             }
-            _ if self.is_write() => Box::pin(delete_each(&service, job)).await?,
+            _ if self.is_write() => Box::pin(delete_each(&mut service, job)).await?,
             _ => Box::pin(read_each(&service, job)).await?,
         };
         Ok(job.program.combine(replies).into())
@@ -179,7 +185,7 @@ async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> A
 }
 
 /// It is admitted once, so that an overload does not stop it halfway.
-async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
+async fn delete_each(service: &mut DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
     let _slot = service
         .node()
         .admission
@@ -193,6 +199,7 @@ async fn delete_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Repl
                 .map_err(|error| failed_write(error.into()))
         };
         let results = join_all(keys.iter().map(delete)).await;
+        service.begin_next_part();
         may_have_deleted |= results.iter().any(|result| match result {
             Ok(updated) => updated.found.is_some(),
             Err(error) => error.may_have_written(),

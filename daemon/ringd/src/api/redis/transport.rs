@@ -8,13 +8,13 @@ use tokio::{
     time::timeout,
 };
 
+use crate::api::data::service::READ_AHEAD_TIME;
+
 const READ_BYTES: usize = 4 << 10;
 /// A larger buffer is freed when it is no longer needed.
 const KEPT_BYTES_MAX: usize = 64 << 10;
 /// Of commands that wait while the client reads no reply.
 const PIPELINE_BYTES_MAX: usize = 32 << 20;
-/// For the runtime to report what the kernel has already received.
-const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
 const LINGER: Duration = Duration::from_millis(250);
 
 pub struct Transport {

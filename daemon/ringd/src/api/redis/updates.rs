@@ -1,9 +1,10 @@
 //! Runs consecutive updates of one key as one, and computes their replies from the value that it found.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use ringd_node::{Node, access::tokens::Need};
 use ringd_redis::{Following, Job, Pipeline};
+use tokio::time::Instant;
 
 use super::execute::{Answer, AsUpdate, failed_write};
 use crate::api::{
@@ -18,8 +19,9 @@ pub async fn run(
     permit: Option<&Permit>,
     first: &Job,
     following: &[Following],
+    began: Instant,
 ) -> ApiResult<Vec<Answer>> {
-    let (service, key, began) = (DataService::open(node)?, &first.keys[0], Instant::now());
+    let (service, key) = (DataService::open_since(node, began)?, &first.keys[0]);
     login::check(permit, Need::Write(key.as_str()))?;
     let jobs = [first].into_iter().chain(following.iter().map(|f| &f.job));
     let programs = jobs.map(|job| Arc::clone(&job.program)).collect();

@@ -4,7 +4,7 @@
 //!   acknowledged before it was sent, or get a deadline that counts from an earlier moment.
 //! - Deletes share only with deletes, because a full disk takes these and refuses values.
 //!   Bare deletes share only with their kind, because they rank differently.
-//! - A place ends by the deadline of its first write. So a later write joins only if it loses little of its timeout.
+//! - A place ends by the earliest deadline of its writes. So a write joins only if its own is near that of the first.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::coordinator::{Scope, WriteRequest};
 
-/// Joining a place costs a write at most its timeout divided by this.
+/// The deadline of a write differs from that of its place by at most its timeout divided by this.
 const TIMEOUT_PARTS: u32 = 10;
 /// Updates in one place. Bounds the time for which a chain computes, and the values that it holds.
 const CHAIN_MAX: usize = 256;
@@ -84,12 +84,12 @@ impl<T> Places<T> {
         &mut self,
         key: &Key,
         kind: PlaceKind,
-        now: Instant,
+        deadline: Instant,
         timeout: Duration,
         write: T,
     ) -> Option<PlaceId> {
-        let deadline = now + timeout;
-        let acceptable = deadline - timeout / TIMEOUT_PARTS..=deadline;
+        let spread = timeout / TIMEOUT_PARTS;
+        let acceptable = deadline - spread..=deadline + spread;
         let fits = |place: &&mut Place<T>| {
             place.kind == kind
                 && place.writes.len() < kind.capacity()
@@ -142,8 +142,14 @@ mod tests {
         let mut enter = |ms, change: fn(&mut WriteRequest)| {
             let mut write = WriteRequest::plain(key("k"), Some(number(ms)), TIMEOUT);
             change(&mut write);
-            let now = start + Duration::from_millis(ms);
-            places.enter(&write.key, PlaceKind::of(&write), now, write.timeout, ms)
+            let deadline = start + Duration::from_millis(ms) + write.timeout;
+            places.enter(
+                &write.key,
+                PlaceKind::of(&write),
+                deadline,
+                write.timeout,
+                ms,
+            )
         };
         let first = enter(0, |_| {}).expect("the first place");
         assert_eq!(enter(1, |_| {}), None);

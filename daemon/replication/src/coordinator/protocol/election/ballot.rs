@@ -18,7 +18,6 @@ use crate::coordinator::protocol::{
     quorum::QuorumTracker,
     request::{Condition, needs_at},
     step::{MachineStep, OperationFailure},
-    update::value_of,
 };
 use crate::rounds;
 
@@ -346,9 +345,7 @@ impl Ballot {
             record: Arc::new(record.clone()),
             dot,
             round: self.number.round,
-            found: value_of(&promised.base)
-                .filter(|_| request.is_update())
-                .cloned(),
+            found: request.evaluation(&promised.base),
         });
         self.propose(election, record, true)
     }

@@ -8,11 +8,8 @@ use crate::coordinator::protocol::{
     in_place::InPlace,
     messages::{FailureKind, READ_ONLY, ReplicaFailure, ReplicaResponse},
     quorum::{QuorumTracker, Reach},
-    step::OperationFailure,
+    step::{CONTENDED, OperationFailure},
 };
-
-/// Why the replicas are missing for a write whose deadline passed between two attempts.
-const CONTENDED: &str = "busy with other writes of the key";
 
 impl WriteOperation {
     /// Whether a replica that answers so would refuse the record which this write is about to make.
@@ -57,8 +54,11 @@ impl WriteOperation {
                 }
                 ReplicaResponse::Record(record) => {
                     let record = record.unwrap_or_default();
-                    let (presence, holds) =
-                        (record.presence(), self.request.condition.holds(&record));
+                    let holds = match self.change_in_place() {
+                        Some(expiry) => expiry.apply(&record).is_some(),
+                        None => self.request.condition.holds(&record),
+                    };
+                    let presence = record.presence();
                     self.after_look(record.clock, presence, holds)
                 }
                 _ => Step::Wait,

@@ -23,8 +23,6 @@ pub enum Condition {
     Always,
     /// The key has no value: never written, or deleted.
     Absent,
-    /// As `Absent`, but with a [final query](crate::coordinator::protocol::write::final_query) in place of an election. So it can run in a batch.
-    AbsentWithoutElection,
     Present,
     /// A read would return this version: see [`Record::matches`].
     Exactly(VersionVector),
@@ -45,7 +43,7 @@ impl Condition {
     pub fn holds_for(&self, clock: &VersionVector, presence: Presence) -> bool {
         match self {
             Self::Always => true,
-            Self::Absent | Self::AbsentWithoutElection => !presence.has_value(),
+            Self::Absent => !presence.has_value(),
             Self::Present => presence.has_value(),
             Self::Exactly(tag) => clock.is_same_version(tag),
             Self::ChangedBy(_) => false,
@@ -68,7 +66,6 @@ impl WriteRequest {
     pub fn needs_election(&self) -> bool {
         match self.condition {
             Condition::Always => self.keeps_deadline && !broken("deadline-election"),
-            Condition::AbsentWithoutElection => false,
             Condition::Present => !broken("present-election"),
             Condition::Absent | Condition::Exactly(_) | Condition::ChangedBy(_) => true,
         }

@@ -26,9 +26,9 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
     let mut unresolved = UnresolvedDots::default();
     let nothing = VersionVector::default();
     let clock = |counter| alone(sibling(dot_of("me", 5, counter), 1, 1)).clock;
-    unresolved.note(&key("k"), &dot_of("me", 5, 7));
-    unresolved.note(&key("k"), &dot_of("me", 5, 9));
-    unresolved.note(&key("k"), &dot_of("me", 5, 8));
+    unresolved.note(&key("k"), &dot_of("me", 5, 7), false);
+    unresolved.note(&key("k"), &dot_of("me", 5, 9), false);
+    unresolved.note(&key("k"), &dot_of("me", 5, 8), false);
     let cases = [
         (5, "k", nothing.clone(), true),
         (5, "k", clock(8), true),
@@ -53,10 +53,10 @@ fn only_unresolved_and_unseen_dots_are_at_risk() {
 fn a_new_actor_has_no_unresolved_writes() {
     let mut unresolved = UnresolvedDots::default();
     let nothing = VersionVector::default();
-    unresolved.note(&key("a"), &dot_of("me", 5, 7));
-    unresolved.note(&key("b"), &dot_of("me", 6, 1));
+    unresolved.note(&key("a"), &dot_of("me", 5, 7), false);
+    unresolved.note(&key("b"), &dot_of("me", 6, 1), false);
     // took its dot before the change and ended after it
-    unresolved.note(&key("c"), &dot_of("me", 5, 8));
+    unresolved.note(&key("c"), &dot_of("me", 5, 8), false);
     let risks = ["a", "b", "c"].map(|k| at_risk(&unresolved, 6, k, &nothing));
     assert_eq!(risks, [false, true, false]);
     unresolved.settle(&key("b"), &dot_of("me", 5, 9));
@@ -68,14 +68,14 @@ fn with_too_many_unresolved_writes_every_key_is_at_risk() {
     let mut unresolved = UnresolvedDots::default();
     let clock = alone(sibling(dot_of("me", 5, u64::MAX), 1, 1)).clock;
     for n in 0..KEYS_MAX as u64 {
-        unresolved.note(&key(&n.to_string()), &dot_of("me", 5, n + 1));
+        unresolved.note(&key(&n.to_string()), &dot_of("me", 5, n + 1), false);
     }
     assert!(!at_risk(&unresolved, 5, "more", &VersionVector::default()));
-    unresolved.note(&key("more"), &dot_of("me", 5, 1 << 40));
+    unresolved.note(&key("more"), &dot_of("me", 5, 1 << 40), false);
     for k in ["more", "7", "never"] {
         assert!(at_risk(&unresolved, 5, k, &clock), "{k}");
     }
-    unresolved.note(&key("k"), &dot_of("me", 6, 1));
+    unresolved.note(&key("k"), &dot_of("me", 6, 1), false);
     assert!(!at_risk(&unresolved, 6, "7", &VersionVector::default()));
 }
 
@@ -127,7 +127,7 @@ fn retried(
     let lost = dot_of("me", 5, 1);
     let first = Record::after_write(&before, &before.clock, sibling(lost.clone(), 71, 1));
     let mut unresolved = UnresolvedDots::default();
-    unresolved.note(&key("k"), &lost);
+    unresolved.note(&key("k"), &lost, false);
 
     let mut second = begin(condition, context.cloned());
     for who in ["b", "c"] {
@@ -186,4 +186,17 @@ fn a_retry_does_not_supersede_an_unseen_write_that_was_read() {
     assert!(matches!(step, MachineStep::Done(_)) && !holds(&at_b));
     let (at_b, _) = retried(false, Condition::Always, Some(&before));
     assert!(!holds(&at_b));
+}
+
+#[test]
+fn an_election_may_cover_an_unresolved_proposal_but_no_plain_write() {
+    let (mut unresolved, k) = (UnresolvedDots::default(), key("k"));
+    let actor = dot_of("me", 5, 1).actor;
+    unresolved.record(&k, &DotState::Proposed(dot_of("me", 5, 7)));
+    assert!(unresolved.is_at_risk(&actor, &k, |_| true));
+    assert!(!unresolved.is_at_risk_in_election(&actor, &k, |_| true));
+    unresolved.record(&k, &DotState::Unresolved(dot_of("me", 5, 8)));
+    unresolved.record(&k, &DotState::Proposed(dot_of("me", 5, 9)));
+    assert!(unresolved.is_at_risk_in_election(&actor, &k, |_| true));
+    assert!(!unresolved.is_at_risk_in_election(&actor, &k, |dot| dot.counter > 8));
 }

@@ -1,4 +1,4 @@
-//! Conditional writes without an election. Batches hold none, and neither does a cluster while a member may run 0.1.0.
+//! Conditional writes without an election. A cluster holds none while a member may run 0.1.0.
 //!
 //! Such a write stores only if the condition holds for the version query. Then it asks a read quorum again, and
 //! succeeds only if that returns no version that it has not seen. So of all writes with the same condition at most one

@@ -17,7 +17,7 @@ use crate::{
         protocol::{
             in_place::InPlace,
             messages::{FailureKind, ReplicaRequest},
-            operation::{Step, WriteOperation},
+            operation::{Replicas, Step, WriteOperation},
             quorum::Reach,
             read::{ReadDone, ReadMachine},
             step::{MachineStep, OperationFailure},
@@ -36,7 +36,7 @@ const BALLOTS_MAX: u8 = 2;
 pub enum Kind {
     Reads,
     Writes,
-    /// Writes with [`Condition::AbsentWithoutElection`]. They are judged as plain writes that may have no effect.
+    /// Creates in a cluster without elections. They are judged as plain writes that may have no effect.
     Adds,
     /// Writes with [`Condition::Absent`].
     Creates,
@@ -118,6 +118,14 @@ impl Coordinator {
         Report::Called(call, times)
     }
 
+    fn replicas(&self) -> Replicas {
+        let hold_elections = self.kind != Kind::Adds;
+        Replicas {
+            hold_elections,
+            ..replicas()
+        }
+    }
+
     /// `None` for a read.
     fn operation(&self) -> Option<WriteOperation> {
         let write = |condition| {
@@ -125,7 +133,7 @@ impl Coordinator {
                 time: Some(0),
                 ..request_for(1 << self.id, condition)
             };
-            WriteOperation::new(request, replicas(), self.node())
+            WriteOperation::new(request, self.replicas(), self.node())
         };
         let change = |condition, change| {
             let request = WriteRequest {
@@ -138,7 +146,7 @@ impl Coordinator {
         Some(match self.kind {
             Kind::Reads => return None,
             Kind::Writes => write(Condition::Always),
-            Kind::Adds => write(Condition::AbsentWithoutElection),
+            Kind::Adds => write(Condition::Absent),
             Kind::Creates => write(Condition::Absent),
             Kind::Renews => change(Condition::Present, InPlace::Renewal { deadline: RENEWED }),
             Kind::Sweeps => change(Condition::Always, InPlace::Expiry { now: DUE }),
@@ -189,7 +197,7 @@ impl Coordinator {
                         Input::Response(from, response) => operation.on_response(&from, response),
                         Input::Failed(from, failure) => operation.on_failure(&from, failure),
                         Input::TopologyChanged(refuser) => {
-                            operation.on_topology_change(refuser.as_ref(), replicas())
+                            operation.on_topology_change(refuser.as_ref(), self.replicas())
                         }
                         Input::Skipped => match operation.on_skipped() {
                             // it begins again alone, which is another operation
