@@ -11,6 +11,7 @@ mod departed;
 mod disk;
 mod durability;
 mod emptied;
+mod failed_writes;
 mod fairness;
 mod idle_clients;
 mod killed;

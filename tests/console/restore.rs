@@ -1,7 +1,13 @@
 //! `ringmaster restore` on a bad day: which backup and cluster it takes, what it leaves alone, and its way back.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::symlink, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    os::unix::fs::symlink,
+    path::Path,
+};
 
+use futures_util::future::join_all;
 use proptest::{
     collection::btree_map,
     prelude::*,
@@ -9,6 +15,7 @@ use proptest::{
     test_runner::{Config, TestRunner},
 };
 use ringmaster_client::Client;
+use ringmaster_shared::api::watch::WatchEvent;
 use serde_json::{Value, json};
 use test_support::{
     access::AccessFiles,
@@ -17,6 +24,7 @@ use test_support::{
     command::{Ended, endpoints, ringmaster, ringmaster_with, spawn_with, succeeds, wait},
     disk::SmallDisk,
     process,
+    wait::{GENEROUS, eventually, same},
 };
 
 type Keys = BTreeMap<String, Value>;
@@ -265,6 +273,88 @@ async fn a_first_endpoint_that_is_of_no_use_is_passed_over() {
         assert!(!(restored.err + &export.err).contains("trying again"));
     }
     other.nodes[0].resume();
+}
+
+#[tokio::test]
+async fn a_restore_overwrites_no_create_of_a_client() {
+    let (cluster, dir) = (
+        Cluster::start(3).await,
+        tempfile::tempdir().expect("temp dir"),
+    );
+    let (all, names) = (endpoints(&cluster), (0..200).map(|n| format!("k{n:03}")));
+    let names: Vec<String> = names.collect();
+    put(&all, names.iter().map(|name| (name, json!("backup")))).await;
+    let backup = back_up(&all, dir.path()).await;
+    succeeds(&all, &["del", "--prefix", "k", "--yes"]).await;
+
+    // They keep creating and deleting their keys, so that the restore meets a create however late it comes.
+    let is_over = std::cell::Cell::new(false);
+    let race = async |(n, name): (usize, &String)| {
+        let client = client(&all[n % 3..=n % 3]);
+        while !is_over.get() && client.put(name, &"client").if_absent().await.is_ok() {
+            let read = client.get::<Value>(name).await.expect("read");
+            assert_eq!(read.expect("created").value, "client", "{name}");
+            client.delete(name).await.expect("deleted");
+        }
+    };
+    let restore = async {
+        succeeds(&all[..1], &["restore", &backup, "--yes"]).await;
+        is_over.set(true);
+    };
+    tokio::join!(
+        join_all(names.iter().step_by(10).enumerate().map(race)),
+        restore
+    );
+    assert!(keys(&all).await.len() >= 180);
+}
+
+#[tokio::test]
+async fn watchers_get_restored_keys_whose_tombstones_were_collected() {
+    let cluster = Cluster::start_with(3, &[("RINGD_STORAGE_TOMBSTONE_GRACE", "1s")]).await;
+    let (all, dir) = (endpoints(&cluster), tempfile::tempdir().expect("temp dir"));
+    let saved: Keys = (0..20).map(|n| (format!("k{n:02}"), json!(n))).collect();
+    put(&all, saved.clone()).await;
+    let backup = back_up(&all, dir.path()).await;
+    let mut stream = cluster.api(1).synced_stream("prefix=k").await;
+    let all_collected = async || {
+        eventually("the tombstones are collected", GENEROUS, async || {
+            let statuses = cluster.statuses().await;
+            same(
+                "tombstones",
+                &statuses.iter().map(|s| s.storage.tombstones).sum(),
+                &0,
+            )
+        })
+        .await;
+    };
+    // the first half is collected, and the second still has its tombstones
+    succeeds(&all, &["del", "--prefix", "k0", "--yes"]).await;
+    all_collected().await;
+    succeeds(&all, &["del", "--prefix", "k1", "--yes"]).await;
+    let mut missing = BTreeSet::new();
+    while missing.len() < saved.len() {
+        let events = stream
+            .until(|event| matches!(event, WatchEvent::Delete { .. }))
+            .await;
+        if let Some(WatchEvent::Delete { key }) = events.last() {
+            missing.insert(key.clone());
+        }
+    }
+
+    succeeds(&all, &["restore", &backup, "--yes"]).await;
+    while !missing.is_empty() {
+        let events = stream
+            .until(|event| matches!(event, WatchEvent::Put { .. } | WatchEvent::Delete { .. }))
+            .await;
+        match events.last() {
+            Some(WatchEvent::Put { key, .. }) => missing.remove(key),
+            other => panic!("{other:?} after the restore"),
+        };
+    }
+    put(&all, [("later", json!(1))]).await;
+    succeeds(&all, &["del", "later"]).await;
+    all_collected().await;
+    assert_eq!(keys(&all).await, saved);
 }
 
 fn lock() -> Value {

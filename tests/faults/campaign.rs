@@ -21,7 +21,7 @@ use test_support::{
         watchers::Watchers,
     },
     history::Recorder,
-    nemesis::{ALL, Fault, KILLS, Nemesis},
+    nemesis::{ALL, Fault, KILLS, Nemesis, Way},
     observer::wait_for_convergence,
 };
 
@@ -67,8 +67,14 @@ const MIXED_CHECKS: [Check; 3] = [
     Check::MixedWatches,
 ];
 
-/// Faults that take long. Of the short runs, only the one with tombstone GC has them.
-const SLOW_FAULTS: [Fault; 3] = [Fault::FullDisk, Fault::Compaction, Fault::Merge];
+/// Faults that take long. Of the short runs, only the one with tombstone GC has them, and none has the other ways to
+/// strand a write.
+const SLOW_FAULTS: [Fault; 4] = [
+    Fault::FullDisk,
+    Fault::Compaction,
+    Fault::Merge,
+    Fault::Strand(Way::OneReplica),
+];
 /// The other faults of that run.
 const QUICK_FAULTS: [Fault; 5] = [
     Fault::Kill,
@@ -129,10 +135,15 @@ struct Campaign {
     all_killed: usize,
     /// Requests for values after their deadline that were examined.
     overdue: usize,
+    /// Failed writes whose life had ended in the history.
+    outlived: usize,
 }
 
 impl Campaign {
-    async fn new(name: &'static str, empty: Cluster, faults: &[Fault]) -> Self {
+    async fn new(name: &'static str, mut empty: Cluster, faults: &[Fault]) -> Self {
+        if let Some(ringd) = std::env::var_os("RINGD_CAMPAIGN_RINGD") {
+            empty.set_program(ringd.as_ref());
+        }
         let seed = seed(name);
         Self {
             name,
@@ -143,6 +154,7 @@ impl Campaign {
             kept: BTreeMap::new(),
             all_killed: 0,
             overdue: 0,
+            outlived: 0,
         }
     }
 
@@ -166,6 +178,15 @@ impl Campaign {
             };
             round(self, &enough).await;
         }
+        let has_stranded = self
+            .nemesis
+            .done
+            .faults
+            .contains(&Fault::Strand(Way::OneReplica));
+        assert!(
+            self.outlived > 0 || !has_stranded,
+            "no failed write was outlived"
+        );
     }
 
     /// The prefix of the keys and the seed of the next round.
@@ -188,7 +209,7 @@ impl Campaign {
         mixed.wait_for_coverage(true).await;
         clients.stop().await;
         eprintln!("{} round {}: {}", self.name, self.rounds, self.nemesis.done);
-        check_mixed(mixed).await;
+        self.outlived += check_mixed(mixed).await;
         self.rounds += 1;
     }
 
@@ -235,7 +256,7 @@ impl Campaign {
         eprint!("{report}");
         report.must_hold(&EXPIRY_CHECKS);
         self.overdue += report.examined(Check::NeverLate);
-        check_mixed(mixed).await;
+        self.outlived += check_mixed(mixed).await;
         self.check_earlier_rounds(&end).await;
         self.rounds += 1;
     }
@@ -259,19 +280,22 @@ impl Campaign {
     }
 }
 
-async fn check_mixed(clients: Mixed) {
+/// Returns the number of failed writes that were outlived.
+async fn check_mixed(clients: Mixed) -> usize {
     let history = clients.stop().await;
     let report = mixed::run_checks(&history);
     eprint!("{report}");
     report.must_hold(&MIXED_CHECKS);
+    report.examined(Check::OutlivedWrites)
 }
 
-#[tokio::test]
+// the clients have their own thread, so that their requests are in flight while a link is cut
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root"]
 async fn a_campaign_of_all_faults() {
     let faults = enabled_faults(
         ALL.into_iter()
-            .filter(|f| !SLOW_FAULTS.contains(f))
+            .filter(|f| !SLOW_FAULTS.contains(f) && !matches!(f, Fault::Strand(_)))
             .collect(),
     );
     let mut campaign = Campaign::new("campaign", Cluster::empty_in_namespaces(), &faults).await;
@@ -286,7 +310,7 @@ async fn a_campaign_of_all_faults() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs root"]
 async fn a_campaign_of_mixed_writes_with_tombstone_gc() {
     let faults = enabled_faults([&QUICK_FAULTS[..], &SLOW_FAULTS].concat());

@@ -15,9 +15,12 @@ use ringmaster_shared::{
 };
 use serde_json::{Value, json};
 use test_support::{
+    binaries::binaries,
     campaign::{Clients, run_during},
     client::{Api, Reply},
     cluster::Cluster,
+    command::{endpoints, succeeds},
+    released::LATEST,
     trace,
     wait::{GENEROUS, eventually, same},
 };
@@ -351,9 +354,7 @@ async fn wait_until_alive(cluster: &Cluster, candidate: usize) {
 async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
     let mut cluster = Cluster::start(3).await;
     cluster.seed_keys(KEYS).await;
-    let mut flags = cluster.seed(0);
-    flags.push("--join=manual".into());
-    let candidate = cluster.add(&flags).await;
+    let candidate = add_candidate(&mut cluster).await;
     let nodes = cluster.named_apis();
     let stuck = async {
         let before = ring(&cluster, 0).await;
@@ -393,5 +394,66 @@ async fn a_change_can_be_cancelled_and_survives_the_loss_of_its_driver() {
     };
     let (history, ()) = Box::pin(run_during(stuck, nodes, "stuck", clients(5))).await;
     history.assert_linearizable(50, 50);
+    all_kept(&mut cluster).await;
+}
+
+async fn add_candidate(cluster: &mut Cluster) -> usize {
+    let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
+    cluster.add(&flags).await
+}
+
+#[tokio::test]
+async fn a_restore_during_a_change_reaches_the_new_replicas() {
+    let (mut cluster, dir) = (
+        Cluster::start(3).await,
+        tempfile::tempdir().expect("temp dir"),
+    );
+    cluster.seed_keys(KEYS).await;
+    let (all, backups) = (endpoints(&cluster), dir.path().to_string_lossy());
+    succeeds(&all, &["backup", &backups]).await;
+    let keys: Vec<String> = cluster
+        .seeded_keys()
+        .into_iter()
+        .map(|(key, _)| key)
+        .collect();
+    let del = ["del"].into_iter().chain(keys.iter().map(String::as_str));
+    succeeds(&all, &del.collect::<Vec<_>>()).await;
+
+    let candidate = add_candidate(&mut cluster).await;
+    start_stuck_join(&mut cluster, candidate, 1).await;
+    succeeds(&all, &["restore", &backups, "--yes"]).await;
+    assert!(ring(&cluster, 1).await.transition.is_some());
+    cluster.nodes[candidate].resume();
+    only_running_nodes_remain(&mut cluster).await;
+    cluster.nodes[0].kill9();
+    all_kept(&mut cluster).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the released binaries"]
+async fn a_change_continues_after_a_rollback_to_the_latest_release() {
+    let (mut cluster, old) = (Cluster::empty(), LATEST.programs().ringd);
+    cluster.set_program(&old);
+    cluster.form(3).await;
+    cluster.seed_keys(KEYS).await;
+    let switch = async |cluster: &mut Cluster, program: &std::path::Path| {
+        for node in 0..3 {
+            assert!(cluster.nodes[node].stop().await.success());
+            cluster.nodes[node].set_program(program.to_owned());
+            cluster.run(node, &[]).await;
+        }
+    };
+    switch(&mut cluster, &binaries().ringd).await;
+    cluster.set_program(&binaries().ringd);
+    let (nodes, candidate) = (cluster.named_apis(), add_candidate(&mut cluster).await);
+    let rollback = async {
+        start_stuck_join(&mut cluster, candidate, 1).await;
+        switch(&mut cluster, &old).await;
+        cluster.nodes[candidate].resume();
+        only_running_nodes_remain(&mut cluster).await;
+    };
+    let (history, ()) = Box::pin(run_during(rollback, nodes, "rollback", clients(6))).await;
+    history.assert_linearizable(50, 50);
+    assert!(!ring(&cluster, candidate).await.accepts_format_6);
     all_kept(&mut cluster).await;
 }

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, fs};
 
+use futures_util::future::join_all;
 use reqwest::Method;
 use ringmaster_shared::{api::watch::WatchEvent, error::ErrorCode, event::EventCode};
 use serde_json::{Value, json};
@@ -12,6 +13,7 @@ use test_support::{
     cluster::Cluster,
     command::{self, endpoints, succeeds},
     disk::{MIB, SmallDisk},
+    redis::Resp,
     wait::{GENEROUS, eventually, holds, same},
 };
 
@@ -343,4 +345,97 @@ async fn full_disks_refuse_the_values_of_redis_clients_and_take_their_deletes() 
     }
     assert_eq!(redis.call("GETDEL k").await.text(), Some("1"));
     assert_eq!(cluster.api(0).value("k").await.expect("read"), None);
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_lock_has_one_holder_while_disks_fill_up_and_can_be_released() {
+    let (cluster, disks) = start_on_small_disks(Cluster::empty().with_redis()).await;
+    let (apis, locks) = (cluster.apis(), (0..12).map(|n| format!("lock{n}")));
+    let locks: Vec<String> = locks.collect();
+    let take = async |api: &Api, lock: &str| {
+        let (path, body) = (
+            format!("/api/v1/data/{lock}"),
+            json!({"value": 1, "ttl": 3600}),
+        );
+        let reply = api.send_with(Method::PUT, &path, &[("if-none-match", "*")], Some(&body));
+        let reply = reply.await.expect("response");
+        (
+            reply.status,
+            reply.json::<Value>().expect("JSON")["fence"].as_u64(),
+        )
+    };
+    let mut fences = Vec::new();
+    for lock in &locks {
+        fences.push(take(&apis[0], lock).await.1.expect("taken"));
+    }
+    // some of these elections are open when the disks fill up
+    let extend = async |(n, lock): (usize, &String)| {
+        let mut redis = cluster.redis(n % 3).await;
+        while !redis
+            .call(&format!("EXPIRE {lock} 3600"))
+            .await
+            .is_error("TRYAGAIN not written")
+        {}
+    };
+    let fill = async {
+        for (disk, api) in disks.iter().zip(&apis) {
+            eventually("the disk is full", GENEROUS, async || {
+                disk.fill(4 * MIB);
+                holds(api.status().await?.storage.read_only, "writable")
+            })
+            .await;
+        }
+    };
+    tokio::join!(join_all(locks.iter().enumerate().map(extend)), fill);
+
+    let mut redis = cluster.redis(1).await;
+    for lock in &locks {
+        assert!(matches!(take(&apis[2], lock).await, (412 | 503, None)));
+        assert_eq!(redis.call(&format!("DEL {lock}")).await, Resp::Integer(1));
+    }
+    disks.iter().for_each(SmallDisk::clear);
+    for (lock, before) in locks.iter().zip(fences) {
+        eventually("the lock is free", GENEROUS, async || {
+            let (status, fence) = take(&apis[2], lock).await;
+            holds(fence > Some(before), format!("{status}, {fence:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_join_waits_for_a_full_disk_while_clients_go_on() {
+    let (mut cluster, _disks) = on_small_disks().await;
+    cluster.seed_keys(60).await;
+    let (api, disk) = (cluster.api(0), SmallDisk::mount(cluster.data_dir(3), 32));
+    let flags = [cluster.seed(0), vec!["--join=manual".to_owned()]].concat();
+    let joiner = cluster.add(&flags).await;
+    disk.fill(3 * MIB);
+    cluster.api(joiner).becomes_read_only(true).await;
+    let join = json!({"change": {"type": "join", "nodes": [cluster.nodes[joiner].id]}});
+    eventually("the join has begun", GENEROUS, async || {
+        let plan: Value = api
+            .send(Method::POST, "/api/v1/ring/plan", Some(&join))
+            .await?
+            .json()?;
+        let id = json!({"plan_id": plan["plan_id"]});
+        api.send(Method::POST, "/api/v1/ring/apply", Some(&id))
+            .await?;
+        holds(api.ring().await?.transition.is_some(), plan.to_string())
+    })
+    .await;
+
+    let written: BTreeMap<_, _> = (0..20).map(|n| (format!("during{n}"), json!(n))).collect();
+    for (key, value) in &written {
+        cluster.write(1, key, value, GENEROUS).await;
+    }
+    cluster.reads_seeded_keys(2).await;
+    assert!(api.ring().await.expect("a ring").transition.is_some());
+    disk.clear();
+    cluster.agree().await;
+    cluster.nodes[0].kill9();
+    cluster.reads_seeded_keys(joiner).await;
+    all_read(&cluster.api(joiner), &written).await;
 }

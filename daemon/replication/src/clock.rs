@@ -16,17 +16,18 @@ use ringd_base::{
 };
 use ringmaster_shared::clock::Hlc;
 
+use crate::rounds;
+
 /// Less than the time between a crash and the first write of the next process. So timestamps that are ahead
 /// by less need no bound, and the usual differences between clocks cost no writes to disk.
 const RESTART_MS: u64 = 20;
-/// Reserved at a time.
-const LEASE_MS: u64 = 10_000;
 
 /// The bound to store before a write with this timestamp leaves the node, unless `stored_ms` or the wall clock
-/// of the next process covers it.
+/// of the next process covers it. It is as near as that of the rounds, because a timestamp that is ahead of the
+/// cutoffs prolongs the life of a failed write.
 pub fn bound_to_store(issued: Hlc, now_ms: u64, stored_ms: u64) -> Option<u64> {
     let covered = stored_ms.max(now_ms.saturating_add(RESTART_MS));
-    (issued.unix_ms() > covered).then(|| issued.unix_ms().saturating_add(LEASE_MS))
+    (issued.unix_ms() > covered).then(|| rounds::bound_above(issued.unix_ms(), now_ms))
 }
 
 /// Above all timestamps of earlier processes.
@@ -107,7 +108,7 @@ mod tests {
             // at the earliest moment
             assert!(first_of_process(now, stored) > issued, "{ahead}");
         }
-        assert_eq!(stored, now + 50_000 + LEASE_MS);
+        assert!(stored < now + 50_000 + rounds::LEASE);
         let again = Hlc::from_parts(stored, 0);
         assert_eq!(bound_to_store(again, now, stored), None, "covered");
     }

@@ -53,7 +53,7 @@ pub fn is_paced(round: u64, now_ms: u64) -> bool {
     round > now_ms.saturating_add(LEASE)
 }
 
-/// The bound that a replica saves before it promises this round.
+/// The bound to save before this round is promised, or a timestamp with these milliseconds is used.
 pub fn bound_above(round: u64, now_ms: u64) -> u64 {
     let lease = now_ms.saturating_add(LEASE).saturating_sub(round);
     round.saturating_add(lease.clamp(LEASE_MIN, LEASE))

@@ -1,9 +1,10 @@
 //! Linearizability check for the history of one register, with conditional writes and expiry.
 //!
 //! Written values must be unique. Operations with unknown outcome may take effect at any time after
-//! their call, or never. The cost is exponential in the number of overlapping writes, including those
+//! their call, or never, unless [`check_with_life`] bounds them. The cost is exponential in the number of overlapping writes, including those
 //! with an unknown outcome, so a history with deletes or conditions must limit that number.
 
+mod failed_writes;
 mod register;
 mod search;
 #[cfg(test)]
@@ -11,7 +12,10 @@ mod tests;
 
 use std::{collections::HashMap, fmt};
 
-pub use self::register::{Effect, Expect, NEVER, Order, Step};
+pub use self::{
+    failed_writes::{Bounded, Life, Timing, check_with_life},
+    register::{Effect, Expect, NEVER, Order, Step},
+};
 use self::{
     register::millis,
     search::{Search, Stuck},
@@ -46,6 +50,7 @@ pub struct Operation {
     pub called: u64,
     /// `None`: no response, so the outcome is unknown.
     pub returned: Option<u64>,
+    pub timing: Timing,
 }
 
 impl fmt::Display for Operation {
@@ -55,7 +60,11 @@ impl fmt::Display for Operation {
             Some(returned) => write!(f, "{:10.3} ms", millis(returned))?,
             None => write!(f, "   unknown   ")?,
         }
-        write!(f, "  {}: {}", self.client, self.action.step())
+        write!(f, "  {}: {}", self.client, self.action.step())?;
+        match self.timing.failed_at {
+            Some(failed) => write!(f, ", failed at {:.3} ms", millis(failed)),
+            None => Ok(()),
+        }
     }
 }
 
@@ -64,14 +73,23 @@ impl fmt::Display for Operation {
 pub struct Violation {
     /// The operation at which the longest valid order ends, and the operations that overlap it.
     pub explanation: String,
+    /// When that operation was called.
+    pub at: u64,
 }
 
 /// Searches for an order of `operations` that respects real time.
 pub fn check(operations: &[Operation]) -> Result<(), Violation> {
+    search(operations, Life::UNBOUNDED)
+}
+
+fn search(operations: &[Operation], life: Life) -> Result<(), Violation> {
     let operations = relevant(operations);
-    Search::new(&operations).run().map_err(|stuck| Violation {
-        explanation: explanation(&operations, stuck),
-    })
+    Search::new(&operations, life)
+        .run()
+        .map_err(|stuck| Violation {
+            at: operations[stuck.index].called,
+            explanation: explanation(&operations, stuck),
+        })
 }
 
 /// Whether the history has only unconditional writes, and reads that name their value.

@@ -14,7 +14,7 @@ use std::{
     collections::{BTreeSet, HashMap},
 };
 
-use crate::{Effect, Expect, NEVER, Operation, Step, is_plain, register::Register};
+use crate::{Effect, Expect, Life, NEVER, Operation, Step, is_plain, register::Register};
 
 /// Operations are named by their index, which is their order by call time.
 pub(crate) struct Search<'a> {
@@ -22,6 +22,8 @@ pub(crate) struct Search<'a> {
     steps: Vec<Step>,
     /// The operation that precedes each one in its sequence.
     predecessors: Vec<Option<usize>>,
+    /// For a failed write: it cannot follow any of these.
+    outliving: Vec<Vec<usize>>,
     /// Operations that returned and are not applied yet.
     pending: BTreeSet<usize>,
     /// The same, by the time of their return.
@@ -49,11 +51,15 @@ pub(crate) struct Stuck {
 }
 
 impl<'a> Search<'a> {
-    pub fn new(operations: &'a [Operation]) -> Self {
+    pub fn new(operations: &'a [Operation], life: Life) -> Self {
         let steps: Vec<Step> = operations.iter().map(|o| o.action.step()).collect();
         let mut search = Self {
             operations,
             predecessors: predecessors(&steps),
+            outliving: operations
+                .iter()
+                .map(|o| life.outliving(o, operations))
+                .collect(),
             steps,
             pending: BTreeSet::new(),
             returns: BTreeSet::new(),
@@ -167,7 +173,11 @@ impl<'a> Search<'a> {
         let mut moves = Vec::new();
         for index in unknown.chain(candidates) {
             let step = &self.steps[index];
-            if follows_unknown && step.is_blind() || !self.is_next_in_sequence(index) {
+            let is_outlived = self.outliving[index]
+                .iter()
+                .any(|later| !self.pending.contains(later));
+            if follows_unknown && step.is_blind() || is_outlived || !self.is_next_in_sequence(index)
+            {
                 continue;
             }
             let direct = step.apply(self.register);

@@ -8,6 +8,7 @@ fn operation(action: Action, called: u64, returned: Option<u64>) -> Operation {
         action,
         called,
         returned,
+        timing: Timing::default(),
     }
 }
 

@@ -35,6 +35,7 @@ pub struct Api {
     base: String,
     /// The address of the node's Redis port.
     pub(crate) redis: Option<String>,
+    pub(crate) patience: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -117,6 +118,7 @@ impl Api {
             http,
             base,
             redis: None,
+            patience: None,
         }
     }
 
@@ -127,6 +129,7 @@ impl Api {
             http,
             base,
             redis: None,
+            patience: None,
         }
     }
 
@@ -136,7 +139,17 @@ impl Api {
     }
 
     pub fn request(&self, method: Method, path: &str) -> RequestBuilder {
-        self.http.request(method, format!("{}{path}", self.base))
+        let request = self.http.request(method, format!("{}{path}", self.base));
+        self.patience
+            .into_iter()
+            .fold(request, RequestBuilder::timeout)
+    }
+
+    /// A client that closes its connection if it has no response after this time.
+    #[must_use]
+    pub fn impatient(mut self, patience: Duration) -> Self {
+        self.patience = Some(patience);
+        self
     }
 
     pub async fn send(

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use linearizability::{Action, Operation, Violation, check};
+use linearizability::{Action, Operation, Timing, Violation, check};
 use ringmaster_shared::id::ClusterId;
 use tokio::sync::OnceCell;
 
@@ -23,11 +23,15 @@ use crate::{
     client::Api,
 };
 
+/// The timestamps of a new process begin somewhat ahead of its clock.
+const SKEW_OF_A_RESTART: Duration = Duration::from_millis(50);
+
 /// Shared by all clients of a test.
 pub struct Recorder {
     began: Instant,
     history: Mutex<History>,
     two_clocks: Mutex<Vec<Range<Duration>>>,
+    skew: Mutex<Duration>,
     /// Set after the first response of a node.
     cluster: OnceCell<ClusterId>,
 }
@@ -52,8 +56,19 @@ impl Recorder {
             began: Instant::now(),
             history: Mutex::default(),
             two_clocks: Mutex::default(),
+            skew: Mutex::new(SKEW_OF_A_RESTART),
             cluster: OnceCell::new(),
         }
+    }
+
+    /// From now on, timestamps may be so far ahead of a clock.
+    pub fn allow_skew(&self, skew: Duration) {
+        let mut allowed = self.skew.lock().unwrap_or_else(PoisonError::into_inner);
+        *allowed = skew.max(*allowed);
+    }
+
+    pub fn skew(&self) -> Duration {
+        *self.skew.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The cluster ID, which is needed to decode contexts; `None` until a node responds.
@@ -155,7 +170,7 @@ impl Recorder {
         let checked = linearizable(&history)?;
         let verdict = siblings::check(&Cover::of(&history), &FinalState::default());
         match verdict.examples.into_iter().next() {
-            Some(explanation) => Err(Violation { explanation }),
+            Some(explanation) => Err(Violation { explanation, at: 0 }),
             None => Ok(checked),
         }
     }
@@ -207,6 +222,7 @@ fn linearizable(history: &History) -> Result<usize, Violation> {
     for (key, operations) in by_key.iter().filter(|(key, _)| !deleted.contains(*key)) {
         checked += operations.len();
         check(operations).map_err(|violation| Violation {
+            at: violation.at,
             explanation: format!("key {key}: {}", violation.explanation),
         })?;
     }
@@ -228,6 +244,7 @@ fn operation(op: &Op) -> Option<Operation> {
         action,
         called: op.called,
         returned: op.ended(),
+        timing: Timing::default(),
     })
 }
 

@@ -6,6 +6,7 @@
 mod clocks;
 mod merge;
 mod storage;
+mod strand;
 
 use std::{fmt, fs, time::Duration};
 
@@ -21,6 +22,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use self::clocks::Clocks;
+pub use self::strand::Way;
 use crate::{
     cluster::{Cluster, id},
     crowd::{Clients, mixed::Mixed},
@@ -74,9 +76,11 @@ pub enum Fault {
     Ring,
     /// Another cluster merges into this one, while its clients renew keys.
     Merge,
+    /// Its plain writes stay on one replica, which returns after later elections.
+    Strand(Way),
 }
 
-pub const ALL: [Fault; 17] = [
+pub const ALL: [Fault; 22] = [
     Fault::Kill,
     Fault::KillTwice,
     Fault::Pause,
@@ -94,6 +98,11 @@ pub const ALL: [Fault; 17] = [
     Fault::Join,
     Fault::Ring,
     Fault::Merge,
+    Fault::Strand(Way::Isolated),
+    Fault::Strand(Way::Killed),
+    Fault::Strand(Way::WithOneOther),
+    Fault::Strand(Way::Paused),
+    Fault::Strand(Way::OneReplica),
 ];
 
 /// Only kills, for `kill_cycles`.
@@ -182,8 +191,10 @@ impl Nemesis {
         if self.remaining.is_empty() {
             self.remaining.clone_from(&self.faults);
             self.remaining.shuffle(&mut self.random);
-            // last, because each fault takes longer with more nodes
-            self.remaining.sort_by_key(|fault| *fault != Fault::Merge);
+            // A merge is last, because each fault takes longer with more nodes. Failed writes are first, because a fast
+            // clock prolongs their lives.
+            self.remaining
+                .sort_by_key(|fault| (*fault != Fault::Merge, matches!(fault, Fault::Strand(_))));
         }
         let Some(fault) = self.remaining.pop() else {
             return;
@@ -240,6 +251,7 @@ impl Nemesis {
             Fault::FullDisk => self.full_disk(cluster, victim).await,
             Fault::Compaction => self.compaction(cluster, victim).await,
             Fault::Merge => self.merge(cluster, clients, mixed).await,
+            Fault::Strand(way) => self.strand(cluster, victim, way, mixed).await,
             Fault::Join => self.join(cluster, clients).await,
             Fault::Ring => self.ring(cluster, clients).await,
         };

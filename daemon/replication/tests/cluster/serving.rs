@@ -559,6 +559,7 @@ async fn concurrent_clients_see_one_register() {
                         action,
                         called,
                         returned,
+                        timing: linearizability::Timing::default(),
                     };
                     history.push((slot, operation));
                 }

@@ -16,7 +16,7 @@ mod replica;
 mod schedules;
 mod world;
 
-use linearizability::check;
+use linearizability::{Bounded, Life, check, check_with_life};
 use ringd_base::failpoints::while_broken;
 use ringmaster_shared::{clock::Hlc, version::Record};
 
@@ -128,6 +128,30 @@ fn elections_decide_each_version_once() {
     ] {
         assert!(count > 100, "too few {what}: {sum:?}");
     }
+}
+
+#[test]
+fn failed_writes_do_not_return_after_an_outage() {
+    // clocks are up to 400 ticks ahead
+    let (shortest, longest) = (3500, 5000);
+    let run = |seed| {
+        let end = Simulation::with_outages(seed).run();
+        check_with_life(&end.history, Life { shortest, longest }).map(|found| (found, end))
+    };
+    let mut sum = Bounded::default();
+    for seed in 0..2000 {
+        let (found, end) = run(seed).unwrap_or_else(|v| panic!("seed {seed}: {}", v.explanation));
+        assert_eq!(
+            (end.lost_writes(), end.duplicate_wins()),
+            (0, 0),
+            "seed {seed}"
+        );
+        sum.outlived += found.outlived;
+        sum.excused += found.excused;
+    }
+    eprintln!("{sum:?}");
+    assert!(sum.outlived > 1000, "{sum:?}");
+    assert!(while_broken("cutoff", || (0..2000).any(|seed| run(seed).is_err())));
 }
 
 #[test]

@@ -9,7 +9,7 @@ mod writes;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use linearizability::{Action, Operation};
+use linearizability::{Action, Operation, Timing};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use ringmaster_shared::{
     api::data::Consistency,
@@ -48,7 +48,7 @@ const LATE: u64 = 400;
 const HEDGE: u64 = 70;
 
 /// Far longer than any run, in ticks.
-const END: u64 = 50_000;
+const END: u64 = 200_000;
 
 type OpId = usize;
 
@@ -74,6 +74,8 @@ struct Op {
     invoked: u64,
     decided: bool,
     dot: Option<Dot>,
+    /// The milliseconds of its timestamp.
+    stamped: Option<u64>,
     /// The versions that the write knew and superseded.
     covered: VersionVector,
     acknowledged: bool,
@@ -255,6 +257,8 @@ pub struct Simulation {
     elections: bool,
     /// Clients use only the last so many nodes.
     coordinators: usize,
+    /// The longest time for which a client rests, or a record is late. 0 without such outages.
+    outage: u64,
     pub counters: Counters,
 }
 
@@ -285,6 +289,7 @@ impl Simulation {
             bidders: BTreeMap::new(),
             elections: false,
             coordinators: NODES,
+            outage: 0,
             counters: Counters::default(),
         };
         for client in 0..CLIENTS {
@@ -321,6 +326,13 @@ impl Simulation {
         for client in CLIENTS..2 * CLIENTS {
             simulation.within(60, Event::Begin { client });
         }
+        simulation
+    }
+
+    /// With elections, and with records that arrive seconds after their write has failed. A tick is a millisecond.
+    pub fn with_outages(seed: u64) -> Self {
+        let mut simulation = Self::with_elections(seed);
+        (simulation.outage, simulation.lateness) = (12_000, 0.3);
         simulation
     }
 

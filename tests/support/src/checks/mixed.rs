@@ -1,5 +1,7 @@
 //! K21 to K23: a key is one linearizable register with expiry, whichever kinds of requests meet on it.
 //!
+//! A failed plain write takes no effect after a write that began [`LIFE`] later.
+//!
 //! The checks use no version vectors, so they hold across tombstone GC and cluster merges. They need quorum
 //! requests, values that are never written twice, and at most one wrong clock.
 
@@ -8,7 +10,9 @@ mod tests;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use linearizability::{Action, Effect, Expect, Operation, Order, Step, check};
+use linearizability::{
+    Action, Bounded, Effect, Expect, Life, Operation, Order, Step, Timing, check_with_life,
+};
 
 use super::{
     Report,
@@ -19,6 +23,11 @@ use super::{
 /// The sequence of the writes with a fencing token. Those of the watchers follow.
 const FENCES: usize = 0;
 const NANOS_PER_MS: u64 = 1_000_000;
+/// After a restart, cutoffs are up to 2.5 s ahead of their 4 s.
+pub const LIFE: Life = Life {
+    shortest: 1500 * NANOS_PER_MS,
+    longest: 5000 * NANOS_PER_MS,
+};
 
 #[derive(Debug, Clone, Default)]
 pub struct History {
@@ -33,6 +42,7 @@ pub struct Op {
     pub step: Step,
     pub called: u64,
     pub returned: Option<u64>,
+    pub timing: Timing,
     /// It is an acknowledged conditional write.
     pub needs_fence: bool,
     /// Not that of a renewal, which may repeat.
@@ -43,7 +53,11 @@ impl Op {
     fn operation(&self, order: Option<Order>) -> Operation {
         Operation {
             client: self.client.clone(),
-            action: Action::Step(Step { order, ..self.step }),
+            action: Action::Step(Step {
+                order: order.or(self.step.order),
+                ..self.step
+            }),
+            timing: self.timing,
             called: self.called,
             returned: self.returned,
         }
@@ -60,34 +74,37 @@ pub fn run_checks(history: &History) -> Report {
     let mut requests = Verdict::new(Check::MixedRequests);
     let mut fences = Verdict::new(Check::MixedFences);
     let mut watches = Verdict::new(Check::MixedWatches);
+    // K21 has their violations
+    let mut failed = Verdict::new(Check::OutlivedWrites);
+    let mut excuses = Verdict::new(Check::ExcusedReads);
     let mut reads = watched_reads(history);
     for (key, ops) in &history.keys {
-        let violation = |operations: &[Operation]| {
-            check(operations)
-                .err()
-                .map(|violation| format!("key {key}: {}", violation.explanation))
+        let check = |operations: &[Operation]| {
+            check_with_life(operations, LIFE)
+                .map_err(|violation| format!("key {key}: {}", violation.explanation))
         };
         let events = reads.remove(key.as_str()).unwrap_or_default();
         let mut operations: Vec<_> = ops.iter().map(|op| op.operation(None)).collect();
-        let wrong = violation(&operations);
-        let is_linearizable = wrong.is_none();
-        requests.examine_together(ops.len(), wrong);
-        if !is_linearizable {
+        let checked = check(&operations);
+        requests.examine_together(ops.len(), checked.clone().err());
+        let Ok(Bounded { outlived, excused }) = checked else {
             continue;
-        }
+        };
+        failed.examine_together(outlived, None);
+        excuses.examine_together(excused, None);
 
         let with_tokens: Vec<_> = ops.iter().map(Op::fenced).collect();
-        let wrong = missing_or_repeated_fence(key, ops).or_else(|| violation(&with_tokens));
+        let wrong = missing_or_repeated_fence(key, ops).or_else(|| check(&with_tokens).err());
         fences.examine_together(ops.iter().filter(|op| op.fence.is_some()).count(), wrong);
 
         let count = events.len();
         operations.extend(events);
-        watches.examine_together(count, violation(&operations));
+        watches.examine_together(count, check(&operations).err());
     }
     for key in reads.keys() {
         watches.examine(Some(format!("a watcher got {key}, which no client wrote")));
     }
-    Report(vec![requests, fences, watches])
+    Report(vec![requests, failed, excuses, fences, watches])
 }
 
 fn missing_or_repeated_fence(key: &str, ops: &[Op]) -> Option<String> {
@@ -215,6 +232,7 @@ impl Replay<'_> {
             action: Action::Step(Step { order, ..step }),
             called: known.since,
             returned: Some(returned),
+            timing: Timing::default(),
         });
     }
 }

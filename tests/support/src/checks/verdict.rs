@@ -49,6 +49,10 @@ pub enum Check {
     WatchedExpiries,
     /// K21: all kinds of requests on one key are linearizable as one register with expiry.
     MixedRequests,
+    /// A part of that check: failed writes that may not take effect after a later write.
+    OutlivedWrites,
+    /// Its exception: reads that returned a failed write while an election was hiding it.
+    ExcusedReads,
     /// K22: the fencing tokens of its writes grow in that order.
     MixedFences,
     /// K23: the events of each watcher are reads in that order, and `synced` misses no write.
@@ -79,6 +83,8 @@ impl fmt::Display for Check {
             Self::Fences => "K19 fencing numbers grow",
             Self::WatchedExpiries => "K20 watchers see expiries",
             Self::MixedRequests => "K21 mixed keys linearizable",
+            Self::OutlivedWrites => "K21 failed writes outlived",
+            Self::ExcusedReads => "K21 reads excused",
             Self::MixedFences => "K22 fencing tokens in order",
             Self::MixedWatches => "K23 watchers in order",
         })

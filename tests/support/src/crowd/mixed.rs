@@ -6,6 +6,7 @@ mod merged;
 mod pool;
 mod redis;
 mod request;
+mod stranded;
 
 use std::{
     collections::BTreeMap,
@@ -19,6 +20,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
+use linearizability::Timing;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::{task::JoinSet, time::sleep};
 
@@ -145,6 +147,16 @@ impl Store {
         self.count("unknown outcomes");
     }
 
+    /// Of an operation that has just ended. Only a write can have an unknown outcome.
+    fn timing(&self, is_elected: bool, is_unknown: bool) -> Timing {
+        let recorder = &self.crowd.recorder;
+        Timing {
+            failed_at: (is_unknown && !is_elected).then(|| recorder.now()),
+            is_elected,
+            skew: recorder.skew().as_nanos() as u64,
+        }
+    }
+
     fn add_to_history(&self, key: &str, op: Op) {
         let mut history = locked(&self.history);
         history.keys.entry(key.to_owned()).or_default().push(op);
@@ -158,11 +170,14 @@ impl Store {
         keys: &[String],
         random: &mut StdRng,
     ) -> bool {
-        if let Kind::Redis(command) = kind {
-            return self.call(node, command, &keys[0], random).await;
+        match kind {
+            Kind::Redis(command) => self.call(node, &[command], &keys[0], random).await,
+            Kind::Pipeline => self.pipeline(node, &keys[0], random).await,
+            _ => {
+                self.send(node, &Request::draw(self, kind, keys, random))
+                    .await
+            }
         }
-        let request = Request::draw(self, kind, keys, random);
-        self.send(node, &request).await
     }
 
     fn any_kind(&self, random: &mut StdRng) -> Kind {

@@ -15,10 +15,14 @@ const SKEWS_S: [i64; 4] = [120, 180, 240, 300];
 const JUMPS_S: [i64; 6] = [2, 5, 180, 3600, 86_400, 3 * 86_400];
 /// In one fault.
 const JUMPS: usize = 3;
+/// A node whose timestamps were ahead of its clock begins up to so far ahead after a restart.
+const LEAD_AFTER_RESTART: Duration = Duration::from_millis(2500);
 
 #[derive(Default)]
 pub(super) struct Clocks {
     wrong: Option<usize>,
+    /// Any was. Timestamps may stay ahead for as long as it was.
+    has_been_wrong: bool,
     /// When the last wrong clock was corrected, or its node was retired.
     corrected: Option<Instant>,
     /// The grace period of tombstones, if it is so short that they are collected during the run.
@@ -27,7 +31,14 @@ pub(super) struct Clocks {
 
 impl Clocks {
     /// Any fault but a jump may leave only two clocks reachable.
-    pub(super) fn before(&self, fault: Fault, recorder: &Recorder) {
+    pub(super) fn before(&mut self, fault: Fault, recorder: &Recorder) {
+        self.has_been_wrong |= matches!(fault, Fault::Skew | Fault::Jump);
+        if self.has_been_wrong {
+            let largest = Duration::from_secs(JUMPS_S[JUMPS_S.len() - 1].unsigned_abs());
+            // from ahead to behind
+            recorder
+                .allow_skew(2 * self.grace.map_or(largest, |grace| grace / 9) + LEAD_AFTER_RESTART);
+        }
         let is_remembered = |at: Instant| at.elapsed() < FORGOTTEN_AFTER;
         if self.wrong.is_none() && !self.corrected.is_some_and(is_remembered) {
             recorder.two_clocks_end(Duration::ZERO);

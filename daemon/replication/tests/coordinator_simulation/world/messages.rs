@@ -37,7 +37,7 @@ impl Simulation {
                 if self.random.random_bool(self.lateness) =>
             {
                 self.counters.late_writes += 1;
-                return LATE;
+                return LATE.max(self.outage);
             }
             _ => {}
         }

@@ -40,6 +40,7 @@ impl Simulation {
             invoked: self.now,
             decided: false,
             dot: None,
+            stamped: None,
             covered: VersionVector::default(),
             acknowledged: false,
             context: with_context.filter(|_| !conditional),
@@ -139,12 +140,18 @@ impl Simulation {
         let op = &mut self.ops[id];
         op.decided = true;
         let may_have_written = action.is_some();
+        let is_elected = self.elections && op.condition != Condition::Always;
         if let Some(action) = action {
             self.history.push(Operation {
                 client: format!("client {}", op.client),
                 action,
                 called: op.invoked,
                 returned: returned.then_some(self.now),
+                timing: Timing {
+                    failed_at: op.stamped.filter(|_| !returned && !is_elected),
+                    is_elected,
+                    skew: 0,
+                },
             });
         }
         let (client, home) = (op.client, op.home);
@@ -156,7 +163,11 @@ impl Simulation {
                 .record(&crate::testing::key("k"), &state);
         }
         if !op.finishes {
-            self.within(40, Event::Begin { client });
+            let rests = self.outage > 0 && self.random.random_bool(0.3);
+            self.within(
+                if rests { self.outage } else { 40 },
+                Event::Begin { client },
+            );
         }
         self.decide_superseded(id, may_have_written, returned);
         if self.nodes[home].holder == Some(id) {

@@ -138,7 +138,7 @@ impl Simulation {
         if let Some(bound) = bound_to_store(node.clock, wall, node.clock_bound) {
             node.clock_bound = bound;
         }
-        op.dot = Some(node.dot());
+        (op.dot, op.stamped) = (Some(node.dot()), Some(node.clock.unix_ms()));
         op.serial += 1;
         let step = operation.stamp(node.dot(), node.clock);
         if let Step::Ask(requests) | Step::Begin(requests) = &step
@@ -168,6 +168,7 @@ impl Simulation {
             invoked: self.now,
             decided: false,
             dot: None,
+            stamped: None,
             covered: VersionVector::default(),
             acknowledged: false,
             context: None,

@@ -12,6 +12,7 @@ fn op(at: u64, expects: Expect, effect: Effect) -> Op {
         step: Step::new(expects, effect),
         called: at * NANOS_PER_MS,
         returned: Some((at + 10) * NANOS_PER_MS),
+        timing: Timing::default(),
         needs_fence: false,
         fence: None,
     }

@@ -83,7 +83,7 @@ impl MergedKeys {
         }
         self.store.read_all(&self.keys).await;
         for key in &self.keys {
-            locked(&self.store.pool).add_merged(key);
+            locked(&self.store.pool).add_first(key);
             self.store.count("keys of a merged cluster");
         }
     }

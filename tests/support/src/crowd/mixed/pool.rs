@@ -107,8 +107,8 @@ impl Pool {
         keys
     }
 
-    /// Makes a key of another cluster the next one to be used.
-    pub fn add_merged(&mut self, key: &str) {
+    /// Makes a key whose history has begun elsewhere the next one to be used.
+    pub fn add_first(&mut self, key: &str) {
         self.queue.push_front(key.to_owned());
     }
 

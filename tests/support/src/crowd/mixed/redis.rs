@@ -2,14 +2,19 @@
 
 use std::{ops::Range, time::Duration};
 
-use linearizability::{Effect, Expect, NEVER, Step};
-use rand::{Rng, rngs::StdRng};
+use linearizability::{Effect, Expect, NEVER, Order, Step};
+use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
+use tokio::time::timeout;
 
 use super::{
     Kind, Store, Target, locked,
     request::{any_ttl, earliest_deadline},
 };
-use crate::{checks::mixed::Op, redis::Resp};
+use crate::{
+    checks::mixed::Op,
+    redis::{Resp, encode},
+    wait::GENEROUS,
+};
 
 /// So wide that no sum repeats a value of its key.
 const AMOUNTS: Range<u64> = 1 << 40..1 << 52;
@@ -31,7 +36,24 @@ pub enum Command {
     Persist,
     IncrBy,
     CompareAndSet,
+    Exists,
+    GetEx,
+    SetKeepTtl,
 }
+
+/// Commands that share an election in a pipeline, and some that do not.
+const PIPELINED: [Command; 8] = [
+    Command::IncrBy,
+    Command::IncrBy,
+    Command::SetNx,
+    Command::CompareAndSet,
+    Command::Pexpire,
+    Command::Get,
+    Command::Set,
+    Command::Del,
+];
+/// Above the sequences of fencing tokens and watchers.
+const FIRST_SEQUENCE: usize = 1000;
 
 /// A command with the arguments that it may need.
 struct Call<'a> {
@@ -51,6 +73,9 @@ impl Call<'_> {
         let px = ttl_ms.map(|ms| format!(" PX {ms}")).unwrap_or_default();
         let line = match self.command {
             Command::Get => format!("GET {key}"),
+            Command::Exists => format!("EXISTS {key}"),
+            Command::GetEx => format!("GETEX {key}{px}"),
+            Command::SetKeepTtl => format!("SET {key} {value} KEEPTTL"),
             Command::Pttl => format!("PTTL {key}"),
             Command::Set => format!("SET {key} {value}{px}"),
             Command::SetNx => format!("SET {key} {value} NX{px}"),
@@ -76,12 +101,15 @@ impl Call<'_> {
         let deadline = earliest_deadline(self.ttl, called);
         let put = Effect::Put { value, deadline };
         let (expects, effect) = match self.command {
-            Command::Get | Command::Pttl => (Expect::Present, Effect::None),
+            Command::Get | Command::Pttl | Command::Exists => (Expect::Present, Effect::None),
             Command::Set | Command::SetGet => (Expect::Anything, put),
             Command::SetNx => (Expect::Absent, put),
             Command::SetXx => (Expect::Present, put),
             Command::GetDel | Command::Del => (Expect::Present, Effect::Delete),
-            Command::Pexpire => (Expect::Present, Effect::SetDeadline { deadline }),
+            Command::SetKeepTtl => (Expect::Anything, Effect::PutKeepingDeadline { value }),
+            Command::Pexpire | Command::GetEx => {
+                (Expect::Present, Effect::SetDeadline { deadline })
+            }
             Command::Persist => (Expect::Present, Effect::SetDeadline { deadline: NEVER }),
             Command::IncrBy => (Expect::Anything, Effect::Add { amount }),
             Command::CompareAndSet => (
@@ -97,19 +125,32 @@ impl Call<'_> {
         let finds = |expects| Step::new(expects, Effect::None);
         let found = Expect::exactly(reply.text().and_then(|text| text.parse().ok()));
         match (self.command, reply) {
-            (Command::Get | Command::GetDel | Command::SetXx, Resp::Nil)
-            | (Command::Del | Command::Pexpire, Resp::Integer(0))
+            (Command::Get | Command::GetDel | Command::GetEx | Command::SetXx, Resp::Nil)
+            | (Command::Del | Command::Pexpire | Command::Exists, Resp::Integer(0))
             | (Command::Pttl, Resp::Integer(-2)) => finds(Expect::Absent),
             (Command::SetNx, Resp::Nil) => finds(Expect::Present),
             // the key is absent, or has no deadline
-            (Command::Persist, Resp::Integer(0)) => finds(Expect::Anything),
-            (Command::Set | Command::SetNx | Command::SetXx, Resp::Status(_))
-            | (Command::Del | Command::Pexpire | Command::Persist, Resp::Integer(1)) => intent,
+            (Command::Persist, Resp::Integer(0)) => Step {
+                reported: Some(NEVER),
+                ..finds(Expect::Anything)
+            },
+            (
+                Command::Set | Command::SetNx | Command::SetXx | Command::SetKeepTtl,
+                Resp::Status(_),
+            )
+            | (
+                Command::Del | Command::Pexpire | Command::Persist | Command::Exists,
+                Resp::Integer(1),
+            ) => intent,
             (Command::CompareAndSet, Resp::Bulk(_) | Resp::Nil) if found != intent.expects => {
                 finds(found)
             }
             (
-                Command::Get | Command::GetDel | Command::SetGet | Command::CompareAndSet,
+                Command::Get
+                | Command::GetDel
+                | Command::GetEx
+                | Command::SetGet
+                | Command::CompareAndSet,
                 Resp::Bulk(_) | Resp::Nil,
             ) => Step::new(found, intent.effect),
             // the node's clock may be wrong, so this only shows whether there is a deadline
@@ -131,52 +172,102 @@ impl Call<'_> {
 }
 
 impl Store {
-    /// Sends and records a command. Returns whether a reply decided it.
+    pub(super) async fn pipeline(&self, node: &Target, key: &str, random: &mut StdRng) -> bool {
+        let count = random.random_range(2..=4);
+        let commands: Vec<_> = PIPELINED.choose_multiple(random, count).copied().collect();
+        let is_decided = self.call(node, &commands, key, random).await;
+        if is_decided {
+            self.count(&format!("{:?}", Kind::Pipeline));
+        }
+        is_decided
+    }
+
+    /// Sends these commands together, and records them. Returns whether replies decided all.
     pub(super) async fn call(
         &self,
         (node, api): &Target,
-        command: Command,
+        commands: &[Command],
         key: &str,
         random: &mut StdRng,
     ) -> bool {
         let Ok(mut connection) = api.redis().await else {
             return false;
         };
+        let calls: Vec<_> = commands
+            .iter()
+            .map(|command| self.draw(*command, key, random))
+            .collect();
+        let bytes: Vec<u8> = calls
+            .iter()
+            .flat_map(|call| encode(&call.words()))
+            .collect();
+        let (sequence, called) = (
+            FIRST_SEQUENCE + self.next_number() as usize,
+            self.crowd.recorder.now(),
+        );
+        let (mut is_open, mut is_decided) = (connection.write(&bytes).await.is_ok(), true);
+        for (position, call) in (0..).zip(&calls) {
+            let mut reply = None;
+            if is_open {
+                let reading = timeout(api.patience.unwrap_or(GENEROUS), connection.read());
+                reply = reading.await.ok().and_then(Result::ok);
+            }
+            is_open = reply.is_some();
+            let order = Order { sequence, position };
+            is_decided &= self.record_reply(node, call, reply.as_ref(), called, order);
+        }
+        is_decided
+    }
+
+    fn draw<'a>(&self, command: Command, key: &'a str, random: &mut StdRng) -> Call<'a> {
         let tag = locked(&self.pool).usage(key).any_tag(random);
-        let call = Call {
+        let needs_ttl = matches!(command, Command::Pexpire | Command::GetEx);
+        Call {
             command,
             key,
             value: self.next_number(),
             amount: random.random_range(AMOUNTS),
             expected: tag.and_then(|tag| tag.value).unwrap_or(0),
-            ttl: (command == Command::Pexpire || random.random_bool(0.6)).then(|| any_ttl(random)),
-        };
-        let called = self.crowd.recorder.now();
-        let reply = connection.send(&call.words()).await;
+            ttl: (needs_ttl || random.random_bool(0.6)).then(|| any_ttl(random)),
+        }
+    }
+
+    fn record_reply(
+        &self,
+        node: &str,
+        call: &Call,
+        reply: Option<&Resp>,
+        called: u64,
+        order: Order,
+    ) -> bool {
         let (returned, intent) = (self.crowd.recorder.now(), call.intent(called));
         let proven = match reply {
-            Ok(reply) if reply.is_error("TRYAGAIN") => return false,
-            Ok(reply) if !reply.is_error("ERR outcome unknown") => {
-                Some(call.proven(intent, &reply))
-            }
+            Some(reply) if reply.is_error("TRYAGAIN") => return false,
+            Some(reply) if !reply.is_error("ERR outcome unknown") => Some(Step {
+                order: Some(order),
+                ..call.proven(intent, reply)
+            }),
             _ if intent.effect == Effect::None => return false,
             _ => None,
         };
-        let kind = Kind::Redis(command);
+        let kind = Kind::Redis(call.command);
+        let step = proven.unwrap_or(intent);
         match proven {
-            None => self.count_unknown(key),
-            Some(step) if step.effect == Effect::None && intent.effect != Effect::None => {}
+            None => self.count_unknown(call.key),
+            Some(_) if step.effect == Effect::None && intent.effect != Effect::None => {}
             Some(_) => self.count(&format!("{kind:?}")),
         }
+        let is_elected = call.command != Command::Set && step.effect != Effect::None;
         let op = Op {
             client: format!("{kind:?} at {node}"),
-            step: proven.unwrap_or(intent),
+            step,
             called,
             returned: proven.map(|_| returned),
+            timing: self.timing(is_elected, proven.is_none()),
             needs_fence: false,
             fence: None,
         };
-        self.add_to_history(key, op);
+        self.add_to_history(call.key, op);
         proven.is_some()
     }
 }

@@ -1,6 +1,4 @@
 //! The kinds of requests, and what each response shows about its key.
-//!
-//! `batch/put?if_absent` is not among them, because it may store a value and report a conflict.
 
 use std::{ops::Range, time::Duration};
 
@@ -32,6 +30,11 @@ pub enum Kind {
     PutIfAbsent,
     /// With any condition, or none.
     PutKeepTtl,
+    PutWithContext,
+    /// With `consistency=one`, so that it counts as failed. It is not among the [`KINDS`].
+    PutToOne,
+    DeleteToOne,
+    DeleteWithContext,
     Delete,
     DeleteIfTag,
     DeleteIfPresent,
@@ -39,19 +42,24 @@ pub enum Kind {
     RenewIfTag,
     BatchGet,
     BatchPut,
+    BatchPutIfAbsent,
     BatchDelete,
     BatchRenew,
     /// Not a [`Request`]; see [`Store::call`].
     Redis(Command),
+    /// Several commands that are sent together.
+    Pipeline,
 }
 
-pub const KINDS: [Kind; 27] = [
+pub const KINDS: [Kind; 34] = [
     Kind::Get,
     Kind::Put,
     Kind::PutIfTag,
     Kind::PutIfPresent,
     Kind::PutIfAbsent,
     Kind::PutKeepTtl,
+    Kind::PutWithContext,
+    Kind::DeleteWithContext,
     Kind::Delete,
     Kind::DeleteIfTag,
     Kind::DeleteIfPresent,
@@ -59,6 +67,7 @@ pub const KINDS: [Kind; 27] = [
     Kind::RenewIfTag,
     Kind::BatchGet,
     Kind::BatchPut,
+    Kind::BatchPutIfAbsent,
     Kind::BatchDelete,
     Kind::BatchRenew,
     Kind::Redis(Command::Get),
@@ -73,6 +82,10 @@ pub const KINDS: [Kind; 27] = [
     Kind::Redis(Command::Persist),
     Kind::Redis(Command::IncrBy),
     Kind::Redis(Command::CompareAndSet),
+    Kind::Redis(Command::Exists),
+    Kind::Redis(Command::GetEx),
+    Kind::Redis(Command::SetKeepTtl),
+    Kind::Pipeline,
 ];
 
 impl Kind {
@@ -81,7 +94,7 @@ impl Kind {
             Self::Get => 24,
             Self::PutIfTag => 12,
             Self::Put | Self::PutIfAbsent => 8,
-            Self::BatchGet | Self::BatchPut | Self::BatchDelete | Self::BatchRenew => 2,
+            _ if self.is_batch() => 2,
             Self::Redis(command) if command != Command::Get => 3,
             _ => 5,
         }
@@ -90,16 +103,27 @@ impl Kind {
     pub(super) fn is_batch(self) -> bool {
         matches!(
             self,
-            Self::BatchGet | Self::BatchPut | Self::BatchDelete | Self::BatchRenew
+            Self::BatchGet
+                | Self::BatchPut
+                | Self::BatchPutIfAbsent
+                | Self::BatchDelete
+                | Self::BatchRenew
         )
+    }
+
+    fn needs_one_replica(self) -> bool {
+        matches!(self, Self::PutToOne | Self::DeleteToOne)
     }
 
     fn verb(self) -> Verb {
         match self {
             Self::Get | Self::BatchGet => Verb::Get,
-            Self::Delete | Self::DeleteIfTag | Self::DeleteIfPresent | Self::BatchDelete => {
-                Verb::Delete
-            }
+            Self::Delete
+            | Self::DeleteIfTag
+            | Self::DeleteIfPresent
+            | Self::DeleteWithContext
+            | Self::DeleteToOne
+            | Self::BatchDelete => Verb::Delete,
             Self::Renew | Self::RenewIfTag | Self::BatchRenew => Verb::Renew,
             _ => Verb::Put,
         }
@@ -124,6 +148,7 @@ enum Condition {
 pub(super) struct Request {
     kind: Kind,
     condition: Option<Condition>,
+    context: Option<String>,
     entries: Vec<Entry>,
 }
 
@@ -169,23 +194,24 @@ impl Request {
         Self {
             kind,
             condition: None,
+            context: None,
             entries: vec![Entry { key, value, ttl }],
         }
     }
 
     /// Reads instead if the kind needs a tag and the key has none yet.
     pub fn draw(store: &Store, kind: Kind, keys: &[String], random: &mut StdRng) -> Self {
-        let tag = locked(&store.pool)
-            .usage(&keys[0])
-            .any_tag(random)
-            .map(Condition::Tag);
+        let tag = locked(&store.pool).usage(&keys[0]).any_tag(random);
+        let has_context = matches!(kind, Kind::PutWithContext | Kind::DeleteWithContext);
+        let context = tag.clone().filter(|_| has_context).map(|tag| tag.context);
+        let tag = tag.map(Condition::Tag);
         let condition = match kind {
             Kind::PutIfTag | Kind::DeleteIfTag | Kind::RenewIfTag if tag.is_none() => {
                 return Self::read(&keys[0]);
             }
             Kind::PutIfTag | Kind::DeleteIfTag | Kind::RenewIfTag => tag,
             Kind::PutIfPresent | Kind::DeleteIfPresent => Some(Condition::Present),
-            Kind::PutIfAbsent => Some(Condition::Absent),
+            Kind::PutIfAbsent | Kind::BatchPutIfAbsent => Some(Condition::Absent),
             Kind::PutKeepTtl => {
                 let conditions = [
                     None,
@@ -212,6 +238,7 @@ impl Request {
         Self {
             kind,
             condition,
+            context,
             entries: keys.iter().map(entry).collect(),
         }
     }
@@ -231,6 +258,9 @@ impl Request {
         if self.kind == Kind::PutKeepTtl {
             fields["keep_ttl"] = true.into();
         }
+        if let Some(context) = &self.context {
+            fields["context"] = context.as_str().into();
+        }
         if let Some(ttl) = entry.ttl {
             fields["ttl"] = ttl.as_secs_f64().into();
         }
@@ -245,15 +275,27 @@ impl Request {
             .map(|entry| self.fields(entry))
             .collect();
         let batch = |route: &str, body| (Method::POST, format!("batch/{route}"), Some(body));
-        let path = format!("data/{}", self.entries[0].key);
+        let query = if self.kind.needs_one_replica() {
+            "?consistency=one"
+        } else {
+            ""
+        };
+        let path = format!("data/{}{query}", self.entries[0].key);
         match (self.kind.verb(), self.kind.is_batch()) {
             (Verb::Get, true) => batch("get", json!({"keys": self.keys()})),
+            (Verb::Put, true) if self.condition.is_some() => {
+                batch("put?if_absent=true", json!({"entries": fields}))
+            }
             (Verb::Put, true) => batch("put", json!({"entries": fields})),
             (Verb::Delete, true) => batch("delete", json!({"entries": fields})),
             (Verb::Renew, true) => batch("renew", json!({"entries": fields})),
             (Verb::Get, false) => (Method::GET, path, None),
             (Verb::Put, false) => (Method::PUT, path, Some(fields[0].clone())),
-            (Verb::Delete, false) => (Method::DELETE, path, None),
+            (Verb::Delete, false) => (
+                Method::DELETE,
+                path,
+                self.context.as_ref().map(|_| fields[0].clone()),
+            ),
             (Verb::Renew, false) => (
                 Method::POST,
                 format!("{path}/renew?ttl={}", fields[0]["ttl"]),
@@ -263,7 +305,8 @@ impl Request {
     }
 
     fn header(&self) -> Option<(&str, &str)> {
-        self.condition.as_ref().map(|condition| match condition {
+        let condition = self.condition.as_ref().filter(|_| !self.kind.is_batch());
+        condition.map(|condition| match condition {
             Condition::Tag(tag) => ("if-match", tag.context.as_str()),
             Condition::Present => ("if-match", "*"),
             Condition::Absent => ("if-none-match", "*"),
@@ -310,7 +353,7 @@ impl Exchange<'_> {
             (200, Effect::PutKeepingDeadline { .. } | Effect::Renew { .. }, _) => {
                 Some(reporting(intent, self.deadline_in(body)))
             }
-            (200, ..) => Some(intent),
+            (200, ..) => Some(intent).filter(|_| !self.request.kind.needs_one_replica()),
             (404, ..) | (412, _, Some(Condition::Present)) => Some(finds(Expect::Absent)),
             // a tag can fail although the value is unchanged, so only `*` shows something
             (412, _, Some(Condition::Absent)) => Some(finds(Expect::Present)),
@@ -399,13 +442,16 @@ impl Store {
         let replaces = matches!(request.kind.verb(), Verb::Put | Verb::Delete);
         match proven {
             Some(step) => self.learn(exchange, &entry.key, step, status, &body),
-            None if replaces && outcome(result, 0) == Outcome::Unknown => {
+            None if replaces && outcome(result, 0) != Outcome::Refused => {
                 self.count_unknown(&entry.key);
             }
             None => return status == 412,
         }
         let is_write = replaces && status == 200;
+        let is_elected =
+            replaces && (request.condition.is_some() || request.kind == Kind::PutKeepTtl);
         let op = Op {
+            timing: self.timing(is_elected, proven.is_none()),
             client: format!("{:?} at {}", request.kind, exchange.node),
             step: proven.unwrap_or(intent),
             called,
