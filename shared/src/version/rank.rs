@@ -2,7 +2,7 @@
 //!
 //! A plain write ranks by its timestamp. An elected write inherits the *anchor* of the version that it checked, and so
 //! ranks directly after that version: no concurrent plain write comes between them (the carstamps of Burke, Cheng and
-//! Lloyd, "Gryff").
+//! Lloyd, "Gryff"). An old anchor is raised to the cutoff of the election, which only failed writes are below.
 
 use std::cmp::Reverse;
 
@@ -12,7 +12,7 @@ use super::{Dot, Record, Sibling};
 use crate::clock::Hlc;
 
 /// The plain write from which a chain of elected writes starts. A chain that starts from no record has a tombstone
-/// GC watermark and no dot.
+/// GC watermark and no dot, and one that has raised its anchor has a cutoff and no dot.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Anchor {
     pub hlc: Hlc,
