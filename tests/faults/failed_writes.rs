@@ -7,6 +7,7 @@ use std::{
 
 use futures_util::future::join_all;
 use reqwest::Method;
+use ringmaster_shared::api::data::ReadResponse;
 use serde_json::json;
 use test_support::{
     client::Api,
@@ -76,6 +77,53 @@ async fn a_node_that_resumes_after_the_timeout_of_a_write_does_not_store_it() {
     assert!(error.error.contains("the node was delayed"), "{error:?}");
     for key in keys {
         cluster.reads(1, key, &json!("new")).await;
+    }
+}
+
+#[tokio::test]
+async fn a_pipeline_that_has_stalled_for_a_timeout_ends_with_its_client() {
+    let mut cluster = Cluster::empty().with_redis();
+    cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "500ms");
+    // or the node would refuse at once
+    cluster.set_env("RINGD_GOSSIP_SUSPICION_MULT", "50");
+    cluster.form(2).await;
+    let mut stream = TcpStream::connect(cluster.nodes[0].redis_address())
+        .await
+        .expect("connected");
+    cluster.nodes[1].pause();
+    stream
+        .write_all(b"SET a 1\r\nSET b 1\r\nSET c 1\r\n")
+        .await
+        .expect("sent");
+    stream.shutdown().await.expect("closed");
+    let mut replies = String::new();
+    stream.read_to_string(&mut replies).await.expect("read");
+    let last = replies.lines().last().unwrap_or_default();
+    assert!(
+        last.starts_with("-TRYAGAIN the node was delayed"),
+        "{replies}"
+    );
+}
+
+#[tokio::test]
+async fn a_command_that_sets_the_same_value_is_stored() {
+    let cluster = Cluster::start_with_redis(1).await;
+    let (api, mut redis) = (cluster.api(0), cluster.redis(0).await);
+    let context = async || {
+        let read: ReadResponse = api.get("/api/v1/data/k").await.expect("read");
+        read.context
+    };
+    redis.call("SET k 1").await;
+    for (command, is_stored) in [
+        ("SET k 1 XX", true),
+        ("SET k 1 KEEPTTL", true),
+        ("INCRBY k 0", true),
+        ("SET k 1 NX", false),
+        ("PERSIST k", false),
+    ] {
+        let before = context().await;
+        redis.call(command).await;
+        assert_eq!(context().await != before, is_stored, "{command}");
     }
 }
 

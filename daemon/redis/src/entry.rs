@@ -47,6 +47,11 @@ impl Entry {
         }
     }
 
+    /// Whether a command has set the bytes, perhaps to what they were.
+    pub fn is_new(&self) -> bool {
+        matches!(self.form, Form::New)
+    }
+
     pub fn content(&self) -> &Bytes {
         let Form::Json(content) = &self.form else {
             return &self.bytes;

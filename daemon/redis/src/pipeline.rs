@@ -48,9 +48,10 @@ impl Port {
 pub struct Pipeline(pub Vec<Arc<Program>>);
 
 impl Pipeline {
-    /// Runs the first program, and as many of the next as are cheap. Returns the key's value, and a reply for each.
-    pub fn run(&self, held: Option<&Value>, now: u64) -> (Option<Value>, Vec<Reply>) {
-        let (mut value, mut replies, mut cost) = (held.cloned(), Vec::new(), 0);
+    /// Runs the first program, and as many of the next as are cheap. Returns the key's value, whether any of them has
+    /// set it, and a reply for each.
+    pub fn run(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool, Vec<Reply>) {
+        let (mut value, mut is_new, mut replies, mut cost) = (held.cloned(), false, Vec::new(), 0);
         for program in &self.0 {
             if cost > BYTES_MAX {
                 break;
@@ -58,10 +59,10 @@ impl Pipeline {
             let outcome = program.outcome(value.as_ref(), now);
             cost += outcome.cost;
             if replies.is_empty() || cost <= BYTES_MAX {
-                value = outcome.value;
+                (value, is_new) = (outcome.value, is_new || outcome.is_new);
                 replies.push(outcome.reply);
             }
         }
-        (value, replies)
+        (value, is_new, replies)
     }
 }

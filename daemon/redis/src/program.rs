@@ -61,6 +61,8 @@ pub enum Plan {
 
 pub struct Outcome {
     pub value: Option<Value>,
+    /// A command has set it, even if it equals the old value.
+    pub is_new: bool,
     pub reply: Reply,
     /// About the bytes that the program has handled. Its time and memory grow with them.
     pub cost: usize,
@@ -123,6 +125,7 @@ impl Program {
         let mut environment = self.environment(held, now);
         let result = self.run(&mut environment);
         let of_scripts = environment.cost();
+        let is_new = result.is_ok() && environment.entry.as_ref().is_some_and(Entry::is_new);
         let stored = |entry: Entry| entry.into_value(self.value_bytes_max);
         let (value, reply) = match result {
             Ok(reply) => (environment.entry.map(stored), reply),
@@ -130,7 +133,12 @@ impl Program {
         };
         let of_values = held.into_iter().chain(&value).map(Value::len).max();
         let cost = of_scripts + of_values.unwrap_or(0) + reply.size();
-        Outcome { value, reply, cost }
+        Outcome {
+            value,
+            is_new,
+            reply,
+            cost,
+        }
     }
 
     /// The reply of a job, from those for its keys.

@@ -56,12 +56,12 @@ fn a_large_value_reply_or_string_runs_alone() {
         (script("return 1"), 2, counts_to_two),
         (script("return a"), 2, counts_to_two),
     ] {
-        let (after, ran) = pipeline("INCR k", &lines).run(None, NOW);
+        let (after, _, ran) = pipeline("INCR k", &lines).run(None, NOW);
         assert_eq!(ran.len(), replies, "{lines}");
         assert_eq!(after.as_ref().map(|after| &after.bytes()[..]), value);
     }
     let large = Value::Raw(vec![0; 20_000].into());
-    let (after, ran) = pipeline("EXPIRE k 1", "SET k 1 XX;").run(Some(&large), NOW);
+    let (after, _, ran) = pipeline("EXPIRE k 1", "SET k 1 XX;").run(Some(&large), NOW);
     assert_eq!((after, ran.len()), (Some(large.until(NOW + 1000)), 1));
 }
 

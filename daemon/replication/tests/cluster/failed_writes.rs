@@ -46,8 +46,8 @@ fn written_ago(ms: u64) -> Record {
 fn promise_far_ahead(lab: &TestCluster, name: &str, k: &str) {
     let (round, tie) = (unix_ms() + HOUR_MS, 0);
     let promises = &lab.node(name).replica.promises;
-    let promised = promises.promise(&key(k), WriteBallot { round, tie }, Vote::Promise);
-    assert_eq!(promised.expect("saved"), Ok(()));
+    let vote = promises.promise(&key(k), WriteBallot { round, tie }, Vote::Promise);
+    assert_eq!(vote.expect("saved"), Ok(()));
 }
 
 fn is_overtaken(error: &ReplicationError) -> bool {

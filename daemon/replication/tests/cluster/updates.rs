@@ -27,8 +27,8 @@ fn count(value: Option<&Value>) -> u64 {
 }
 
 impl Update for Add {
-    fn apply(&self, held: Option<&Value>, _: u64) -> Option<Value> {
-        Some(number(count(held) + self.0))
+    fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
+        (Some(number(count(held) + self.0)), false)
     }
 
     fn scope(&self) -> Scope {

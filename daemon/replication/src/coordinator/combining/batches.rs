@@ -30,7 +30,7 @@ pub async fn write(
 ) -> Vec<WriteResult> {
     let mut results = if inner.ctx.replica.jobs.clients().has_single_writes() {
         let write = |some| write_free_keys(inner, some, arrived);
-        inner.queues.turns.write(&requests, write).await
+        inner.queues.turns.write(&requests, arrived, write).await
     } else {
         write_free_keys(inner, &requests, arrived).await
     };

@@ -101,7 +101,6 @@ impl Inner {
 }
 
 /// How a driver is done with a key.
-#[expect(clippy::large_enum_variant, reason = "nearly all are `Ended`")]
 pub enum Ending {
     Ended(WriteResult),
     /// Of [`Purpose::Finish`].

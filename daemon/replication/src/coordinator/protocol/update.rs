@@ -24,8 +24,9 @@ pub enum Scope {
 
 /// What a client does to one key.
 pub trait Update: fmt::Debug + Send + Sync {
-    /// The key's next value. Pure, because each ballot may call it. `now` is in Unix milliseconds.
-    fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value>;
+    /// The key's next value, and whether that counts as written even if it equals the old one. Pure, because each ballot
+    /// may call it. `now` is in Unix milliseconds.
+    fn apply(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool);
 
     fn scope(&self) -> Scope;
 
@@ -45,6 +46,8 @@ pub struct Evaluation {
     pub now: u64,
     /// The value that each update finds, and then the one that the last leaves.
     pub values: Vec<Option<Value>>,
+    /// Only a stored write ends the life of a failed one.
+    must_store: bool,
 }
 
 /// Updates that take effect directly after each other. Only the last value is stored.
@@ -76,10 +79,17 @@ impl Chain {
         latest.take_if(|known| known.values[0].as_ref() != value_of(held));
         let evaluation = latest.get_or_insert_with(|| {
             let (now, mut values) = ((self.clock)(), vec![value_of(held).cloned()]);
+            let mut must_store = false;
             for (at, update) in self.updates.iter().enumerate() {
-                values.push(update.apply(values[at].as_ref(), now));
+                let (value, is_written) = update.apply(values[at].as_ref(), now);
+                values.push(value);
+                must_store |= is_written;
             }
-            Arc::new(Evaluation { now, values })
+            Arc::new(Evaluation {
+                now,
+                values,
+                must_store,
+            })
         });
         Arc::clone(evaluation)
     }
@@ -90,9 +100,10 @@ impl Chain {
 
     /// A delete also removes the values of siblings that have lost.
     pub fn changes(&self, held: &Record) -> bool {
-        let after = self.value_after(held);
+        let evaluation = self.evaluate(held);
+        let after = &evaluation.values[self.updates.len()];
         let clears = after.is_none() && self.scope != Scope::Store && !broken("losing-values");
-        after.as_ref() != value_of(held) || (clears && !held.is_deleted())
+        evaluation.must_store || after.as_ref() != value_of(held) || (clears && !held.is_deleted())
     }
 }
 

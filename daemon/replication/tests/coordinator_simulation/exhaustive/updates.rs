@@ -48,14 +48,15 @@ pub fn chain_of(function: Function, id: WriteId) -> Arc<Chain> {
 }
 
 impl Update for (Function, WriteId) {
-    fn apply(&self, held: Option<&Value>, _: u64) -> Option<Value> {
+    fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
         let own = number(1 << self.1);
-        match (self.0, held.and_then(Value::deadline)) {
+        let value = match (self.0, held.and_then(Value::deadline)) {
             (Swap, Some(deadline)) => Some(own.until(deadline)),
             (Swap, None) => Some(own),
             (Create, _) => held.cloned().or(Some(own)),
             (Take | Del, _) => None,
-        }
+        };
+        (value, false)
     }
 
     fn scope(&self) -> Scope {

@@ -31,8 +31,6 @@ use crate::api::{
 
 /// For the runtime to report what the kernel has already received.
 pub const READ_AHEAD_TIME: Duration = Duration::from_millis(1);
-/// A part of a request that ends so much after its deadline has met a pause of the process.
-const PART_OVERRUN_MAX: Duration = Duration::from_millis(500);
 
 /// Suffix of the `ETag` of raw bytes: to a cache the two forms of a value are different responses. No
 /// context contains a dot.
@@ -92,10 +90,10 @@ impl<'a> DataService<'a> {
         })
     }
 
-    /// Gives the next part of a request with many keys its own timeout, unless the process was paused past the last one.
+    /// Gives the next part of a request with many keys its own timeout, unless the last one has run out.
     pub fn begin_next_part(&mut self) {
         let now = Instant::now();
-        if now <= self.deadline() + PART_OVERRUN_MAX {
+        if now < self.deadline() {
             self.arrived = now;
         }
     }

@@ -34,6 +34,8 @@ use crate::api::{
 
 /// Of requests, and of a reply: the connection itself takes about as much memory.
 const UNCOUNTED_BYTES: usize = 16 << 10;
+/// Faster commands are no stall, however long their pipeline is.
+const SLOW: Duration = Duration::from_millis(200);
 
 pub struct Connection<'a> {
     api: &'a RedisApi,
@@ -45,6 +47,8 @@ pub struct Connection<'a> {
     closing: CancellationToken,
     /// For the input, the running command and the open transaction.
     memory: Option<OwnedSemaphorePermit>,
+    /// The time of the slow commands since the input was last empty. The commands that follow have waited for them.
+    stalled: Duration,
 }
 
 /// The connection closes, after this reply if there is one.
@@ -79,6 +83,7 @@ impl<'a> Connection<'a> {
             slot,
             closing,
             memory: None,
+            stalled: Duration::ZERO,
         }
     }
 
@@ -132,12 +137,21 @@ impl<'a> Connection<'a> {
         {
             let result = Box::pin(updates::run(node, permit, job, &following, began)).await;
             drop(in_flight);
+            self.note_stall(began.elapsed());
             let answering = self.answer_all((name, work), following, result, began.elapsed());
             return Box::pin(answering).await;
         }
         let result = work.run(node, permit, began).await;
         drop(in_flight);
-        self.answer(name, work, result, began.elapsed()).await
+        let took = began.elapsed();
+        self.note_stall(took);
+        self.answer(name, work, result, took).await
+    }
+
+    fn note_stall(&mut self, took: Duration) {
+        if took > SLOW {
+            self.stalled += took;
+        }
     }
 
     /// The following requests that have no answer stay in the input.
@@ -237,7 +251,7 @@ impl<'a> Connection<'a> {
 
     /// Waits for a node that is starting.
     ///
-    /// After that or a pause of the process, the client may have closed the connection and written the key through
+    /// After that, a pause of the process or a stall of a whole timeout, the client may have closed the connection and written the key through
     /// another node. Its old write would undo that, so it is dropped.
     async fn await_turn(&mut self, work: &Work) -> Result<(), End> {
         let node = self.api.node();
@@ -250,11 +264,13 @@ impl<'a> Connection<'a> {
                 return Err(not_serving(node).into());
             }
         }
-        if work.is_write()
-            && (is_starting || node.was_paused(Duration::ZERO))
-            && self.transport.has_ended().await
-        {
+        let has_stalled = self.stalled >= node.config.limits.request_timeout;
+        let is_late = || is_starting || has_stalled || node.was_paused(Duration::ZERO);
+        if work.is_write() && is_late() && self.transport.has_ended().await {
             return Err(abandoned().into());
+        }
+        if self.transport.input.is_empty() {
+            self.stalled = Duration::ZERO;
         }
         Ok(())
     }

@@ -105,8 +105,9 @@ impl AsUpdate {
 }
 
 impl Update for AsUpdate {
-    fn apply(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        self.0.run(held, now).0
+    fn apply(&self, held: Option<&Value>, now: u64) -> (Option<Value>, bool) {
+        let (value, is_new, _) = self.0.run(held, now);
+        (value, is_new)
     }
 
     fn scope(&self) -> Scope {

@@ -28,7 +28,7 @@ pub async fn run(
     let update = Arc::new(AsUpdate(Pipeline(programs)));
     let updating = service.update(key, update.clone(), first.bytes);
     let updated = updating.await.map_err(failed_write)?;
-    let (_, replies) = update.0.run(updated.found.as_ref(), updated.now);
+    let (.., replies) = update.0.run(updated.found.as_ref(), updated.now);
     service.count_further_writes(began, replies.len() - 1);
     let answer = |reply| Answer {
         waited: updated.waited,

@@ -7,7 +7,10 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::{Kind, Mixed, Request, Store, Target, locked, redis::Command};
 use crate::checks::mixed::LIFE;
@@ -33,6 +36,8 @@ const ELECTED: [Kind; 7] = [
 const ELECTIONS: usize = 3;
 /// A client waits so long for a plain write, and then closes its connection.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Some keys may keep a quorum on the side of their coordinator.
+const WRITING_MAX: Duration = Duration::from_secs(3);
 /// After larger clock faults, failed writes live too long to wait for their end.
 const SKEW_MAX: Duration = Duration::from_secs(4);
 
@@ -58,7 +63,10 @@ impl StrandedKeys {
             let node = (id.clone(), api.clone().impatient(PATIENCE));
             async move {
                 let (random, key) = (&mut StdRng::seed_from_u64(store.next_number()), [key]);
-                while store.send_one_of(&node, &PLAIN, &key, random).await {}
+                let until = Instant::now() + WRITING_MAX;
+                while Instant::now() < until && store.send_one_of(&node, &PLAIN, &key, random).await
+                {
+                }
             }
         };
         self.keys.iter().map(of_key).collect()

@@ -3,7 +3,11 @@
 
 use std::{pin::pin, time::Duration};
 
-use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 
 use crate::coordinator::protocol::request::WriteRequest;
 
@@ -24,14 +28,21 @@ impl Default for Turns {
 
 impl Turns {
     /// Passes the requests to `write`, a few in each turn. Returns all results, in their order.
+    ///
+    /// All turns share one deadline. So after a tenth of the timeout, the remaining keys go together.
     pub async fn write<'a, T, F: Future<Output = Vec<T>>>(
         &self,
-        requests: &'a [WriteRequest],
+        mut requests: &'a [WriteRequest],
+        arrived: Instant,
         write: impl Fn(&'a [WriteRequest]) -> F,
     ) -> Vec<T> {
         let mut results = Vec::with_capacity(requests.len());
-        for some in requests.chunks(TURN_KEYS) {
-            let turn = self.0.acquire_many(some.len() as u32).await;
+        while let Some(first) = requests.first() {
+            let keys = requests.len().min(TURN_KEYS);
+            let turn = self.0.acquire_many(keys as u32).await;
+            let is_late = arrived.elapsed() > first.timeout / 10;
+            let some;
+            (some, requests) = requests.split_at(if is_late { requests.len() } else { keys });
             let mut writing = pin!(write(some));
             let in_time = timeout(TURN_TIME, &mut writing).await;
             drop(turn);
@@ -47,10 +58,10 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join_all;
-    use tokio::time::{Instant, sleep};
+    use tokio::time::sleep;
 
     use super::*;
-    use crate::testing::lab::plain;
+    use crate::testing::lab::{PATIENCE, plain};
 
     #[tokio::test(start_paused = true)]
     async fn small_batches_share_a_turn() {
@@ -62,12 +73,29 @@ mod tests {
                 sleep(WRITE_TIME).await;
                 vec![()]
             };
-            join_all((0..batches).map(|_| turns.write(&requests, write))).await;
+            join_all((0..batches).map(|_| turns.write(&requests, began, write))).await;
             assert_eq!(
                 began.elapsed(),
                 WRITE_TIME * expected,
                 "{batches} of {keys} keys"
             );
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_with_distant_replicas_takes_no_further_turns() {
+        let requests = vec![plain("k", None); 256];
+        let write = |some: &[WriteRequest]| {
+            let keys = some.len();
+            async move {
+                sleep(PATIENCE / 5).await;
+                vec![keys]
+            }
+        };
+        let turns = Turns::default();
+        assert_eq!(
+            turns.write(&requests, Instant::now(), write).await,
+            [32, 224]
+        );
     }
 }

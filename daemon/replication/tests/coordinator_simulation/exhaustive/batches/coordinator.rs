@@ -146,8 +146,7 @@ impl Coordinator {
         Some(match self.kind {
             Kind::Reads => return None,
             Kind::Writes => write(Condition::Always),
-            Kind::Adds => write(Condition::Absent),
-            Kind::Creates => write(Condition::Absent),
+            Kind::Adds | Kind::Creates => write(Condition::Absent),
             Kind::Renews => change(Condition::Present, InPlace::Renewal { deadline: RENEWED }),
             Kind::Sweeps => change(Condition::Always, InPlace::Expiry { now: DUE }),
         })
