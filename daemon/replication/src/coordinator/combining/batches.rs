@@ -46,7 +46,8 @@ pub async fn write(
     results.into_iter().flatten().collect()
 }
 
-/// `None` for the requests that were left out, were skipped or outbid before their proposal, or have met a value that may be due.
+/// `None` for the requests that were left out, were skipped or outbid before their proposal, or have met a value that may
+/// be due.
 async fn write_free_keys(
     inner: &Arc<Inner>,
     requests: &[WriteRequest],

@@ -26,48 +26,41 @@ pub enum Waiter {
     Update(WaitingUpdate),
 }
 
+impl Waiter {
+    /// The deadline of its request, and the whole timeout.
+    fn times(&self) -> (Instant, Duration) {
+        match self {
+            Self::Write(write) => (write.caller.deadline, write.caller.timeout),
+            Self::Update(update) => (update.caller.deadline, update.caller.timeout),
+        }
+    }
+}
+
 pub fn write(inner: &Arc<Inner>, request: WriteRequest, caller: Caller<WriteOutcome>) {
-    let (key, times) = (request.key.clone(), (caller.deadline, caller.timeout));
+    let (key, deadline) = (request.key.clone(), caller.deadline);
     let write = WaitingWrite { request, caller };
     if let Some(lock) = inner.ctx.replica.own_writes.try_lock(&key) {
         tokio::spawn(coalescing::run(
             Arc::clone(inner),
             vec![write],
             lock,
-            times.0,
+            deadline,
         ));
     } else {
         let kind = PlaceKind::of(&write.request);
-        enqueue(inner, key, kind, times, Waiter::Write(write));
+        enqueue(inner, key, kind, Waiter::Write(write));
     }
 }
 
 pub fn update(inner: &Arc<Inner>, key: Key, update: Arc<dyn Update>, caller: Caller<Updated>) {
-    let (kind, times) = (
-        PlaceKind::Updates(update.scope()),
-        (caller.deadline, caller.timeout),
-    );
-    enqueue(
-        inner,
-        key,
-        kind,
-        times,
-        Waiter::Update(WaitingUpdate { update, caller }),
-    );
+    let kind = PlaceKind::Updates(update.scope());
+    let waiter = Waiter::Update(WaitingUpdate { update, caller });
+    enqueue(inner, key, kind, waiter);
 }
 
-fn enqueue(
-    inner: &Arc<Inner>,
-    key: Key,
-    kind: PlaceKind,
-    (deadline, timeout): (Instant, Duration),
-    waiter: Waiter,
-) {
-    let opened = inner
-        .queues
-        .keys
-        .lock()
-        .enter(&key, kind, deadline, timeout, waiter);
+fn enqueue(inner: &Arc<Inner>, key: Key, kind: PlaceKind, waiter: Waiter) {
+    let ((deadline, timeout), places) = (waiter.times(), &inner.queues.keys);
+    let opened = places.lock().enter(&key, kind, deadline, timeout, waiter);
     if let Some(id) = opened {
         tokio::spawn(run_place(Arc::clone(inner), key, id, deadline));
     }
@@ -76,10 +69,7 @@ fn enqueue(
 async fn run_place(inner: Arc<Inner>, key: Key, id: PlaceId, deadline: Instant) {
     let lock = inner.lock_key(&key, deadline).await;
     let waiters = inner.queues.keys.lock().close(&key, id);
-    let deadlines = waiters.iter().map(|waiter| match waiter {
-        Waiter::Write(write) => write.caller.deadline,
-        Waiter::Update(update) => update.caller.deadline,
-    });
+    let deadlines = waiters.iter().map(|waiter| waiter.times().0);
     let deadline = deadlines.fold(deadline, Ord::min);
     let (mut writes, mut updates) = (Vec::new(), Vec::new());
     for waiter in waiters {

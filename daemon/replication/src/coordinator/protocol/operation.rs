@@ -5,7 +5,8 @@
 //! - A conditional write first reads one replica (the *look*), so that a write that cannot succeed outbids no other.
 //!   Then it holds a ballot of its [`Election`], and stores the winner. It looks again before each ballot.
 //! - An update runs as a conditional write does. Its look reads the value. If it changes nothing, it ends as a quorum read.
-//! - A renewal runs as a conditional write does. An expiry looks only after it was outbid, and ends with the record that a read returns.
+//! - A renewal runs as a conditional write does. An expiry looks only after it was outbid, and ends with the
+//!   record that a read returns.
 //! - A refusal may rest on a record that only one replica holds, but every later read must agree with it.
 //!   So a quorum read, which writes that record back, decides it.
 //! - A replica that reports a full disk in the version query or with its promise does not count for the write.

@@ -251,8 +251,8 @@ impl<'a> Connection<'a> {
 
     /// Waits for a node that is starting.
     ///
-    /// After that, a pause of the process or a stall of a whole timeout, the client may have closed the connection and written the key through
-    /// another node. Its old write would undo that, so it is dropped.
+    /// After that, a pause of the process or a stall of a whole timeout, the client may have closed the connection and
+    /// written the key through another node. Its old write would undo that, so it is dropped.
     async fn await_turn(&mut self, work: &Work) -> Result<(), End> {
         let node = self.api.node();
         let is_starting = node.lifecycle.get() == Lifecycle::Joining;
