@@ -2,7 +2,10 @@
 
 mod applications;
 mod balanced;
+mod consumers;
 mod differential;
 mod failover;
+mod moving_in;
+mod real;
 
 const PAGE: &str = include_str!("../docs/using/redis.md");

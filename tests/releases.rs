@@ -9,6 +9,7 @@ mod figures;
 mod folders;
 mod formats;
 mod lock;
+mod redis;
 mod scripts;
 mod upgrade;
 mod usage;

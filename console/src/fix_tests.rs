@@ -37,6 +37,7 @@ fn every_operation() -> Vec<Operation> {
         Operation::ReadSiblings,
         Operation::ShowLoad,
         Operation::ShowSizes,
+        Operation::EnableDatabases,
         Operation::SaveRing,
         Operation::Repair,
         Operation::AcceptLoss(id("n1")),

@@ -6,7 +6,9 @@
 pub mod api;
 pub mod backoff;
 pub mod clock;
+pub mod collection;
 pub mod context;
+pub mod database;
 pub mod error;
 pub mod event;
 pub mod feed;

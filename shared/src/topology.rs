@@ -108,6 +108,9 @@ pub struct Topology {
     /// The same for all that [`RecordFormat::Six`] brings. It implies anchors.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_format_6: bool,
+    /// `SELECT` on the Redis port keeps [databases](crate::database) apart. It implies format 6, and is never unset.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_redis_databases: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -135,6 +138,7 @@ impl Topology {
             accepts_deadlines: false,
             accepts_anchors: false,
             accepts_format_6: false,
+            has_redis_databases: false,
         }
     }
 
@@ -422,6 +426,7 @@ mod tests {
             accepts_deadlines: false,
             accepts_anchors: false,
             accepts_format_6: false,
+            has_redis_databases: false,
         }
     }
 

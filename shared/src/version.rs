@@ -19,8 +19,8 @@ mod rank;
 mod tags;
 #[cfg(test)]
 mod testing;
+mod value;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -29,7 +29,8 @@ use crate::{clock::Hlc, id::NodeId};
 pub use counters::Counters;
 pub use deadlines::Presence;
 pub use encoding::RecordFormat;
-pub use rank::Anchor;
+pub use rank::{Anchor, Revision};
+pub use value::{RawField, Value, ValueType};
 
 /// Issuer of dots: a node and an epoch. The epoch changes when the node may have lost data (first
 /// start, quarantine), and when a new dot must not cover the previous ones.
@@ -96,41 +97,6 @@ impl VersionVector {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Value {
-    /// JSON text.
-    Json(Bytes),
-    /// Raw bytes (`application/octet-stream`).
-    Raw(Bytes),
-    /// One of the two that expires. The others keep their encoding.
-    Expiring {
-        /// Unix milliseconds.
-        deadline: u64,
-        is_raw: bool,
-        bytes: Bytes,
-    },
-}
-
-impl Value {
-    pub fn bytes(&self) -> &Bytes {
-        match self {
-            Self::Json(bytes) | Self::Raw(bytes) | Self::Expiring { bytes, .. } => bytes,
-        }
-    }
-
-    pub fn is_raw(&self) -> bool {
-        matches!(self, Self::Raw(_) | Self::Expiring { is_raw: true, .. })
-    }
-
-    pub fn len(&self) -> usize {
-        self.bytes().len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
     }
 }
 
@@ -320,6 +286,7 @@ impl Record {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;

@@ -38,7 +38,17 @@ async fn connect(
 #[tokio::test]
 async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
     let files = AccessFiles::create(1);
-    files.add_token("shop", &["--write", "ours:", "--read", "shown:"]);
+    files.add_token(
+        "shop",
+        &[
+            "--write",
+            "ours:",
+            "--read",
+            "shown:",
+            "--write",
+            "redis-db:2:",
+        ],
+    );
     let mut cluster = Cluster::empty().with_redis();
     cluster.form_secure(1, &files).await;
     let token = fs::read_to_string(files.path("shop.token")).expect("read");
@@ -51,7 +61,7 @@ async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
     let mut stranger = connect(&cluster, &files).await.expect("connected");
     assert!(stranger.call("AUTH wrong").await.is_error("WRONGPASS"));
     assert!(stranger.call("GET ours:1").await.is_error("NOAUTH"));
-    assert!(stranger.call(&large).await.is_error("ERR Protocol error"));
+    assert!(stranger.call(&large).await.is_error("NOAUTH"));
 
     let mut redis = connect(&cluster, &files).await.expect("connected");
     for allowed in [
@@ -66,6 +76,11 @@ async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
     for refused in [
         "GET other",
         "INCR shown:1",
+        "HSET shown:1 a 1",
+        "RENAME ours:1 shown:1",
+        "MSET ours:1 v shown:1 v",
+        "WATCH other",
+        "DBSIZE",
         "DEL ours:1 shown:1",
         "MGET ours:1 other",
         "SCAN 0",
@@ -80,6 +95,15 @@ async fn a_redis_client_needs_tls_and_a_token_that_allows_each_key() {
             .await
             .is_error("ERR")
     );
+    for (database, is_allowed) in [("SELECT 1", false), ("SELECT 2", true), ("SELECT 0", true)] {
+        redis.call(database).await;
+        assert_eq!(
+            redis.call("HGET ours:2 a").await == Resp::Nil,
+            is_allowed,
+            "{database}"
+        );
+    }
+    redis.call("UNWATCH").await;
     redis.call("MULTI").await;
     redis.call("PERSIST shown:1").await;
     assert!(redis.call("EXEC").await.is_error("NOPERM"));

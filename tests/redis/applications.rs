@@ -6,8 +6,10 @@ mod sites;
 use std::fs;
 
 use futures_util::future::join_all;
+use reqwest::Method;
 use test_support::{
     access::AccessFiles,
+    client::{Api, http},
     cluster::Cluster,
     wait::{GENEROUS, eventually, holds},
 };
@@ -61,6 +63,53 @@ async fn each_check_fails_if_the_hosts_use_separate_clusters() {
         consumers.iter().try_for_each(fails)
     });
     under_load(&consumers, all_fail).await;
+}
+
+#[tokio::test]
+#[ignore = "needs the packages of `.ci/redis-clients`"]
+async fn django_keeps_its_user_through_a_loss_of_quorum_with_each_redis_py() {
+    let mut cluster = Cluster::start_with_redis(NODES).await;
+    let url = format!("redis://{}", cluster.nodes[0].redis_address());
+    let hosts = join_all(
+        [None, Some("redis-py-4")].map(|modules| Sites::with_modules(&url, None, modules)),
+    )
+    .await;
+    let sites: Vec<_> = hosts
+        .iter()
+        .map(|host| Api::at(http(), &host.django))
+        .collect();
+    let login = sites[0]
+        .send(Method::GET, "/django?user=ada", None)
+        .await
+        .expect("a response");
+    let cookie = login.headers["set-cookie"]
+        .to_str()
+        .expect("text")
+        .split(';')
+        .next();
+    let headers = [("cookie", cookie.expect("a cookie"))];
+
+    let api = cluster.api(0);
+    let refusals = async || {
+        let failures = api.status().await?.replication.failures;
+        anyhow::Ok(failures.map_or(0, |failures| failures.by_code.values().sum::<u64>()))
+    };
+    for site in &sites {
+        let before = refusals().await.expect("a status");
+        cluster.nodes[1..].iter_mut().for_each(|node| node.pause());
+        let recovering = async {
+            eventually("the read is refused", GENEROUS, async || {
+                holds(refusals().await? > before, "not yet")
+            })
+            .await;
+            cluster.nodes[1..].iter_mut().for_each(|node| node.resume());
+        };
+        let (read, ()) = tokio::join!(
+            site.send_with(Method::GET, "/django", &headers, None),
+            recovering
+        );
+        assert!(read.expect("a response").text().contains("ada"));
+    }
 }
 
 async fn under_load(consumers: &[Consumer], work: impl Future<Output = ()>) {

@@ -7,14 +7,11 @@ use std::collections::BTreeSet;
 
 use test_support::{
     cluster::Cluster,
-    port::free_port,
-    process::{self, require},
-    program::Program,
     redis::{Redis, Resp, encode},
 };
 
 use self::commands::{Command, Generator};
-use super::balanced::listens;
+use super::real::RealRedis;
 
 const ROUNDS: u64 = 150;
 const PIPELINES_PER_ROUND: usize = 12;
@@ -106,20 +103,14 @@ async fn scan(connection: &mut Redis, options: &str) -> BTreeSet<String> {
 #[tokio::test]
 #[ignore = "needs redis-server"]
 async fn random_commands_get_the_replies_of_redis() {
-    require("redis-server");
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let (mut server, port) = (process::command("redis-server"), free_port().to_string());
-    server.args(["--bind", "127.0.0.1", "--port", &port, "--save", ""]);
-    let _server = Program::start(server.current_dir(&dir), &dir.path().join("redis.log"));
-    let address = format!("127.0.0.1:{port}");
-    listens(&address).await;
+    let server = RealRedis::start(&[]).await;
     let mut cluster = Cluster::empty().with_redis();
     // a timeout on a busy machine would be a difference
     cluster.set_env("RINGD_LIMITS_REQUEST_TIMEOUT", "20s");
     cluster.form(3).await;
     let mut pairs = Vec::new();
     for n in 0..6 {
-        let mut redis = Redis::connect(&address).await.expect("Redis listens");
+        let mut redis = server.connect().await;
         let mut node = cluster.redis(n % 3).await;
         for connection in [&mut redis, &mut node] {
             let reply = connection.call(&format!("HELLO {}", 2 + n % 2)).await;
@@ -154,10 +145,23 @@ async fn random_commands_get_the_replies_of_redis() {
         "MATCH *[2-4]:[^a]*",
         "MATCH *\\**",
         "MATCH 2*:a TYPE string",
+        "COUNT 100 TYPE hash",
+        "MATCH *z TYPE zset",
     ];
-    for (Pair { redis, node }, options) in pairs.iter_mut().zip(scans) {
-        let expected = scan(redis, options).await;
-        assert!(!expected.is_empty(), "{options}");
-        assert_eq!(scan(node, options).await, expected, "{options}");
+    for (Pair { redis, node }, select) in pairs.iter_mut().zip(["SELECT 0", "SELECT 1"]) {
+        for command in [select, "DBSIZE"] {
+            assert_eq!(node.call(command).await, redis.call(command).await);
+        }
+        for options in scans {
+            let expected = scan(redis, options).await;
+            assert!(!expected.is_empty(), "{options}");
+            assert_eq!(scan(node, options).await, expected, "{options}");
+        }
+        let (Resp::Array(expected), Resp::Array(seen)) =
+            (redis.call("KEYS *h").await, node.call("KEYS *h").await)
+        else {
+            panic!("KEYS has failed");
+        };
+        assert!(seen.len() == expected.len() && seen.iter().all(|key| expected.contains(key)));
     }
 }

@@ -18,7 +18,7 @@ use test_support::{
 with_each_release!(the_latest_format_is_used_after_the_upgrade_and_ends_rollbacks);
 
 /// Takes the hour after an upgrade away.
-const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
+pub const NO_HOUR: (&str, &str) = ("RINGD_BREAK", "way-back");
 const TOO_OLD: &str = "upgrade it to 0.5.0 or later";
 
 async fn writes_expiring(api: &Api, key: &str, ttl: u64) {
@@ -41,7 +41,7 @@ async fn put_if(api: &Api, key: &str, condition: (&str, &str), value: u64) -> St
     reply.json::<WriteResponse>().expect("written").context
 }
 
-async fn uses_latest_format(api: &Api) {
+pub async fn uses_latest_format(api: &Api) {
     eventually("the latest format is accepted", GENEROUS, async || {
         let ring = api.ring().await?;
         holds(
@@ -53,7 +53,7 @@ async fn uses_latest_format(api: &Api) {
 }
 
 /// Stops a node, and starts it with these programs.
-async fn switch(cluster: &mut Cluster, i: usize, programs: &Binaries) {
+pub async fn switch(cluster: &mut Cluster, i: usize, programs: &Binaries) {
     assert!(cluster.nodes[i].stop().await.success());
     cluster.nodes[i].set_program(programs.ringd.clone());
     cluster.nodes[i].start(&[]);

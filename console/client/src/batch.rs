@@ -14,6 +14,7 @@ use ringmaster_shared::{
         expiry::{BatchRenew, BatchRenewRequest},
     },
     json_text::JsonText,
+    version::ValueType,
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -101,7 +102,7 @@ impl Client {
                 puts.push(BatchPut {
                     key,
                     value,
-                    raw: false,
+                    raw: ValueType::Json,
                     context: None,
                     ttl,
                     expires_at,

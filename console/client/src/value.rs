@@ -8,11 +8,12 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use ringmaster_shared::{
+    collection::{self, CollectionKind},
     context,
     id::ClusterId,
     json_text::{JsonText, present},
     key::Key,
-    version::VersionVector,
+    version::{ValueType, VersionVector},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -101,6 +102,8 @@ pub fn blank_context(cluster: &ClusterId, key: &str) -> String {
 pub enum Content {
     Json(JsonText),
     Raw(Vec<u8>),
+    /// A hash or sorted set in its JSON form.
+    Collection(CollectionKind, JsonText),
 }
 
 impl From<JsonText> for Content {
@@ -110,14 +113,17 @@ impl From<JsonText> for Content {
 }
 
 impl Content {
-    /// Of a value in a response. There, `{"base64": …}` stands for bytes if `is_raw`.
-    pub fn of(value: JsonText, is_raw: bool) -> Self {
+    /// Of a value in a response. There, `{"base64": …}` stands for bytes if `raw` says so.
+    pub fn of(value: JsonText, raw: ValueType) -> Self {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Base64 {
             base64: String,
         }
-        let may_be_bytes = is_raw && value.as_str().starts_with(r#"{"base64":"#);
+        if let ValueType::Collection(kind) = raw {
+            return Self::Collection(kind, value);
+        }
+        let may_be_bytes = raw == ValueType::Bytes && value.as_str().starts_with(r#"{"base64":"#);
         let encoded = may_be_bytes.then(|| serde_json::from_str::<Base64>(value.as_str()).ok());
         let bytes = encoded
             .flatten()
@@ -125,18 +131,40 @@ impl Content {
         bytes.map_or(Self::Json(value), Self::Raw)
     }
 
+    /// The fields `value` and `raw` of a request; the inverse of [`Self::of`].
+    pub fn to_fields(&self) -> (JsonText, ValueType) {
+        match self {
+            Self::Json(text) => (text.clone(), ValueType::Json),
+            Self::Raw(bytes) => (
+                serde_json::json!({"base64": STANDARD.encode(bytes)}).into(),
+                ValueType::Bytes,
+            ),
+            Self::Collection(kind, text) => (text.clone(), ValueType::Collection(*kind)),
+        }
+    }
+
     /// Its size.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Json(text) => text.as_str().len(),
+            Self::Json(text) | Self::Collection(_, text) => text.as_str().len(),
             Self::Raw(bytes) => bytes.len(),
+        }
+    }
+
+    /// What the limit on values counts.
+    pub fn stored_bytes(&self) -> usize {
+        match self {
+            Self::Collection(kind, text) => {
+                collection::from_json(*kind, text.as_str()).map_or(0, |stored| stored.len())
+            }
+            other => other.bytes(),
         }
     }
 
     /// Of JSON, its text.
     pub fn into_bytes(self) -> Vec<u8> {
         match self {
-            Self::Json(text) => text.as_str().into(),
+            Self::Json(text) | Self::Collection(_, text) => text.as_str().into(),
             Self::Raw(bytes) => bytes,
         }
     }
@@ -148,7 +176,7 @@ pub struct Versions {
     pub value: JsonText,
     /// Nodes of 0.1.0 do not say it.
     #[serde(default)]
-    pub raw: Option<bool>,
+    pub raw: Option<ValueType>,
     /// All versions, if there are several.
     #[serde(default)]
     pub siblings: Option<Vec<Version>>,
@@ -165,7 +193,7 @@ pub struct Version {
     #[serde(default, deserialize_with = "present")]
     pub value: Option<JsonText>,
     #[serde(default)]
-    pub raw: Option<bool>,
+    pub raw: Option<ValueType>,
     #[serde(default)]
     pub expires_at: Option<Timestamp>,
 }
@@ -185,7 +213,7 @@ impl Versions {
 
     pub(crate) fn into_entry<T>(
         self,
-        decode: impl Fn(JsonText, Option<bool>) -> Result<T>,
+        decode: impl Fn(JsonText, Option<ValueType>) -> Result<T>,
     ) -> Result<Entry<T>> {
         let others = self.siblings.into_iter().flatten().skip(1);
         let siblings = others.filter_map(|Version { value, raw, .. }| Some(decode(value?, raw)));
@@ -199,7 +227,20 @@ impl Versions {
     }
 
     pub(crate) fn into_bytes(self) -> Result<Entry<Vec<u8>>> {
-        self.into_entry(|value, raw| Ok(Content::of(value, raw.unwrap_or(true)).into_bytes()))
+        self.into_entry(
+            |value, raw| match Content::of(value, raw.unwrap_or(ValueType::Bytes)) {
+                Content::Collection(kind, _) => {
+                    let why = format!("the value is a {kind}, which has no bytes of its own");
+                    Err(Error::new(
+                        ErrorKind::WrongType,
+                        Outcome::NotStored,
+                        "",
+                        why,
+                    ))
+                }
+                content => Ok(content.into_bytes()),
+            },
+        )
     }
 
     pub(crate) fn into_typed<T: DeserializeOwned>(self, key: &str) -> Result<Entry<T>> {
@@ -217,9 +258,15 @@ pub struct Absent {
     pub siblings: Vec<Version>,
 }
 
-pub fn from_json<T: DeserializeOwned>(key: &str, value: &JsonText, raw: Option<bool>) -> Result<T> {
+pub fn from_json<T: DeserializeOwned>(
+    key: &str,
+    value: &JsonText,
+    raw: Option<ValueType>,
+) -> Result<T> {
     let parsed = match raw {
-        Some(true) => Err("it is bytes".to_owned()),
+        Some(ValueType::Bytes) => Err("it is bytes".to_owned()),
+        // a program that wrote it back would change its type
+        Some(ValueType::Collection(kind)) => Err(format!("it is a {kind}")),
         _ => serde_json::from_str(value.as_str()).map_err(|why| why.to_string()),
     };
     parsed.map_err(|why| {

@@ -12,6 +12,7 @@ mod input;
 mod layout;
 mod manifest;
 mod reader;
+pub mod redis;
 mod writer;
 
 pub use catalog::{Backup, Catalog};

@@ -60,3 +60,8 @@ impl Cluster {
         }
     }
 }
+
+/// The bytes that a value may have; `None` from nodes that do not report it.
+pub fn value_limit(status: &ringmaster_shared::api::health::StatusResponse) -> Option<usize> {
+    status.node.uniform.get("limits.value_bytes")?.parse().ok()
+}

@@ -21,6 +21,7 @@ mod path_rules;
 mod problem_rules;
 mod procedure_rules;
 mod quorum_rules;
+mod redis_rules;
 mod request_rules;
 mod return_rules;
 mod ring_rules;
@@ -68,6 +69,7 @@ pub fn diagnose(cluster: &Cluster, link: &LinkView, now_ms: u64, utc: Timestamp)
     storage_rules::check(&case, &mut found);
     backlog_rules::check(&case, &mut found);
     request_rules::check(&case, &mut found);
+    redis_rules::check(&case, &mut found);
     ring_rules::check(&case, &mut found);
     trouble_rules::check(&case, &mut found);
     gossip_rules::check(&case, &mut found);

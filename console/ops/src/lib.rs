@@ -38,6 +38,7 @@ pub mod procedure;
 pub mod progress;
 pub mod quorum;
 pub mod reach;
+pub mod redis_refusals;
 pub mod repair;
 pub mod reports;
 pub mod setup;

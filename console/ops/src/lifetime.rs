@@ -82,9 +82,12 @@ pub async fn set_ttl(
             ..read
         });
     }
-    let put = Mutation::put(Content::of(read.value.clone(), read.raw == Some(true)))
-        .with_condition(Some(Condition::Match(context.to_owned())))
-        .with_expiry(ttl);
+    let put = Mutation::put(Content::of(
+        read.value.clone(),
+        read.raw.unwrap_or_default(),
+    ))
+    .with_condition(Some(Condition::Match(context.to_owned())))
+    .with_expiry(ttl);
     let written: WriteResponse = node.write(key, &put).await?;
     Ok(ReadResponse {
         context: written.context,

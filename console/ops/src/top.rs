@@ -67,6 +67,9 @@ pub(crate) fn is_costly(request: &LoggedRequest) -> bool {
 fn refusal(request: &LoggedRequest) -> String {
     use ErrorCode as E;
     use Operation::{Put, Renew};
+    if let Some(lacks) = &request.lacks {
+        return format!("unsupported: {}", printable(lacks));
+    }
     let words = match request.error {
         Some(E::QuorumNotMet | E::DeadlineExceeded) if !request.waited_for.is_empty() => {
             return format!("no response from {}", names(&request.waited_for));

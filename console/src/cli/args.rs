@@ -342,6 +342,7 @@ pub enum BatchVerb {
     Jobs(JobsArgs),
     /// Accept the loss when several replicas lost their data, so that they can recover
     Refill(RefillArgs),
+    EnableDatabases(EnableDatabasesArgs),
     /// Manage the keys that encrypt gossip
     #[command(subcommand, alias = "keys")]
     Keyring(KeyringVerb),
@@ -369,6 +370,18 @@ pub struct WaitArgs {
     /// How long to wait; then exit 1, or 3 if no endpoint answered
     #[arg(long, value_name = "TIME", default_value_t = Timeout::from_secs(READY_SECONDS))]
     pub timeout: Timeout,
+    #[command(flatten)]
+    pub output: OutputArgs,
+}
+
+/// Let SELECT on the Redis port keep databases apart, in a cluster that was founded before 0.5.0.
+///
+/// Clients that ask for a database leave database 0 at once, and their keys stay there.
+#[derive(Debug, Clone, Args)]
+pub struct EnableDatabasesArgs {
+    /// Do it; without this only the affected clients are named
+    #[arg(long)]
+    pub yes: bool,
     #[command(flatten)]
     pub output: OutputArgs,
 }

@@ -239,6 +239,7 @@ mod tests {
     use ringmaster_shared::{
         api::{data::BATCH_MAX, feature::DOCUMENT_PATH},
         error::ErrorCode,
+        version::ValueType,
     };
 
     use super::*;
@@ -247,7 +248,7 @@ mod tests {
         let entry = |n| BatchPut {
             key: format!("k{n}"),
             value: json!(n).into(),
-            raw: false,
+            raw: ValueType::Json,
             context: None,
             ttl: None,
             expires_at: None,

@@ -10,6 +10,7 @@ mod bundle;
 pub mod cert;
 mod change;
 mod check;
+mod databases;
 mod del;
 mod doctor;
 mod du;
@@ -153,6 +154,7 @@ fn call<'a>(client: &'a Client, common: &'a Common, verb: &'a BatchVerb) -> Call
         V::Adopt(args) => changes_if(args.yes, adopt::run(client, args)),
         V::Repair(args) if args.wait => changes(repair::run(client, args)).interruptible(),
         V::Repair(args) => changes(repair::run(client, args)),
+        V::EnableDatabases(args) => changes(databases::run(client, args)),
         V::Jobs(args) => changes_if(args.share.is_some(), jobs::run(client, args)),
         V::Refill(args) => changes_if(args.yes, refill::run(client, args)),
         V::Keyring(args) => {

@@ -81,6 +81,7 @@ impl Proposal {
             | Operation::ShowLoad
             | Operation::ShowSizes
             | Operation::SaveRing
+            | Operation::EnableDatabases
             | Operation::AcceptLoss(_) => return None,
         };
         Some(Self { command, label })

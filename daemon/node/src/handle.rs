@@ -44,6 +44,7 @@ use crate::{
     admission::{Admission, Bounds},
     config::{Config, JoinMode},
     container,
+    redis::RedisState,
     restart::{
         orders::{Order, OrderSender},
         procedure::Leases,
@@ -86,6 +87,7 @@ pub struct Node {
     pub metrics: Arc<Metrics>,
     /// Of what clients do on this node.
     pub recorder: Arc<Recorder>,
+    pub redis: RedisState,
     pub orders: OrderSender,
     /// Of data requests.
     pub admission: Arc<Admission>,
@@ -114,6 +116,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Resident, as last measured.
+    pub fn memory_bytes(&self) -> Option<u64> {
+        self.usage.lock().latest().map(|usage| usage.memory_bytes)
+    }
+
     pub fn new(
         config: Config,
         identity: IdentityStore,
@@ -161,6 +168,7 @@ impl Node {
             store: None,
             overloaded: false,
             background: jobs.status(),
+            redis_refusals: Vec::new(),
             gossip: None,
             refill_blocked: None,
             copying: None,
@@ -208,6 +216,7 @@ impl Node {
             usage: Mutex::default(),
             figures: Mutex::default(),
             recorder: Arc::default(),
+            redis: RedisState::default(),
             paths: Mutex::default(),
             pauses: Mutex::default(),
             processes: watch::Sender::new(processes),
@@ -275,6 +284,11 @@ impl Node {
             votes_forgotten: self.topology.acceptor_state_lost(),
             overloaded: self.admission.pressure().overloaded,
             background: self.jobs.status(),
+            redis_refusals: self.redis.refusals(
+                self.topology
+                    .current()
+                    .is_some_and(|t| t.has_redis_databases),
+            ),
             gossip: running.map(|r| r.gossip.health()),
             procedure: self.leases.status(),
             failed_paths: failed_paths.unwrap_or_default(),

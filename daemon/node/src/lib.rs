@@ -19,6 +19,7 @@ mod handle;
 pub mod keys;
 pub mod membership;
 pub mod peer_server;
+pub mod redis;
 pub mod restart;
 pub mod stage;
 pub mod start;

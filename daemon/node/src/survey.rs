@@ -25,6 +25,9 @@ pub async fn in_time<M, F: Future>(members: Vec<M>, ask: impl Fn(M) -> F) -> Vec
         .await
 }
 
-fn answers<M, F: Future>(members: Vec<M>, ask: impl Fn(M) -> F) -> impl Stream<Item = F::Output> {
+pub fn answers<M, F: Future>(
+    members: Vec<M>,
+    ask: impl Fn(M) -> F,
+) -> impl Stream<Item = F::Output> {
     stream::iter(members).map(ask).buffer_unordered(AT_ONCE)
 }

@@ -1,15 +1,25 @@
 //! What each command does to one key.
 
+mod hash;
+mod lifetime;
 mod parse;
+mod range;
+mod sorted_set;
 
 use bytes::Bytes;
 
 pub use self::parse::{Parsed, parse};
+use self::{
+    hash::HashCommand,
+    lifetime::{ExpireIf, Lifetime},
+    sorted_set::SortedSetCommand,
+};
 use crate::{
-    entry::Entry,
-    error::{Error, Result},
+    entry::{Entry, type_name},
+    environment::Environment,
+    error::Result,
+    number::{Amount, integer},
     reply::Reply,
-    table::integer,
 };
 
 #[derive(Debug, Clone)]
@@ -17,23 +27,26 @@ pub enum Command {
     Get,
     /// For one key of an `MGET`.
     GetEach,
+    GetRange(i64, i64),
     Exists,
     Length,
     Type,
     TimeLeft {
         unit_ms: u64,
     },
+    Deadline {
+        unit_ms: u64,
+    },
     Set(Set),
-    Increment(i64),
+    Increment(Amount),
     Delete,
     GetAndDelete,
-    Expire {
-        after_ms: i64,
-        only_if: ExpireIf,
-    },
+    Expire(Lifetime, ExpireIf),
     Persist,
     /// Redis reports an invalid time only for a key that exists.
     GetAndExpire(Result<Lifetime>),
+    Hash(HashCommand),
+    SortedSet(SortedSetCommand),
 }
 
 #[derive(Debug, Clone)]
@@ -52,48 +65,21 @@ pub enum SetReply {
     Count,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lifetime {
-    Unlimited,
-    Unchanged,
-    Millis(u64),
-}
-
-/// The options `NX`, `XX`, `GT` and `LT`.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct ExpireIf {
-    has_no_deadline: bool,
-    has_deadline: bool,
-    is_later: bool,
-    is_earlier: bool,
-}
-
-impl Lifetime {
-    fn deadline(self, before: Option<u64>, now: u64) -> Option<u64> {
-        match self {
-            Self::Unlimited => None,
-            Self::Unchanged => before,
-            Self::Millis(ttl) => Some(now + ttl),
-        }
-    }
-}
-
-impl ExpireIf {
-    fn allows(self, before: Option<u64>, deadline: u64) -> bool {
-        (!self.has_no_deadline || before.is_none())
-            && (!self.has_deadline || before.is_some())
-            && (!self.is_later || before.is_some_and(|before| deadline > before))
-            && (!self.is_earlier || before.is_none_or(|before| deadline < before))
-    }
-}
-
 impl Command {
     pub fn only_reads(&self) -> bool {
-        use Command::{Exists, Get, GetEach, Length, TimeLeft, Type};
-        matches!(
-            self,
-            Get | GetEach | Exists | Length | Type | TimeLeft { .. }
-        )
+        match self {
+            Self::Get
+            | Self::GetEach
+            | Self::GetRange(..)
+            | Self::Exists
+            | Self::Length
+            | Self::Type
+            | Self::TimeLeft { .. }
+            | Self::Deadline { .. } => true,
+            Self::Hash(command) => command.only_reads(),
+            Self::SortedSet(command) => command.only_reads(),
+            _ => false,
+        }
     }
 
     pub fn may_store_value(&self) -> bool {
@@ -102,10 +88,10 @@ impl Command {
 
     pub fn may_set_deadline(&self) -> bool {
         match self {
-            Self::Set(Set { lifetime, .. }) | Self::GetAndExpire(Ok(lifetime)) => {
-                matches!(lifetime, Lifetime::Millis(_))
-            }
-            other => matches!(other, Self::Expire { .. }),
+            Self::Set(Set { lifetime, .. })
+            | Self::GetAndExpire(Ok(lifetime))
+            | Self::Expire(lifetime, _) => lifetime.needs_time(),
+            _ => false,
         }
     }
 
@@ -113,69 +99,77 @@ impl Command {
     pub fn combine(&self, mut replies: Vec<Reply>) -> Reply {
         match self {
             Self::GetEach => Reply::Array(replies),
-            Self::Exists | Self::Delete => Reply::Integer(
-                replies
-                    .iter()
-                    .map(|reply| i64::from(*reply == count(true)))
-                    .sum(),
-            ),
+            Self::Exists | Self::Delete => {
+                Reply::count(replies.iter().filter(|r| **r == Reply::Integer(1)).count())
+            }
             _ => replies.pop().unwrap_or(Reply::Null),
         }
     }
 
     /// As [`Self::apply`], for a command that names the key so many times.
-    pub fn apply_repeatedly(
-        &self,
-        times: usize,
-        entry: &mut Option<Entry>,
-        now: u64,
-    ) -> Result<Reply> {
-        let replies = (0..times).map(|_| self.apply(entry, now));
+    pub fn apply_repeatedly(&self, times: usize, environment: &mut Environment) -> Result<Reply> {
+        environment.count_steps(times)?;
+        let replies = (0..times).map(|_| self.apply(environment));
         Ok(self.combine(replies.collect::<Result<_>>()?))
     }
 
     /// After an error, the entry is unchanged.
-    pub fn apply(&self, entry: &mut Option<Entry>, now: u64) -> Result<Reply> {
-        Ok(match (self, entry.as_mut()) {
-            (Self::Get | Self::GetEach, _) | (Self::GetAndExpire(_), None) => {
-                content(entry.as_ref())
+    pub fn apply(&self, environment: &mut Environment) -> Result<Reply> {
+        let (now, deadline) = (environment.now, environment.deadline());
+        let exists = environment.entry.is_some();
+        let in_units = |unit_ms: &u64, since: u64| {
+            let rounded = |at: u64| (at.saturating_sub(since) + unit_ms / 2) / unit_ms;
+            let without = if exists { -1 } else { -2 };
+            Reply::Integer(deadline.map_or(without, |at| rounded(at).cast_signed()))
+        };
+        Ok(match self {
+            Self::Get => bulk(environment.string()?),
+            Self::GetEach => bulk(environment.string().unwrap_or_default()),
+            Self::GetRange(start, end) => {
+                let string = environment.string()?.cloned().unwrap_or_default();
+                Reply::Bulk(string.slice(range::of_string(*start, *end, string.len())))
             }
-            (Self::Exists, held) => count(held.is_some()),
-            (Self::Length | Self::Expire { .. } | Self::Persist, None) => Reply::Integer(0),
-            (Self::Length, Some(held)) => {
-                Reply::Integer((held.content().len() as u64).cast_signed())
+            Self::Exists => Reply::count(exists),
+            Self::Length => Reply::count(environment.string()?.map_or(0, Bytes::len)),
+            Self::Type => {
+                Reply::status(type_name(environment.entry.as_ref().map(Entry::value_type)))
             }
-            (Self::Type, held) => Reply::Status(held.map_or("none", |_| "string")),
-            (Self::TimeLeft { .. }, None) => Reply::Integer(-2),
-            (Self::TimeLeft { unit_ms }, Some(held)) => {
-                let rounded = |at: u64| (at.saturating_sub(now) + unit_ms / 2) / unit_ms;
-                Reply::Integer(held.deadline.map_or(-1, |at| rounded(at).cast_signed()))
+            Self::TimeLeft { unit_ms } => in_units(unit_ms, now),
+            Self::Deadline { unit_ms } => in_units(unit_ms, 0),
+            Self::Set(set) => set.apply(environment)?,
+            Self::Increment(amount) => {
+                let before = environment.string()?.map_or(&b"0"[..], |text| text);
+                let sum = Bytes::from(amount.add_to(before, |error| error)?);
+                environment.entry = Some(Entry::new(sum.clone(), deadline));
+                sum_reply(*amount, sum)?
             }
-            (Self::Set(set), _) => set.apply(entry, now),
-            (Self::Increment(amount), held) => {
-                let deadline = held.as_ref().and_then(|held| held.deadline);
-                let before = held.map_or(Ok(0), |held| integer(held.content()))?;
-                let overflow = || Error::invalid("increment or decrement would overflow");
-                let sum = before.checked_add(*amount).ok_or_else(overflow)?;
-                *entry = Some(Entry::new(sum.to_string().into(), deadline));
-                Reply::Integer(sum)
+            Self::Delete => Reply::count(environment.entry.take().is_some()),
+            Self::GetAndDelete => {
+                let reply = bulk(environment.string()?);
+                environment.entry = None;
+                reply
             }
-            (Self::Delete, _) => count(entry.take().is_some()),
-            (Self::GetAndDelete, _) => content(entry.take().as_ref()),
-            (Self::Expire { after_ms, only_if }, Some(held)) => {
-                let deadline = now.saturating_add_signed(*after_ms);
-                let is_allowed = only_if.allows(held.deadline, deadline);
+            Self::Expire(lifetime, only_if) => {
+                let next = lifetime.deadline(deadline, now)?;
+                let is_allowed = exists && only_if.allows(deadline, next);
                 if is_allowed {
-                    held.deadline = Some(deadline);
-                    entry.take_if(|_| deadline <= now);
+                    set_deadline(environment, next);
                 }
-                count(is_allowed)
+                Reply::count(is_allowed)
             }
-            (Self::Persist, Some(held)) => count(held.deadline.take().is_some()),
-            (Self::GetAndExpire(lifetime), Some(held)) => {
-                held.deadline = lifetime.clone()?.deadline(held.deadline, now);
-                content(Some(held))
+            Self::Persist => {
+                set_deadline(environment, None);
+                Reply::count(deadline.is_some())
             }
+            Self::GetAndExpire(lifetime) => {
+                let reply = bulk(environment.string()?);
+                if exists {
+                    set_deadline(environment, lifetime.clone()?.deadline(deadline, now)?);
+                }
+                reply
+            }
+            Self::Hash(command) => command.apply(environment)?,
+            Self::SortedSet(command) => command.apply(environment)?,
         })
     }
 }
@@ -188,29 +182,44 @@ impl Set {
             && self.lifetime != Lifetime::Unchanged
     }
 
-    fn apply(&self, entry: &mut Option<Entry>, now: u64) -> Reply {
-        let is_allowed = self.if_exists.is_none_or(|must| must == entry.is_some());
+    fn apply(&self, environment: &mut Environment) -> Result<Reply> {
+        let deadline = self
+            .lifetime
+            .deadline(environment.deadline(), environment.now)?;
+        let exists = environment.entry.is_some();
+        let is_allowed = self.if_exists.is_none_or(|must| must == exists);
         let reply = match self.replies {
             SetReply::Status if is_allowed => Reply::OK,
             SetReply::Status => Reply::Null,
-            SetReply::OldValue => content(entry.as_ref()),
-            SetReply::Count => count(is_allowed),
+            SetReply::OldValue => bulk(environment.string()?),
+            SetReply::Count => Reply::count(is_allowed),
         };
         if is_allowed {
-            let before = entry.as_ref().and_then(|held| held.deadline);
-            *entry = Some(Entry::new(
-                self.value.clone(),
-                self.lifetime.deadline(before, now),
-            ));
+            environment.entry = Some(Entry::new(self.value.clone(), deadline));
+            if self.lifetime.needs_time() {
+                set_deadline(environment, deadline);
+            }
         }
-        reply
+        Ok(reply)
     }
 }
 
-fn content(entry: Option<&Entry>) -> Reply {
-    entry.map_or(Reply::Null, |held| Reply::Bulk(held.content().clone()))
+/// A deadline that has passed deletes the key.
+fn set_deadline(environment: &mut Environment, deadline: Option<u64>) {
+    if deadline.is_some_and(|at| at <= environment.now) {
+        environment.entry = None;
+    } else if let Some(entry) = &mut environment.entry {
+        entry.deadline = deadline;
+    }
 }
 
-fn count(is_one: bool) -> Reply {
-    Reply::Integer(is_one.into())
+fn bulk(string: Option<&Bytes>) -> Reply {
+    string.cloned().map_or(Reply::Null, Reply::Bulk)
+}
+
+fn sum_reply(amount: Amount, sum: Bytes) -> Result<Reply> {
+    Ok(match amount {
+        Amount::Integer(_) => Reply::Integer(integer(&sum)?),
+        Amount::Float(_) => Reply::Bulk(sum),
+    })
 }

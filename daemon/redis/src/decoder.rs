@@ -5,7 +5,7 @@
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
 
-use crate::{reply::Reply, table::integer};
+use crate::{number::integer, reply::Reply};
 
 const INLINE_BYTES_MAX: usize = 64 << 10;
 /// Of a line with a count or a length.
@@ -20,6 +20,7 @@ pub struct Decoder {
     /// Words of the current array that have yet to arrive.
     missing: usize,
     bytes: usize,
+    is_too_large: bool,
 }
 
 /// What a request counts against the limits.
@@ -31,6 +32,11 @@ impl Decoder {
     /// Of the incomplete request, as far as it was taken from the input.
     pub fn held_bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether the last error was about the size of the request.
+    pub fn is_too_large(&self) -> bool {
+        self.is_too_large
     }
 
     /// The words of the next request; `None` if it needs more input. After an error, the connection has to close.
@@ -52,7 +58,9 @@ impl Decoder {
                     input.advance(end);
                 }
                 Some(_) => {
-                    let Some(end) = line_end(input, bytes_max.min(INLINE_BYTES_MAX))? else {
+                    let end = line_end(input, bytes_max.min(INLINE_BYTES_MAX));
+                    self.is_too_large = end.is_err();
+                    let Some(end) = end? else {
                         return Ok(None);
                     };
                     let words = inline(&input.split_to(end))?;
@@ -85,9 +93,10 @@ impl Decoder {
     }
 
     /// The size of the request with so many more bytes.
-    fn count(&self, more: usize, bytes_max: usize) -> Result<usize, Reply> {
+    fn count(&mut self, more: usize, bytes_max: usize) -> Result<usize, Reply> {
         let bytes = self.bytes.saturating_add(more);
         if bytes > bytes_max {
+            self.is_too_large = true;
             return Err(error(&format!(
                 "the request is larger than the {bytes_max} bytes allowed here"
             )));

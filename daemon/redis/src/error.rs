@@ -13,7 +13,15 @@ pub enum Error {
     /// Only this command fails.
     Invalid(String),
     /// Outside the table or beyond a limit: the whole transaction or script changes nothing.
-    Unsupported(String),
+    Unsupported(Box<Refusal>),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    pub text: String,
+    /// For the operator, and the same for each refusal of its kind: `LPUSH`. `None` for a command that libraries only
+    /// try.
+    pub lacks: Option<String>,
 }
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -23,12 +31,21 @@ impl Error {
         Self::Invalid(format!("ERR {why}"))
     }
 
-    pub fn unsupported(why: impl Display) -> Self {
-        Self::Unsupported(format!("ERR {why}"))
+    pub fn unsupported(lacks: impl Display, why: impl Display) -> Self {
+        let (text, lacks) = (format!("ERR {why}"), Some(lacks.to_string()));
+        Self::Unsupported(Box::new(Refusal { text, lacks }))
+    }
+
+    pub fn lacking(what: impl Display) -> Self {
+        Self::unsupported(&what, format!("ringd does not support {what}"))
     }
 
     pub fn syntax() -> Self {
         Self::invalid("syntax error")
+    }
+
+    pub fn wrong_type() -> Self {
+        Self::Invalid("WRONGTYPE Operation against a key holding the wrong kind of value".into())
     }
 
     pub fn arity(command: &str) -> Self {
@@ -45,14 +62,16 @@ impl Error {
     }
 
     pub fn second_key() -> Self {
-        Self::unsupported("ringd does not support more than one key in a transaction or script")
+        Self::lacking("more than one key in a transaction or script")
     }
 }
 
 impl From<Error> for Reply {
     fn from(error: Error) -> Self {
-        let (Error::Invalid(text) | Error::Unsupported(text)) = error;
-        Self::Error(text)
+        match error {
+            Error::Invalid(text) => Self::Error(text),
+            Error::Unsupported(refusal) => Self::Unsupported(refusal),
+        }
     }
 }
 

@@ -1,12 +1,15 @@
 //! The commands with which a client and the node introduce themselves.
 
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 use bytes::Bytes;
 
 use crate::{
     error::{Error, Result, shown},
+    number::integer,
     reply::{Protocol, Reply},
     session::Login,
-    table::{integer, keyword, unknown},
+    table::{keyword, unknown},
 };
 
 /// The release whose replies the commands follow. Libraries choose their commands by it.
@@ -14,19 +17,35 @@ const REDIS_VERSION: &str = "7.0.0";
 const NAME_BYTES_MAX: usize = 32;
 
 /// What `INFO` reports of the node.
-#[derive(Debug)]
 pub struct Identity {
     pub node_id: String,
     pub version: &'static str,
+    /// Resident.
+    pub memory_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
+}
+
+/// Of this port, since the node started.
+#[derive(Default)]
+pub struct Counts {
+    pub opened: AtomicU64,
+    pub closed: AtomicU64,
+    pub commands: AtomicU64,
 }
 
 impl Identity {
-    pub(crate) fn info(&self) -> Reply {
-        let Self { node_id, version } = self;
+    pub(crate) fn info(&self, counts: &Counts) -> Reply {
+        let (node_id, version, memory) = (&self.node_id, self.version, (self.memory_bytes)());
+        let [closed, opened, commands] =
+            [&counts.closed, &counts.opened, &counts.commands].map(|n| n.load(Relaxed));
+        let open = opened.saturating_sub(closed);
         Reply::text(format!(
             "# Server\r\nserver_name:ringd\r\nringd_version:{version}\r\nnode_id:{node_id}\r\n\
              redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\n\r\n\
-             # Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n"
+             # Clients\r\nconnected_clients:{open}\r\nblocked_clients:0\r\n\r\n\
+             # Memory\r\nused_memory:{memory}\r\n\r\n\
+             # Persistence\r\nloading:0\r\n\r\n\
+             # Stats\r\ntotal_connections_received:{opened}\r\ntotal_commands_processed:{commands}\r\n\r\n\
+             # Replication\r\nrole:master\r\n"
         ))
     }
 }
@@ -35,11 +54,20 @@ impl Identity {
 #[derive(Debug, Default)]
 pub struct Handshake {
     pub protocol: Protocol,
+    /// Unique on this node.
+    id: i64,
     name: String,
     library: String,
 }
 
 impl Handshake {
+    pub fn new(id: u64) -> Self {
+        Self {
+            id: id.cast_signed(),
+            ..Self::default()
+        }
+    }
+
     pub fn client_name(&self) -> &str {
         let given = [&self.name, &self.library]
             .into_iter()
@@ -80,19 +108,24 @@ impl Handshake {
         }
         require_login(login)?;
         self.protocol = protocol;
-        Ok(Reply::Map(vec![
+        let fields = [
             ("server", Reply::text("ringd")),
             ("version", Reply::text(REDIS_VERSION)),
             ("proto", Reply::Integer(protocol as i64)),
-            ("id", Reply::Integer(0)),
+            ("id", Reply::Integer(self.id)),
             ("mode", Reply::text("standalone")),
             ("role", Reply::text("master")),
             ("modules", Reply::Array(Vec::new())),
-        ]))
+        ];
+        let words = fields
+            .into_iter()
+            .flat_map(|(name, value)| [Reply::text(name), value]);
+        Ok(Reply::Map(words.collect()))
     }
 
     pub fn client(&mut self, subcommand: &[u8], arguments: &[Bytes]) -> Result<Reply> {
         match (keyword(subcommand).as_str(), arguments) {
+            ("ID", []) => return Ok(Reply::Integer(self.id)),
             ("SETNAME", [given]) => self.name = name(given)?,
             ("SETINFO", [field, given]) => match keyword(field).as_str() {
                 "LIB-NAME" => self.library = name(given)?,
@@ -104,10 +137,10 @@ impl Handshake {
                     )));
                 }
             },
-            (known @ ("SETNAME" | "SETINFO"), _) => {
+            (known @ ("ID" | "SETNAME" | "SETINFO"), _) => {
                 return Err(Error::arity(&format!("client|{known}")));
             }
-            _ => return Err(unknown("subcommand", subcommand)),
+            _ => return Err(unknown(Some("CLIENT"), subcommand)),
         }
         Ok(Reply::OK)
     }

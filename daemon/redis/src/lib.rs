@@ -8,8 +8,11 @@
 mod command;
 mod decoder;
 mod entry;
+mod environment;
 mod error;
 mod handshake;
+mod keyspace;
+mod number;
 mod pipeline;
 mod program;
 mod reply;
@@ -20,13 +23,17 @@ mod table;
 #[cfg(test)]
 #[path = "../tests/session/mod.rs"]
 mod tests;
+mod transaction;
 
 pub use self::{
     decoder::Decoder,
+    error::Refusal,
     handshake::Identity,
+    keyspace::Abilities,
     pipeline::{Following, Pipeline},
-    program::{Access, Job, Plan, Program},
+    program::{Access, Job, Plan, Program, Rename},
     reply::{Protocol, REPLY_BYTES_MAX, Reply},
     scan::Scan,
-    session::{Action, Login, Port, Session},
+    script::Scripts,
+    session::{Action, Login, Port, Session, Work},
 };

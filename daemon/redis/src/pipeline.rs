@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use ringmaster_shared::version::Value;
 
-use crate::{Access, Job, Port, Program, Reply};
+use crate::{Access, Job, Program, Reply, Session};
 
 /// Other clients of the key wait behind them.
 const COMMANDS_MAX: usize = 32;
@@ -25,11 +25,12 @@ pub struct Following {
     pub length: usize,
 }
 
-impl Port {
+impl Session<'_> {
     /// The requests at the start of `input` that may run together with `first`, the job of the last request.
     pub fn following_updates(&self, first: &Job, input: &[u8]) -> Vec<Following> {
         let is_update = |job: &Job| job.program.access() == Access::Update;
-        if input.is_empty() || !is_update(first) {
+        // the others could not be skipped with a transaction whose watched key has changed
+        if input.is_empty() || !is_update(first) || first.program.watched().is_some() {
             return Vec::new();
         }
         let mut ahead = BytesMut::from(&input[..input.len().min(BYTES_MAX)]);

@@ -2,14 +2,21 @@
 
 use std::sync::Arc;
 
-use ringmaster_shared::{key::Key, topology::Topology, version::Value};
+use bytes::Bytes;
+use ringmaster_shared::{
+    key::Key,
+    topology::Topology,
+    version::{Revision, Value},
+};
 
 use crate::{
-    command::Command,
+    command::{Command, Parsed},
     entry::Entry,
+    environment::Environment,
     error::{Error, Result},
+    keyspace::Keyspace,
     reply::{REPLY_BYTES_MAX, Reply},
-    script::{Call, Environment},
+    script::Call,
 };
 
 /// A program to run on each of these keys, which are at least one.
@@ -21,24 +28,69 @@ pub struct Job {
     pub bytes: usize,
 }
 
+/// It stores the new key with its deadline, and then deletes the old one.
+#[derive(Debug)]
+pub struct Rename {
+    pub from: Key,
+    pub to: Key,
+    pub(crate) keyspace: Keyspace,
+}
+
 #[derive(Debug)]
 pub struct Program {
     pub(crate) body: Body,
-    pub(crate) value_bytes_max: usize,
+    pub(crate) keyspace: Keyspace,
 }
 
 #[derive(Debug)]
 pub enum Body {
     Single(Step),
-    Transaction(Vec<Step>),
+    /// With the revision that its key must still have.
+    Transaction(Vec<Step>, Option<Revision>),
 }
 
 #[derive(Debug)]
 pub enum Step {
     Reply(Reply),
+    Time(Nonce),
     /// With the number of keys that it names.
     Command(Command, usize),
     Script(Call),
+}
+
+/// Differs between the consecutive commands of a node, and stays when a reply is computed again.
+#[derive(Debug, Clone, Copy)]
+pub struct Nonce(pub u64);
+
+impl Nonce {
+    /// The reply to `TIME`. The clock has milliseconds, and limiters use the microseconds to tell hits apart.
+    pub fn time(self, now: u64) -> Reply {
+        let parts = [now / 1000, now % 1000 * 1000 + self.0 % 1000];
+        Reply::Array(
+            parts
+                .map(|part| Reply::Bulk(Bytes::from(part.to_string())))
+                .into(),
+        )
+    }
+}
+
+impl Job {
+    pub(crate) fn new(body: Body, keys: Vec<Key>, keyspace: Keyspace, bytes: usize) -> Self {
+        let program = Arc::new(Program { body, keyspace });
+        Self {
+            keys,
+            program,
+            bytes,
+        }
+    }
+}
+
+impl Rename {
+    /// A transaction that deletes the old key, unless a client has written it since the copy was read.
+    pub fn deletion(&self, copied: Revision) -> Job {
+        let body = Body::Transaction(vec![Step::Command(Command::Delete, 1)], Some(copied));
+        Job::new(body, vec![self.from.clone()], self.keyspace, 0)
+    }
 }
 
 /// What a program may do to its key.
@@ -60,6 +112,7 @@ pub enum Plan {
 }
 
 pub struct Outcome {
+    /// What the key holds afterwards.
     pub value: Option<Value>,
     /// A command has set it, even if it equals the old value.
     pub is_new: bool,
@@ -89,44 +142,47 @@ impl Program {
         }
     }
 
-    /// Whether its only command is `DEL`, which shows nothing of the value.
+    /// Whether its only command is `DEL`, which shows nothing of the value. One that watches a revision does, so it
+    /// must not hide a concurrent `SET`.
     pub fn is_bare_delete(&self) -> bool {
-        !self.may_run(|command| !matches!(command, Command::Delete))
+        self.watched().is_none() && !self.may_run(|command| !matches!(command, Command::Delete))
     }
 
     pub fn may_set_deadline(&self) -> bool {
         self.may_run(Command::may_set_deadline)
     }
 
+    pub fn watched(&self) -> Option<&Revision> {
+        match &self.body {
+            Body::Single(_) => None,
+            Body::Transaction(_, watched) => watched.as_ref(),
+        }
+    }
+
     fn may_run(&self, is_meant: fn(&Command) -> bool) -> bool {
         let may_run = |step: &Step| match step {
-            Step::Reply(_) => false,
+            Step::Reply(_) | Step::Time(_) => false,
             Step::Command(command, _) => is_meant(command),
             Step::Script(_) => true,
         };
         match &self.body {
             Body::Single(step) => may_run(step),
-            Body::Transaction(steps) => steps.iter().any(may_run),
+            Body::Transaction(steps, _) => steps.iter().any(may_run),
         }
     }
 
-    /// What the key holds afterwards. `now` is in Unix milliseconds.
-    pub fn value_after(&self, held: Option<&Value>, now: u64) -> Option<Value> {
-        self.outcome(held, now).value
-    }
-
-    /// The reply for one key.
+    /// The reply for one key. `now` is in Unix milliseconds.
     pub fn reply(&self, held: Option<&Value>, now: u64) -> Reply {
         self.run(&mut self.environment(held, now))
             .unwrap_or_else(Reply::from)
     }
 
-    pub(crate) fn outcome(&self, held: Option<&Value>, now: u64) -> Outcome {
+    pub fn outcome(&self, held: Option<&Value>, now: u64) -> Outcome {
         let mut environment = self.environment(held, now);
         let result = self.run(&mut environment);
         let of_scripts = environment.cost();
-        let is_new = result.is_ok() && environment.entry.as_ref().is_some_and(Entry::is_new);
-        let stored = |entry: Entry| entry.into_value(self.value_bytes_max);
+        let is_new = result.is_ok() && environment.entry.as_ref().is_some_and(|entry| entry.is_new);
+        let stored = |entry: Entry| entry.into_value(self.keyspace.value_bytes_max);
         let (value, reply) = match result {
             Ok(reply) => (environment.entry.map(stored), reply),
             Err(error) => (held.cloned(), error.into()),
@@ -150,24 +206,22 @@ impl Program {
     }
 
     fn environment(&self, held: Option<&Value>, now: u64) -> Environment {
-        Environment::new(held.map(Entry::of), now, self.value_bytes_max)
+        Environment::new(held.map(Entry::of), now, self.keyspace)
     }
 
     /// After an error, the caller discards all effects.
     fn run(&self, environment: &mut Environment) -> Result<Reply> {
         let reply = match &self.body {
-            Body::Single(Step::Command(command, _)) => {
-                command.apply(&mut environment.entry, environment.now)?
-            }
+            Body::Single(Step::Command(command, _)) => command.apply(environment)?,
             Body::Single(step) => step.run(environment)?,
-            Body::Transaction(steps) => {
+            Body::Transaction(steps, _) => {
                 let replies = steps.iter().map(|step| step.run(environment));
                 Reply::Array(replies.collect::<Result<_>>()?)
             }
         };
         if reply.size() > REPLY_BYTES_MAX {
-            return Err(Error::unsupported(format!(
-                "ringd does not support a reply of more than {REPLY_BYTES_MAX} bytes"
+            return Err(Error::lacking(format!(
+                "a reply of more than {REPLY_BYTES_MAX} bytes"
             )));
         }
         Ok(reply)
@@ -175,12 +229,20 @@ impl Program {
 }
 
 impl Step {
+    /// With the keys that it names.
+    pub fn of(parsed: Parsed, nonce: Nonce) -> (Self, Vec<Key>) {
+        match parsed {
+            Parsed::Reply(reply) => (Self::Reply(reply), Vec::new()),
+            Parsed::Time => (Self::Time(nonce), Vec::new()),
+            Parsed::OnKeys(command, keys) => (Self::Command(command, keys.len()), keys),
+        }
+    }
+
     fn run(&self, environment: &mut Environment) -> Result<Reply> {
         let result = match self {
             Self::Reply(reply) => Ok(reply.clone()),
-            Self::Command(command, times) => {
-                command.apply_repeatedly(*times, &mut environment.entry, environment.now)
-            }
+            Self::Time(nonce) => Ok(nonce.time(environment.now)),
+            Self::Command(command, times) => command.apply_repeatedly(*times, environment),
             Self::Script(call) => call.run(environment),
         };
         result.or_else(Error::into_reply)

@@ -1,62 +1,98 @@
-//! The arguments of `SCAN`, its pages, and its glob patterns. A match takes one step for each byte of the key.
+//! The arguments of `SCAN`, `KEYS` and `DBSIZE`, their pages, and their glob patterns. A match takes one step for each
+//! byte of the key.
 
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
-use ringmaster_shared::{id::PartitionId, key::KEY_MAX_BYTES};
+use ringmaster_shared::{id::PartitionId, key::KEY_MAX_BYTES, version::Value};
 
 use crate::{
+    entry::type_name,
     error::{Error, Result, shown},
+    keyspace::Keyspace,
+    number::integer,
     reply::Reply,
-    table::{integer, keyword},
+    table::keyword,
 };
 
 const COUNT_DEFAULT: usize = 10;
 /// `COUNT` is a hint, so a larger one is no error.
 const COUNT_MAX: i64 = 1000;
+/// The keys that `KEYS` and `DBSIZE` may read.
+const WHOLE_MAX: usize = 100_000;
 /// One bit of a `u128` for each, and one for the end.
 const ELEMENTS_MAX: u32 = 127;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Replies {
+    Page,
+    AllKeys,
+    Count,
+}
 
 #[derive(Debug)]
 pub struct Scan {
     /// The first partition to read.
     pub cursor: PartitionId,
     /// The page should read about so many keys with the prefix.
-    pub count: usize,
-    /// The literal beginning of the pattern.
+    count: usize,
+    /// That of the database, and then the literal beginning of the pattern.
     pub prefix: String,
-    /// For the rest of a key; `None` if another type than strings is wanted.
-    rest: Option<Box<Glob>>,
+    database_bytes: usize,
+    /// For the rest of a key.
+    rest: Box<Glob>,
+    /// In lower case.
+    wanted_type: Option<String>,
+    replies: Replies,
+    keyspace: Keyspace,
 }
 
 impl Scan {
-    pub(crate) fn parse(cursor: &[u8], options: &[Bytes]) -> Result<Self> {
-        let cursor = shown(cursor)
-            .parse()
-            .map_err(|_| Error::invalid("invalid cursor"))?;
-        let (mut pattern, mut count, mut wants_strings) = (&b"*"[..], COUNT_DEFAULT, true);
-        for pair in options.chunks(2) {
-            match (keyword(&pair[0]).as_str(), pair.get(1)) {
-                ("MATCH", Some(given)) => pattern = given,
-                ("COUNT", Some(given)) => match integer(given)? {
-                    given @ 1.. => count = given.min(COUNT_MAX).unsigned_abs() as usize,
-                    _ => return Err(Error::syntax()),
-                },
-                ("TYPE", Some(given)) => wants_strings = keyword(given) == "STRING",
-                _ => return Err(Error::syntax()),
+    pub(crate) fn parse(name: &str, arguments: &[Bytes], keyspace: Keyspace) -> Result<Self> {
+        let (mut cursor, mut pattern, mut count, mut wanted_type) =
+            (0, &b"*"[..], usize::MAX, None);
+        let replies = match (name, arguments) {
+            ("SCAN", [given, options @ ..]) => {
+                cursor = shown(given)
+                    .parse()
+                    .map_err(|_| Error::invalid("invalid cursor"))?;
+                count = COUNT_DEFAULT;
+                for pair in options.chunks(2) {
+                    match (keyword(&pair[0]).as_str(), pair.get(1)) {
+                        ("MATCH", Some(given)) => pattern = given,
+                        ("COUNT", Some(given)) => match integer(given)? {
+                            given @ 1.. => count = given.min(COUNT_MAX).unsigned_abs() as usize,
+                            _ => return Err(Error::syntax()),
+                        },
+                        ("TYPE", Some(given)) => {
+                            wanted_type = Some(shown(given).to_ascii_lowercase());
+                        }
+                        _ => return Err(Error::syntax()),
+                    }
+                }
+                Replies::Page
             }
-        }
-        let (prefix, rest) = split(pattern).ok_or_else(|| {
-            Error::unsupported(format!(
+            (_, [given]) => {
+                pattern = given;
+                Replies::AllKeys
+            }
+            _ => Replies::Count,
+        };
+        let (literal, rest) = split(pattern).ok_or_else(|| {
+            Error::unsupported("long or binary patterns", format!(
                 "ringd supports only patterns of up to {KEY_MAX_BYTES} bytes of UTF-8, and {ELEMENTS_MAX} after the first wildcard"
             ))
         })?;
-        let rest = wants_strings.then(|| Box::new(rest));
+        let database = keyspace.prefix()?;
         Ok(Self {
             cursor,
             count,
-            prefix,
-            rest,
+            database_bytes: database.len(),
+            prefix: database + &literal,
+            rest: Box::new(rest),
+            wanted_type,
+            replies,
+            keyspace,
         })
     }
 
@@ -72,15 +108,48 @@ impl Scan {
         is_open.then(|| next..next.saturating_add(next - self.cursor + 1).min(count))
     }
 
-    /// The reply for a page that has ended before the partition `next`.
-    pub fn reply(keys: Vec<Reply>, next: PartitionId, count: PartitionId) -> Reply {
-        let cursor = if next < count { next } else { 0 };
-        Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)])
+    /// The reply that ends a command which has read too many keys.
+    pub fn refusal(&self, listed: usize) -> Option<Reply> {
+        (self.replies != Replies::Page && listed > WHOLE_MAX).then(|| {
+            Error::lacking(format!("KEYS and DBSIZE on more than {WHOLE_MAX} keys")).into()
+        })
     }
 
-    pub fn matches(&self, key: &str) -> bool {
-        let both = key.strip_prefix(&self.prefix).zip(self.rest.as_ref());
-        both.is_some_and(|(rest, glob)| glob.matches(rest.as_bytes()))
+    /// The reply for a page that has ended before the partition `next`.
+    pub fn reply(&self, keys: Vec<Reply>, next: PartitionId, count: PartitionId) -> Reply {
+        let cursor = if next < count { next } else { 0 };
+        match self.replies {
+            Replies::Page => {
+                Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(keys)])
+            }
+            Replies::AllKeys => Reply::Array(keys),
+            Replies::Count => Reply::count(keys.len()),
+        }
+    }
+
+    pub fn matches(&self, stored: &str) -> bool {
+        let rest = stored.strip_prefix(&self.prefix);
+        !self.keyspace.hides(stored) && rest.is_some_and(|rest| self.rest.matches(rest.as_bytes()))
+    }
+
+    /// Whether the keys that match must also be read, because a listing has no types.
+    pub fn needs_values(&self) -> bool {
+        let has_other_types = self.keyspace.abilities.has_collections;
+        self.wanted_type
+            .as_ref()
+            .is_some_and(|name| has_other_types || name != "string")
+    }
+
+    pub fn wants(&self, value: &Value) -> bool {
+        self.wanted_type.as_deref() == Some(type_name(Some(value.value_type())))
+    }
+
+    /// The item of the reply for a key that matches.
+    pub fn item(&self, stored: &str) -> Reply {
+        match self.replies {
+            Replies::Count => Reply::Null,
+            _ => Reply::text(&stored[self.database_bytes..]),
+        }
     }
 }
 

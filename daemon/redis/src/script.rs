@@ -1,10 +1,13 @@
-//! Scripts in a subset of Lua 5.1, and the node's cache of them.
+//! Scripts in Lua 5.1, and the node's cache of them.
 //!
-//! The parser refuses everything outside the subset, so no script stops halfway for its syntax.
+//! A run is a pure function of its call, the key's value and the time. If it reaches a limit or a function that the
+//! library lacks, it changes nothing.
 
 mod interpreter;
 mod lexer;
+mod library;
 mod parser;
+mod table;
 mod value;
 
 use std::{
@@ -18,20 +21,26 @@ use parking_lot::Mutex;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use ringmaster_shared::key::Key;
 
-pub use self::interpreter::Environment;
-use self::{parser::Block, value::Lua};
+use self::parser::Block;
 use crate::{
     error::{Error, Result, shown},
-    table::{self, integer},
+    keyspace::Keyspace,
+    number::integer,
+    program::Nonce,
+    reply::Reply,
+    table::{keyword, unknown},
 };
 
 const SOURCE_BYTES_MAX: usize = 16 << 10;
 /// Of blocks, expressions and returned tables.
-const NESTING_MAX: usize = 32;
+const NESTING_MAX: usize = 64;
 const CACHED_MAX: usize = 1024;
 const CACHED_BYTES_MAX: usize = 32 << 20;
 /// The most that a token adds to the syntax tree.
-const TOKEN_BYTES: usize = 128;
+const TOKEN_BYTES: usize = 192;
+const DIGEST_CHARS: usize = 40;
+/// The scripts that one command may ask the other members for.
+const FETCHED_MAX: usize = 32;
 
 #[derive(Debug)]
 pub struct Script {
@@ -39,6 +48,7 @@ pub struct Script {
     pub digest: String,
     /// Of memory.
     pub bytes: usize,
+    source: Bytes,
     body: Block,
 }
 
@@ -49,7 +59,8 @@ pub struct Call {
     /// The only one that it may touch.
     pub key: Option<Key>,
     /// `KEYS` and `ARGV`.
-    globals: [Lua; 2],
+    globals: [Vec<Bytes>; 2],
+    nonce: Nonce,
 }
 
 /// When it is full, the oldest script is dropped. Clients load it again after `NOSCRIPT`.
@@ -64,41 +75,81 @@ struct Cache {
 }
 
 impl Scripts {
-    pub fn load(&self, source: &[u8]) -> Result<Arc<Script>> {
+    fn load(&self, source: &[u8]) -> Result<Arc<Script>> {
         if source.len() > SOURCE_BYTES_MAX {
-            return Err(Error::unsupported(format!(
-                "ringd does not support scripts of more than {SOURCE_BYTES_MAX} bytes"
+            return Err(Error::lacking(format!(
+                "scripts of more than {SOURCE_BYTES_MAX} bytes"
             )));
         }
-        let mut hex = String::new();
-        for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, source).as_ref() {
-            let _ = write!(hex, "{byte:02x}");
-        }
-        if let Some(known) = self.find(&hex) {
+        let digest = sha1_hex(source);
+        if let Some(known) = self.find(digest.as_bytes()) {
             return Ok(known);
         }
         let tokens = lexer::tokens(source)?;
         let script = Arc::new(Script {
-            digest: hex,
-            bytes: source.len() + tokens.len() * TOKEN_BYTES,
+            digest,
+            bytes: 2 * source.len() + tokens.len() * TOKEN_BYTES,
+            source: Bytes::copy_from_slice(source),
             body: parser::parse(&tokens)?,
         });
         self.0.lock().insert(&script);
         Ok(script)
     }
 
-    fn find(&self, digest: &str) -> Option<Arc<Script>> {
-        self.0.lock().by_digest.get(digest).cloned()
+    fn find(&self, digest: &[u8]) -> Option<Arc<Script>> {
+        let digest = shown(digest).to_ascii_lowercase();
+        self.0.lock().by_digest.get(&digest).cloned()
     }
 
-    /// From the arguments of `EVAL`, which has the source, or of `EVALSHA`.
-    pub fn call(
+    /// For another member.
+    pub fn source(&self, digest: &str) -> Option<Bytes> {
+        self.find(digest.as_bytes())
+            .map(|script| script.source.clone())
+    }
+
+    /// From another member. If that has a later release, its script may not compile here, and stays unknown.
+    pub fn add(&self, source: &[u8]) {
+        drop(self.load(source));
+    }
+
+    /// The digests in a request that the cache lacks. Behind a balancer, another member may have loaded them.
+    pub fn missing(&self, words: &[Bytes]) -> Vec<String> {
+        let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let digests = match words {
+            [name, digest, ..] if is(name, "EVALSHA") => std::slice::from_ref(digest),
+            [name, subcommand, digests @ ..] if is(name, "SCRIPT") && is(subcommand, "EXISTS") => {
+                digests
+            }
+            _ => &[],
+        };
+        let is_missing =
+            |digest: &&Bytes| digest.len() == DIGEST_CHARS && self.find(digest).is_none();
+        let missing = digests.iter().filter(is_missing).take(FETCHED_MAX);
+        missing.map(|digest| shown(digest).into_owned()).collect()
+    }
+
+    pub(crate) fn command(&self, subcommand: &[u8], arguments: &[Bytes]) -> Result<Reply> {
+        match (keyword(subcommand).as_str(), arguments) {
+            ("LOAD", [source]) => Ok(Reply::text(self.load(source)?.digest.as_str())),
+            ("EXISTS", [_, ..]) => {
+                let exists = |digest: &Bytes| Reply::count(self.find(digest).is_some());
+                Ok(Reply::Array(arguments.iter().map(exists).collect()))
+            }
+            (known @ ("LOAD" | "EXISTS"), _) => Err(Error::arity(&format!("script|{known}"))),
+            _ => Err(unknown(Some("SCRIPT"), subcommand)),
+        }
+    }
+
+    /// From the arguments of `EVAL`, which has the source, or of `EVALSHA`. `words` begin with the number of keys.
+    pub(crate) fn call(
         &self,
         is_source: bool,
         script: &[u8],
-        key_count: &[u8],
         words: &[Bytes],
+        keyspace: &Keyspace,
+        nonce: Nonce,
     ) -> Result<Call> {
+        let (key_count, words) = words.split_first().ok_or_else(Error::syntax)?;
         let key_count = usize::try_from(integer(key_count)?);
         let key_count =
             key_count.map_err(|_| Error::invalid("Number of keys can't be negative"))?;
@@ -114,16 +165,23 @@ impl Scripts {
             self.load(script)?
         } else {
             let unknown = || Error::Invalid("NOSCRIPT No matching script. Please use EVAL.".into());
-            self.find(&shown(script).to_ascii_lowercase())
-                .ok_or_else(unknown)?
+            self.find(script).ok_or_else(unknown)?
         };
         Ok(Call {
             script,
-            key: keys.first().map(|word| table::key(word)).transpose()?,
-            globals: [keys, arguments]
-                .map(|words| Lua::List(words.iter().cloned().map(Lua::String).collect())),
+            key: keys.first().map(|word| keyspace.key(word)).transpose()?,
+            globals: [keys.to_vec(), arguments.to_vec()],
+            nonce,
         })
     }
+}
+
+fn sha1_hex(bytes: &[u8]) -> String {
+    let mut hex = String::new();
+    for byte in digest(&SHA1_FOR_LEGACY_USE_ONLY, bytes).as_ref() {
+        let _ = write!(hex, "{byte:02x}");
+    }
+    hex
 }
 
 impl Cache {
@@ -146,7 +204,9 @@ impl Cache {
 }
 
 fn compile_error(line: usize, why: &str) -> Error {
-    Error::unsupported(format!(
-        "Error compiling script, line {line}: {why}; ringd supports a subset of Lua (docs/using/redis.md)"
-    ))
+    let why = format!("Error compiling script, line {line}: {why}");
+    Error::unsupported(
+        format!("a script that does not compile at line {line}"),
+        why,
+    )
 }

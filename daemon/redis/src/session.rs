@@ -1,43 +1,60 @@
 //! The state of one connection, and what each request asks of the node.
 //!
-//! A transaction with a refused command runs none of its commands.
+//! After a refused `SELECT` or `WATCH`, the commands that rely on it are refused too.
 
-use std::sync::Arc;
+use std::{
+    collections::BTreeMap,
+    mem::take,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use bytes::{Bytes, BytesMut};
-use ringmaster_shared::key::Key;
+use ringmaster_shared::{key::Key, version::Revision};
 
 use crate::{
-    command::{self, Parsed},
+    command,
     decoder::{Decoder, size_of_request},
     error::{Error, Result},
-    handshake::{self, Handshake, Identity},
-    program::{Body, Job, Program, Step},
+    handshake::{self, Counts, Handshake, Identity},
+    keyspace::{Abilities, Keyspace},
+    program::{Access, Body, Job, Nonce, Rename, Step},
     reply::{Protocol, Reply},
     scan::Scan,
     script::Scripts,
-    table::{self, keyword},
+    table,
+    transaction::{Transaction, Watch},
 };
 
 /// Of a request, and of a transaction.
-const REQUEST_BYTES_MAX: usize = 16 << 20;
+pub const REQUEST_BYTES_MAX: usize = 16 << 20;
 const BYTES_BEFORE_LOGIN_MAX: usize = 4 << 10;
-const QUEUED_MAX: usize = 256;
 
 /// What the sessions of a node share.
 pub struct Port {
     identity: Identity,
     value_bytes_max: usize,
-    scripts: Scripts,
+    scripts: Arc<Scripts>,
+    counts: Counts,
+    nonces: AtomicU64,
 }
 
 impl Port {
-    pub fn new(identity: Identity, value_bytes_max: usize) -> Self {
-        let scripts = Scripts::default();
+    /// `seed` keeps the random numbers of scripts apart between nodes.
+    pub fn new(
+        identity: Identity,
+        value_bytes_max: usize,
+        scripts: Arc<Scripts>,
+        seed: u32,
+    ) -> Self {
         Self {
             identity,
             value_bytes_max,
             scripts,
+            counts: Counts::default(),
+            nonces: AtomicU64::new(u64::from(seed) << 16),
         }
     }
 }
@@ -54,31 +71,72 @@ pub trait Login {
 #[derive(Debug)]
 pub enum Action {
     Reply(Reply),
-    Run(Job),
-    Scan(Scan),
     /// Reply `OK`, and close the connection.
     Quit,
+    Work(Work),
+}
+
+/// A command that needs the cluster.
+#[derive(Debug)]
+pub enum Work {
+    Job(Job),
+    /// `MSET`, whose keys are distinct.
+    SetEach(Vec<Job>),
+    Rename(Rename),
+    /// Read the key, and pass its revision to [`Session::watch`].
+    Watch(Key),
+    Scan(Scan),
+}
+
+impl Work {
+    pub fn is_write(&self) -> bool {
+        match self {
+            Self::Job(job) => job.program.access() != Access::Read,
+            Self::SetEach(_) | Self::Rename(_) => true,
+            Self::Watch(_) | Self::Scan(_) => false,
+        }
+    }
+
+    /// A scan names none.
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        let (jobs, others): (&[Job], _) = match self {
+            Self::Job(job) => (std::slice::from_ref(job), [None, None]),
+            Self::SetEach(jobs) => (jobs, [None, None]),
+            Self::Rename(rename) => (&[], [Some(&rename.from), Some(&rename.to)]),
+            Self::Watch(key) => (&[], [Some(key), None]),
+            Self::Scan(_) => (&[], [None, None]),
+        };
+        jobs.iter()
+            .flat_map(|job| &job.keys)
+            .chain(others.into_iter().flatten())
+    }
 }
 
 pub struct Session<'a> {
     port: &'a Port,
     handshake: Handshake,
+    keyspace: Keyspace,
+    watch: Watch,
     transaction: Option<Transaction>,
 }
 
-#[derive(Default)]
-struct Transaction {
-    steps: Vec<Step>,
-    key: Option<Key>,
-    bytes: usize,
-    is_discarded: bool,
+impl Drop for Session<'_> {
+    fn drop(&mut self) {
+        self.port.counts.closed.fetch_add(1, Relaxed);
+    }
 }
 
 impl<'a> Session<'a> {
     pub fn new(port: &'a Port) -> Self {
         Self {
             port,
-            handshake: Handshake::default(),
+            handshake: Handshake::new(port.counts.opened.fetch_add(1, Relaxed) + 1),
+            keyspace: Keyspace {
+                abilities: Abilities::default(),
+                selected: Some(0),
+                value_bytes_max: port.value_bytes_max,
+            },
+            watch: Watch::Nothing,
             transaction: None,
         }
     }
@@ -97,16 +155,48 @@ impl<'a> Session<'a> {
         self.transaction.as_ref().map_or(0, |open| open.bytes)
     }
 
-    pub fn request_bytes_max(login: &impl Login) -> usize {
-        if login.is_logged_in() {
-            REQUEST_BYTES_MAX
-        } else {
-            BYTES_BEFORE_LOGIN_MAX
-        }
+    /// Whether the last command was meant for another database than the one that it would get with these abilities.
+    pub fn has_moved(&self, abilities: Abilities) -> bool {
+        let current = Keyspace {
+            abilities,
+            ..self.keyspace
+        };
+        current.database() != self.keyspace.database()
     }
 
-    /// Also returns the command's name, from a fixed set.
-    pub fn handle(&mut self, words: &[Bytes], login: &mut impl Login) -> (&'static str, Action) {
+    pub fn watch(&mut self, key: Key, revision: Revision) {
+        self.watch = Watch::Key(key, revision);
+    }
+
+    /// The words of the next request; `None` if it needs more input. After an error, the connection has to close.
+    pub fn decode(
+        decoder: &mut Decoder,
+        input: &mut BytesMut,
+        login: &impl Login,
+    ) -> std::result::Result<Option<Vec<Bytes>>, Reply> {
+        let Err(refusal) = handshake::require_login(login) else {
+            return decoder.decode(input, REQUEST_BYTES_MAX);
+        };
+        let words = decoder.decode(input, BYTES_BEFORE_LOGIN_MAX);
+        words.map_err(|error| {
+            if decoder.is_too_large() {
+                refusal.into()
+            } else {
+                error
+            }
+        })
+    }
+
+    /// Also returns the command's name, from a fixed set. `now` is in Unix milliseconds.
+    pub fn handle(
+        &mut self,
+        words: &[Bytes],
+        login: &mut impl Login,
+        abilities: Abilities,
+        now: u64,
+    ) -> (&'static str, Action) {
+        self.port.counts.commands.fetch_add(1, Relaxed);
+        self.keyspace.abilities = abilities;
         let (name, result) = match table::look_up(words) {
             Ok((name, arguments)) => (name, self.dispatch(name, arguments, login)),
             Err(error) => ("OTHER", Err(error)),
@@ -114,10 +204,13 @@ impl<'a> Session<'a> {
         if let (Err(_), Some(open)) = (&result, &mut self.transaction) {
             open.is_discarded = true;
         }
-        (
-            name,
-            result.unwrap_or_else(|error| Action::Reply(error.into())),
-        )
+        let action = match result {
+            Ok(Action::Work(Work::Job(job))) if job.keys.is_empty() => {
+                Action::Reply(job.program.reply(None, now))
+            }
+            result => result.unwrap_or_else(|error| Action::Reply(error.into())),
+        };
+        (name, action)
     }
 
     fn dispatch(
@@ -137,118 +230,122 @@ impl<'a> Session<'a> {
             ("QUIT", ..) => return Ok(Action::Quit),
             ("EXEC" | "DISCARD", ..) => match ended {
                 None => return Err(Error::invalid(format!("{name} without MULTI"))),
-                Some(ended) if name == "EXEC" => return ended.into_action(self.port),
+                Some(ended) if name == "EXEC" => return self.execute(ended),
                 Some(_) => Reply::OK,
             },
             ("MULTI", _, Some(_)) => Error::invalid("MULTI calls can not be nested").into(),
+            ("WATCH", _, Some(_)) => Error::invalid("WATCH inside MULTI is not allowed").into(),
+            ("UNWATCH", _, Some(open)) => {
+                open.queue(Ok((Step::Reply(Reply::OK), Vec::new())), bytes)?
+            }
+            ("SELECT", _, Some(open)) => open.select(arguments, bytes)?,
+            (_, _, Some(open)) => {
+                open.queue(self.port.step(name, arguments, &open.keyspace), bytes)?
+            }
             ("MULTI", ..) => {
-                self.transaction = Some(Transaction::default());
+                self.transaction = Some(Transaction::new(take(&mut self.watch), self.keyspace));
                 Reply::OK
             }
-            (_, _, Some(open)) => open.queue(self.port.step(name, arguments), bytes)?,
+            ("WATCH", ..) => return self.begin_watch(arguments),
+            ("UNWATCH", ..) => {
+                self.watch = Watch::Nothing;
+                Reply::OK
+            }
+            ("SELECT", ..) => self.keyspace.select(arguments).map(|()| Reply::OK)?,
             ("HELLO", ..) => self.handshake.hello(arguments, login)?,
             ("AUTH", ..) => handshake::auth(arguments, login)?,
             ("CLIENT", [subcommand, rest @ ..], _) => self.handshake.client(subcommand, rest)?,
-            ("INFO", ..) => self.port.identity.info(),
-            ("SCRIPT", [subcommand, rest @ ..], _) => match (keyword(subcommand).as_str(), rest) {
-                ("LOAD", [source]) => Reply::text(self.port.scripts.load(source)?.digest.as_str()),
-                ("LOAD", _) => return Err(Error::arity("script|load")),
-                _ => return Err(table::unknown("subcommand", subcommand)),
-            },
-            ("SCAN", [cursor, options @ ..], _) => {
-                return Scan::parse(cursor, options).map(Action::Scan);
+            ("INFO", ..) => self.port.identity.info(&self.port.counts),
+            ("SCRIPT", [subcommand, rest @ ..], _) => {
+                self.port.scripts.command(subcommand, rest)?
             }
-            _ => {
-                let (step, keys) = self.port.step(name, arguments)?;
-                return Ok(self.port.action(Body::Single(step), keys, bytes));
-            }
+            _ => return self.work(name, arguments).map(Action::Work),
         };
         Ok(Action::Reply(reply))
+    }
+
+    fn work(&self, name: &str, arguments: &[Bytes]) -> Result<Work> {
+        let keyspace = self.keyspace;
+        Ok(match (name, arguments) {
+            ("SCAN" | "KEYS" | "DBSIZE", _) => Work::Scan(Scan::parse(name, arguments, keyspace)?),
+            ("RENAME", [from, to]) => Work::Rename(Rename {
+                from: keyspace.key(from)?,
+                to: keyspace.key(to)?,
+                keyspace,
+            }),
+            ("MSET", _) if arguments.len().is_multiple_of(2) => {
+                let mut last = BTreeMap::new();
+                for pair in arguments.chunks(2) {
+                    last.insert(&pair[0], self.job(name, pair)?);
+                }
+                Work::SetEach(last.into_values().collect())
+            }
+            _ => Work::Job(self.job(name, arguments)?),
+        })
+    }
+
+    fn job(&self, name: &str, arguments: &[Bytes]) -> Result<Job> {
+        let (step, keys) = self.port.step(name, arguments, &self.keyspace)?;
+        Ok(Job::new(
+            Body::Single(step),
+            keys,
+            self.keyspace,
+            size_of_request(arguments),
+        ))
+    }
+
+    fn execute(&mut self, transaction: Transaction) -> Result<Action> {
+        if transaction.keyspace.selected != self.keyspace.selected {
+            self.keyspace.selected = transaction
+                .keyspace
+                .selected
+                .filter(|_| !transaction.is_discarded);
+        }
+        transaction.into_job().map(Work::Job).map(Action::Work)
+    }
+
+    fn begin_watch(&mut self, words: &[Bytes]) -> Result<Action> {
+        let before = std::mem::replace(&mut self.watch, Watch::Failed);
+        let key = self.keyspace.key(&words[0])?;
+        let is_second = matches!(&before, Watch::Key(watched, _) if *watched != key);
+        if is_second || words.iter().any(|word| *word != words[0]) {
+            return Err(Error::lacking("WATCH of more than one key"));
+        }
+        if matches!(before, Watch::Key(..)) {
+            self.watch = before;
+            return Ok(Action::Reply(Reply::OK));
+        }
+        Ok(Action::Work(Work::Watch(key)))
+    }
+
+    /// `None` unless the next request is complete, valid, and a command or script.
+    pub(crate) fn next_job(&self, input: &mut BytesMut) -> Option<(&'static str, Job)> {
+        let words = Decoder::default().decode(input, REQUEST_BYTES_MAX).ok()??;
+        let (name, arguments) = table::look_up(&words).ok()?;
+        Some((name, self.job(name, arguments).ok()?))
+    }
+
+    /// For the requests that were taken from the input without [`Self::handle`].
+    pub fn count_commands(&self, count: usize) {
+        self.port.counts.commands.fetch_add(count as u64, Relaxed);
     }
 }
 
 impl Port {
-    /// `None` unless the next request is complete, valid, and a command or script with keys.
-    pub(crate) fn next_job(&self, input: &mut BytesMut) -> Option<(&'static str, Job)> {
-        let words = Decoder::default().decode(input, REQUEST_BYTES_MAX).ok()??;
-        let (name, arguments) = table::look_up(&words).ok()?;
-        let (step, keys) = self
-            .step(name, arguments)
-            .ok()
-            .filter(|(_, keys)| !keys.is_empty())?;
-        match self.action(Body::Single(step), keys, size_of_request(arguments)) {
-            Action::Run(job) => Some((name, job)),
-            _ => None,
-        }
-    }
-
-    fn step(&self, name: &str, arguments: &[Bytes]) -> Result<(Step, Vec<Key>)> {
-        if let ("EVAL" | "EVALSHA", [script, key_count, words @ ..]) = (name, arguments) {
+    fn step(
+        &self,
+        name: &str,
+        arguments: &[Bytes],
+        keyspace: &Keyspace,
+    ) -> Result<(Step, Vec<Key>)> {
+        let nonce = Nonce(self.nonces.fetch_add(1, Relaxed));
+        if let ("EVAL" | "EVALSHA", [script, words @ ..]) = (name, arguments) {
             let call = self
                 .scripts
-                .call(name == "EVAL", script, key_count, words)?;
+                .call(name == "EVAL", script, words, keyspace, nonce)?;
             let keys = call.key.iter().cloned().collect();
             return Ok((Step::Script(call), keys));
         }
-        Ok(
-            match command::parse(name, arguments, self.value_bytes_max)? {
-                Parsed::Reply(reply) => (Step::Reply(reply), Vec::new()),
-                Parsed::OnKeys(command, keys) => (Step::Command(command, keys.len()), keys),
-            },
-        )
-    }
-
-    fn action(&self, body: Body, keys: Vec<Key>, bytes: usize) -> Action {
-        let value_bytes_max = self.value_bytes_max;
-        let program = Program {
-            body,
-            value_bytes_max,
-        };
-        if keys.is_empty() {
-            // without a key, nothing depends on the time
-            return Action::Reply(program.reply(None, 0));
-        }
-        let program = Arc::new(program);
-        Action::Run(Job {
-            keys,
-            program,
-            bytes,
-        })
-    }
-}
-
-impl Transaction {
-    fn queue(&mut self, parsed: Result<(Step, Vec<Key>)>, mut bytes: usize) -> Result<Reply> {
-        let (step, keys) = match parsed {
-            Ok(parsed) => parsed,
-            Err(error) => (Step::Reply(error.into_reply()?), Vec::new()),
-        };
-        if keys
-            .iter()
-            .any(|key| self.key.get_or_insert_with(|| key.clone()) != key)
-        {
-            return Err(Error::second_key());
-        }
-        if let Step::Script(call) = &step {
-            // the transaction keeps the script, even if the node forgets it
-            bytes += call.script.bytes;
-        }
-        if self.steps.len() == QUEUED_MAX || self.bytes + bytes > REQUEST_BYTES_MAX {
-            return Err(Error::unsupported(format!(
-                "ringd does not support more than {QUEUED_MAX} commands or {REQUEST_BYTES_MAX} bytes in a transaction"
-            )));
-        }
-        self.steps.push(step);
-        self.bytes += bytes;
-        Ok(Reply::Status("QUEUED"))
-    }
-
-    fn into_action(self, port: &Port) -> Result<Action> {
-        if self.is_discarded {
-            let why = "EXECABORT Transaction discarded because of previous errors.";
-            return Err(Error::Invalid(why.into()));
-        }
-        let keys = self.key.into_iter().collect();
-        Ok(port.action(Body::Transaction(self.steps), keys, self.bytes))
+        Ok(Step::of(command::parse(name, arguments, keyspace)?, nonce))
     }
 }

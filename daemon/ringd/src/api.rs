@@ -15,6 +15,7 @@ mod body;
 mod browser_guard;
 mod client_connection;
 mod data;
+mod databases;
 mod error;
 mod events;
 mod feed;
@@ -149,6 +150,7 @@ fn membership_and_ring() -> OpenApiRouter<ApiState> {
         .routes(routes!(ring::locate))
         .routes(routes!(ring::plan))
         .routes(routes!(ring::apply))
+        .routes(routes!(databases::enable))
 }
 
 /// A node that does not serve forwards requests for these.

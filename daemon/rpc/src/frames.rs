@@ -260,6 +260,10 @@ pub enum Request {
     Usage {
         json: String,
     },
+    /// The source of a script that the receiver's Redis port has loaded. Since data format 6.
+    Script {
+        digest: String,
+    },
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -422,6 +426,9 @@ pub enum Response {
     },
     /// In place of [`Response::Done`]: the record is stored, but an election may have hidden it. Since data format 6.
     Overtaken,
+    Script {
+        source: Option<Vec<u8>>,
+    },
 }
 
 /// The responses that [`Response::ReadOnly`] can carry. Not a [`Response`], whose depth would have no limit.

@@ -165,7 +165,7 @@ fn is_lock(record: &Record) -> bool {
     let is_claim = |value: &Value| {
         // both fields come before the command, which may be long
         let start = &value.bytes()[..value.len().min(INLINE_MAX)];
-        let is_object = !value.is_raw() && start.starts_with(b"{");
+        let is_object = value.value_type().is_json() && start.starts_with(b"{");
         is_object
             && HOLDER.find(start).is_some()
             && memchr::memmem::find(start, br#""pid""#).is_some()

@@ -179,6 +179,9 @@ fn members_updated(before: &Topology, next: &Topology) -> EpochEvent {
     if next.accepts_format_6 && !before.accepts_format_6 {
         changes.push("data format 6 is in use, and nodes before 0.5.0 are refused".to_owned());
     }
+    if next.has_redis_databases && !before.has_redis_databases {
+        changes.push("the Redis port keeps databases apart".to_owned());
+    }
     let summary = if changes.is_empty() {
         "nothing moved".to_owned()
     } else {

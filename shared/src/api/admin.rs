@@ -133,3 +133,12 @@ pub struct RepairResponse {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u64>,
 }
+
+/// Response to `POST /api/v1/admin/redis-databases`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DatabasesResponse {
+    /// An epoch in which the Redis port keeps databases apart.
+    pub epoch: u64,
+    /// False if it did so before this request.
+    pub changed: bool,
+}

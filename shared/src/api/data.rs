@@ -8,6 +8,7 @@ use crate::{
     id::{NodeId, PartitionId},
     json_text::{JsonText, present},
     time,
+    version::{RawField, ValueType},
 };
 
 /// `?consistency=`.
@@ -27,9 +28,10 @@ pub enum Consistency {
 pub struct PutRequest {
     #[schema(value_type = Value)]
     pub value: JsonText,
-    /// Whether `value` is `{"base64": ...}` and stands for raw bytes, as in a read.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub raw: bool,
+    /// As in a read.
+    #[serde(default, skip_serializing_if = "ValueType::is_json")]
+    #[schema(value_type = Option<RawField>)]
+    pub raw: ValueType,
     /// Token from a read of this key. Without it, the write supersedes all current versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
@@ -111,9 +113,10 @@ pub struct ReadResponse {
     pub key: String,
     #[schema(value_type = Value)]
     pub value: JsonText,
-    /// Whether a value of the form `{"base64": ...}` stands for raw bytes; absent for other values.
+    /// The type of a hash or sorted set, or whether `{"base64": ...}` stands for raw bytes; absent for other values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub raw: Option<bool>,
+    #[schema(value_type = Option<RawField>)]
+    pub raw: Option<ValueType>,
     /// All concurrent versions, the one in `value` first; absent when there is only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub siblings: Option<Vec<SiblingInfo>>,
@@ -145,7 +148,8 @@ pub struct SiblingInfo {
     pub value: Option<JsonText>,
     /// As in [`ReadResponse`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub raw: Option<bool>,
+    #[schema(value_type = Option<RawField>)]
+    pub raw: Option<ValueType>,
     #[schema(value_type = String, format = DateTime)]
     pub written_at: Timestamp,
     /// The coordinator of the write.
@@ -195,9 +199,10 @@ pub struct BatchPut {
     pub key: String,
     #[schema(value_type = Value)]
     pub value: JsonText,
-    /// Whether `value` is `{"base64": ...}` and stands for raw bytes, as in a read.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub raw: bool,
+    /// As in a read.
+    #[serde(default, skip_serializing_if = "ValueType::is_json")]
+    #[schema(value_type = Option<RawField>)]
+    pub raw: ValueType,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub context: Option<String>,
     /// Seconds after which the value expires, or a string such as "30m". Without it and `expires_at`, it never does.
@@ -311,9 +316,10 @@ pub struct RecordView {
 pub struct RecordValue {
     #[schema(value_type = Value)]
     pub value: JsonText,
-    /// Whether `value` is `{"base64": ...}` and stands for raw bytes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub raw: bool,
+    /// As in a read.
+    #[serde(default, skip_serializing_if = "ValueType::is_json")]
+    #[schema(value_type = Option<RawField>)]
+    pub raw: ValueType,
     /// Only with `expiring=true` are such values returned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>, format = DateTime)]

@@ -62,6 +62,11 @@ features! {
     BATCH_DEADLINE: "post /api/v1/batch/put .entries .expires_at", "store values that expire";
     RENEW: "post /api/v1/data/{key}/renew", "renew values that expire";
     BATCH_RENEW: "post /api/v1/batch/renew", "renew values that expire";
+    HASHES: "put /api/v1/data/{key} .raw =hash", "store hashes";
+    SORTED_SETS: "put /api/v1/data/{key} .raw =zset", "store sorted sets";
+    BATCH_HASHES: "post /api/v1/batch/put .entries .raw =hash", "store hashes";
+    BATCH_SORTED_SETS: "post /api/v1/batch/put .entries .raw =zset", "store sorted sets";
+    DATABASES: "post /api/v1/admin/redis-databases", "keep Redis databases apart";
     EXPIRING_RECORDS: "get /api/v1/records ?expiring", "store values that expire";
 }
 

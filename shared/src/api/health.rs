@@ -31,8 +31,24 @@ pub struct StatusResponse {
     /// Absent from 0.3.0 and earlier.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub background: Option<BackgroundStatus>,
+    /// The unsupported features that clients of the Redis port have used since the node started; the latest 32.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub redis_refusals: Vec<RedisRefusal>,
     /// Unix seconds.
     pub timestamp: i64,
+}
+
+/// The commands of one client that need something which the Redis port lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RedisRefusal {
+    pub client: super::top::ClientId,
+    /// Completes "the port does not support ...".
+    pub lacks: String,
+    /// It is a `SELECT` in a cluster without databases. Such entries end when they are enabled.
+    pub is_of_database: bool,
+    pub count: u64,
+    #[schema(value_type = String, format = DateTime)]
+    pub last: Timestamp,
 }
 
 /// What a node requires of its connections.

@@ -29,6 +29,9 @@ pub struct RingResponse {
     /// Whether the cluster uses data format 6, in which later writes hide a failed one.
     #[serde(default)]
     pub accepts_format_6: bool,
+    /// Whether `SELECT` on the Redis port keeps databases apart.
+    #[serde(default)]
+    pub has_redis_databases: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -136,6 +139,7 @@ pub fn ring_response(topology: &Topology) -> RingResponse {
         accepts_deadlines: topology.accepts_deadlines,
         accepts_anchors: topology.accepts_anchors,
         accepts_format_6: topology.accepts_format_6,
+        has_redis_databases: topology.has_redis_databases,
     }
 }
 
@@ -163,6 +167,7 @@ pub fn topology_from_response(ring: &RingResponse, cluster_id: &ClusterId) -> Op
         accepts_deadlines: ring.accepts_deadlines,
         accepts_anchors: ring.accepts_anchors,
         accepts_format_6: ring.accepts_format_6,
+        has_redis_databases: ring.has_redis_databases,
     };
     topology.is_well_formed().then_some(topology)
 }

@@ -217,6 +217,9 @@ pub struct LoggedRequest {
     /// Only of a refused request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ErrorCode>,
+    /// What a refused command needs, and the Redis port does not support.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lacks: Option<String>,
     /// The keys of a batch or a listing; otherwise 1.
     pub keys: u64,
     /// Of the bodies of request and response.

@@ -9,6 +9,7 @@ use super::data::SiblingInfo;
 use crate::{
     error::ErrorCode,
     json_text::{JsonText, present},
+    version::{RawField, ValueType},
 };
 
 pub const WATCH_PATH: &str = "/api/v1/watch";
@@ -37,7 +38,8 @@ pub enum WatchEvent {
         value: Option<JsonText>,
         /// As in a read.
         #[serde(skip_serializing_if = "Option::is_none")]
-        raw: Option<bool>,
+        #[schema(value_type = Option<RawField>)]
+        raw: Option<ValueType>,
         /// As in a read; absent with `values=false`.
         #[serde(skip_serializing_if = "Option::is_none")]
         siblings: Option<Vec<SiblingInfo>>,
@@ -68,7 +70,7 @@ struct Fields {
     key: Option<String>,
     #[serde(default, deserialize_with = "present")]
     value: Option<JsonText>,
-    raw: Option<bool>,
+    raw: Option<ValueType>,
     siblings: Option<Vec<SiblingInfo>>,
     context: Option<String>,
     id: Option<String>,

@@ -29,7 +29,8 @@ enum Rest<Change, Listed> {
     ChangingWith(Change, Listed),
     WithDeadlines(Option<Change>, Listed),
     WithAnchors(Option<Change>, Listed),
-    WithFormat6(Option<Change>, Listed),
+    /// With `has_redis_databases`.
+    WithFormat6(Option<Change>, Listed, bool),
 }
 
 impl Serialize for Topology {
@@ -46,7 +47,7 @@ impl Serialize for Topology {
             table: &self.table,
             rest: match (&self.transition, listed) {
                 (change, _) if self.accepts_format_6 => {
-                    Rest::WithFormat6(change.as_ref(), &self.directories)
+                    Rest::WithFormat6(change.as_ref(), &self.directories, self.has_redis_databases)
                 }
                 (change, _) if self.accepts_anchors => {
                     Rest::WithAnchors(change.as_ref(), &self.directories)
@@ -72,6 +73,7 @@ impl<'de> Deserialize<'de> for Topology {
         }
         let binary = Owned::deserialize(deserializer)?;
         let accepts_format_6 = matches!(binary.rest, Rest::WithFormat6(..));
+        let has_redis_databases = matches!(binary.rest, Rest::WithFormat6(.., true));
         let accepts_anchors = accepts_format_6 || matches!(binary.rest, Rest::WithAnchors(..));
         let accepts_deadlines = accepts_anchors || matches!(binary.rest, Rest::WithDeadlines(..));
         let (transition, directories) = match binary.rest {
@@ -81,7 +83,7 @@ impl<'de> Deserialize<'de> for Topology {
             Rest::ChangingWith(change, listed) => (Some(change), listed),
             Rest::WithDeadlines(change, listed)
             | Rest::WithAnchors(change, listed)
-            | Rest::WithFormat6(change, listed) => (change, listed),
+            | Rest::WithFormat6(change, listed, _) => (change, listed),
         };
         Ok(Self {
             cluster_id: binary.cluster_id,
@@ -94,6 +96,7 @@ impl<'de> Deserialize<'de> for Topology {
             accepts_deadlines,
             accepts_anchors,
             accepts_format_6,
+            has_redis_databases,
         })
     }
 }
@@ -150,6 +153,7 @@ mod tests {
             assert_eq!(plain, postcard::to_stdvec(&released).expect("encodes"));
             for [listed, deadlines, anchors, six] in (0..5).map(|n| [n > 0, n > 1, n > 2, n > 3]) {
                 topology.accepts_format_6 = six;
+                topology.has_redis_databases = six && topology.transition.is_some();
                 (topology.accepts_deadlines, topology.accepts_anchors) = (deadlines, anchors);
                 if listed {
                     let directory = DirectoryId::new(7);

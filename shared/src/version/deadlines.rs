@@ -50,6 +50,7 @@ impl Value {
     pub fn deadline(&self) -> Option<u64> {
         match self {
             Self::Expiring { deadline, .. } => Some(*deadline),
+            Self::Collection { deadline, .. } => *deadline,
             Self::Json(_) | Self::Raw(_) => None,
         }
     }
@@ -57,11 +58,7 @@ impl Value {
     /// The same content with this deadline.
     #[must_use]
     pub fn until(&self, deadline: u64) -> Self {
-        Self::Expiring {
-            deadline,
-            is_raw: self.is_raw(),
-            bytes: self.bytes().clone(),
-        }
+        Self::new(self.value_type(), self.bytes().clone(), Some(deadline))
     }
 }
 

@@ -17,7 +17,7 @@ pub enum RecordFormat {
     Deadlines,
     /// Data format 5, since 0.4.0: anchors, and the deadlines of expired siblings.
     Anchors,
-    /// Data format 6, since 0.5.0: elections hide the failed writes before their cutoff.
+    /// Data format 6, since 0.5.0: hashes and sorted sets, and elections hide the failed writes before their cutoff.
     Six,
 }
 
@@ -37,7 +37,12 @@ impl Record {
     /// The earliest format that has this record.
     pub fn format(&self) -> RecordFormat {
         let is_extended = self.siblings.iter().any(Sibling::is_extended);
-        RecordFormat::with([self.earliest_deadline().is_some(), is_extended, false])
+        let mut values = self.siblings.iter().filter_map(|s| s.value.as_ref());
+        RecordFormat::with([
+            self.earliest_deadline().is_some(),
+            is_extended,
+            values.any(Value::is_collection),
+        ])
     }
 }
 
@@ -107,6 +112,22 @@ mod tests {
             assert_eq!(postcard::to_stdvec(&sibling), released);
             assert_eq!(alone(sibling).format(), RecordFormat::Basic);
         }
+    }
+
+    #[test]
+    fn the_bytes_of_a_collection_stay() {
+        let value = Value::Collection {
+            kind: crate::collection::CollectionKind::SortedSet,
+            deadline: Some(5),
+            bytes: "x".into(),
+        };
+        assert_eq!(
+            postcard::to_stdvec(&value),
+            Ok(b"\x03\x01\x01\x05\x01x".to_vec())
+        );
+        let mut record = alone(put("a", 3));
+        record.siblings[0].value = Some(value);
+        assert_eq!(record.format(), RecordFormat::Six);
     }
 
     #[test]

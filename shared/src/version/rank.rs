@@ -49,10 +49,18 @@ impl Sibling {
     }
 }
 
+/// Changes with each write, renewal and expiry that a read can see, also with one that restores an earlier value.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Revision(Option<(Dot, super::Presence)>);
+
 impl Record {
     /// The sibling with the highest rank, which clients get as `value`.
     pub fn winner(&self) -> Option<&Sibling> {
         self.siblings.iter().max_by_key(|sibling| sibling.rank())
+    }
+
+    pub fn revision(&self) -> Revision {
+        Revision(self.winner().map(|s| (s.dot.clone(), s.presence())))
     }
 
     /// All siblings, the winner first.

@@ -33,6 +33,11 @@ pub struct Sites {
 
 impl Sites {
     pub async fn start(url: &str, ca: Option<&Path>) -> Self {
+        Self::with_modules(url, ca, None).await
+    }
+
+    /// `modules` is a directory of `.ci/redis-clients` whose versions Python prefers.
+    pub async fn with_modules(url: &str, ca: Option<&Path>, modules: Option<&str>) -> Self {
         let installed = workspace().join("target/redis-clients");
         assert!(installed.is_dir(), "run `.ci/redis-clients` first");
         let dir = tempfile::tempdir().expect("a temporary directory");
@@ -49,6 +54,7 @@ impl Sites {
                 .arg(path(file))
                 .arg(port.to_string())
                 .env("REDIS_URL", url)
+                .envs(modules.map(|name| ("PYTHONPATH", installed.join(name))))
                 .envs(ca.map(|ca| ("NODE_EXTRA_CA_CERTS", ca)));
             programs.push(Program::start(&mut command, &path(&format!("{file}.log"))));
             let address = format!("127.0.0.1:{port}");

@@ -5,15 +5,45 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use super::{SLACK_SECONDS, Tolerance, scripts};
 
 /// Forms are separated by `|`. [`Generator::word`] replaces the words in lower case.
-const ONE_KEY: &str = "GET key|GET key|STRLEN key|TYPE key|TTL key|PTTL key|PTTL key|\
-    SET key value|SET key value|SET key value|SET key value|SETNX key value|\
-    SETEX key seconds value|PSETEX key millis value|GETDEL key|\
-    INCR key|DECR key|INCRBY key integer|DECRBY key integer|\
-    EXPIRE key seconds|PEXPIRE key millis|PERSIST key|GETEX key|\
+const ANY_TYPE: &str = "TYPE key|TTL key|PTTL key|EXPIRETIME key|PEXPIRETIME key|\
+    EXPIRE key seconds|PEXPIRE key millis|EXPIREAT key second|PEXPIREAT key milli|PERSIST key|\
     MGET key|EXISTS key|DEL key|UNLINK key|PING|PING value|ECHO value";
-const OTHER: &str = "MGET any any any|EXISTS any any any|DEL any any|UNLINK any any|EXEC|DISCARD|\
-    SELECT 0|SELECT X|CLIENT SETNAME APP|HELLO 4|HELLO X|SCAN X|SCAN 0 COUNT 0|SCAN 0 COUNT X|SCAN 0 MATCH|\
-    EVAL X -1|EVAL X 2 key|EVAL X X|EVALSHA 0123456789012345678901234567890123456789 1 key|SCRIPT LOAD";
+const STRING: &str = "GET key|GET key|STRLEN key|GETRANGE key rank rank|GETDEL key|GETEX key|\
+    SET key value|SET key value|SET key value|SET key value|SETNX key value|GETSET key value|\
+    SETEX key seconds value|PSETEX key millis value|MSET key value|MSETNX key value|\
+    INCR key|DECR key|INCRBY key integer|DECRBY key integer";
+const HASH: &str = "HSET key name value|HSET key name value name value|HMSET key name value name value|\
+    HSETNX key name value|HDEL key name|HDEL key name name name|HINCRBY key name integer|\
+    HINCRBYFLOAT key SUM fraction|HGET key name|HMGET key name name|HGETALL key|HKEYS key|HVALS key|HLEN key|\
+    HEXISTS key name";
+const SORTED_SET: &str = "ZADD key|ZADD key|ZADD key|ZADD key|ZINCRBY key score name|ZREM key name name|\
+    ZREMRANGEBYRANK key rank rank|ZREMRANGEBYSCORE key bound bound|ZCARD key|ZCOUNT key bound bound|\
+    ZSCORE key name|ZRANK key name|ZREVRANK key name|ZRANGE key rank rank|ZRANGE key bound bound BYSCORE|\
+    ZREVRANGE key rank rank|ZRANGEBYSCORE key bound bound|ZREVRANGEBYSCORE key bound bound";
+/// The order of members is defined only among equal scores.
+const EQUAL_SCORES: &str = "ZINCRBY key 0 name|ZINCRBY key 0 name|ZRANGE key member member BYLEX";
+/// The commands of a type, the keys that get them, and a command that shows such a key.
+const TYPES: [(&str, &str, &str); 5] = [
+    (STRING, "a|a|ü /*%2F", "GET key"),
+    (STRING, "a|a|h|z", "GET key"),
+    (HASH, "h|h|h|a|z", "HGETALL key"),
+    (
+        SORTED_SET,
+        "z|z|z|a|h",
+        "ZRANGE key -INF +INF BYSCORE WITHSCORES",
+    ),
+    (EQUAL_SCORES, "equal", "ZCARD key"),
+];
+const OTHER: &str = "MGET any any any|EXISTS any any any|DEL any any|UNLINK any any|EXEC|DISCARD|UNWATCH|\
+    MSET any value any value|MSET any value any|RENAME any any|RENAME any any|INCRBYFLOAT SUM fraction|\
+    SELECT 0|SELECT 0|SELECT 1|CLIENT SETNAME APP|HELLO 4|HELLO X|SCAN X|SCAN 0 COUNT 0|SCAN 0 COUNT X|SCAN 0 MATCH|\
+    EVAL X -1|EVAL X 2 key|EVAL X X|EVALSHA 0123456789012345678901234567890123456789 1 key|SCRIPT LOAD|\
+    SCRIPT EXISTS 0123456789012345678901234567890123456789 X";
+const NAMES: &str = "a|b|c|d|e|1||\0\u{ff}|ab";
+const SCORES: &str = "0|1|1|2|-3|0.1|2.5|1e300|1767225600123456|inf|-inf|+inf|1e999|nan";
+const BOUNDS: &str = "-inf|-inf|+inf|+inf|0|1|(1|2|(2.5|(-inf|(|x";
+const MEMBERS: &str = "-|-|+|+|[a|(a|[c|(d|[|a";
+const RANKS: &str = "0|0|1|2|5|-1|-1|-2|-7|9223372036854775807|-9223372036854775807";
 const INTEGERS: &str = "0|1|-1|7|42|-300|4294967296|9007199254740993|\
     9223372036854775806|9223372036854775807|-9223372036854775807|-9223372036854775808";
 const NOT_INTEGERS: &str =
@@ -33,6 +63,10 @@ pub struct Generator {
     seed: u64,
     /// Of the current command or transaction.
     key: String,
+    /// Its place in [`TYPES`].
+    key_type: usize,
+    /// Unix seconds.
+    began: u64,
     /// Far apart, and each is used once, so that `GT` and `LT` do not depend on timing.
     unused_ttls: Vec<u64>,
 }
@@ -56,6 +90,8 @@ impl Generator {
             random: StdRng::seed_from_u64(seed),
             seed,
             key: String::new(),
+            key_type: 0,
+            began: jiff::Timestamp::now().as_second().unsigned_abs(),
             unused_ttls: (1..1000).map(|n| n * 4 * SLACK_SECONDS).collect(),
         }
     }
@@ -65,22 +101,35 @@ impl Generator {
         let mut commands = Vec::new();
         // the node runs consecutive updates of one key together
         let has_one_key = self.random.random_bool(0.5);
-        self.key = self.any_key();
-        for _ in 0..self.random.random_range(1..6) {
+        self.change_key();
+        for _ in 0..self.random.random_range(1..9) {
             if !has_one_key {
-                self.key = self.any_key();
+                self.change_key();
             }
-            match self.random.random_range(0..12) {
+            match self.random.random_range(0..18) {
                 0 => commands.extend(self.transaction()),
                 1 => commands.push(self.command(OTHER)),
                 2 => commands.push(self.script_around_command()),
                 3 | 4 => commands.push(self.script()),
                 5 => commands.extend([load(LOADED), self.command(RUN_LOADED)]),
+                6 => {
+                    commands.extend([self.command("WATCH key"), self.key_command()]);
+                    commands.extend(self.transaction());
+                }
                 _ => commands.push(self.key_command()),
             }
         }
-        commands.extend(["GET key", "PTTL key"].map(|form| self.command(form)));
+        commands.extend([TYPES[self.key_type].2, "PTTL key"].map(|form| self.command(form)));
         commands
+    }
+
+    fn change_key(&mut self) {
+        self.key_type = self.random.random_range(0..TYPES.len());
+        self.key = format!(
+            "{}:{}",
+            self.seed,
+            pick(&mut self.random, TYPES[self.key_type].1)
+        );
     }
 
     fn transaction(&mut self) -> Vec<Command> {
@@ -130,7 +179,12 @@ impl Generator {
 
     /// Sometimes with a word too few or too many.
     fn key_command(&mut self) -> Command {
-        let mut command = self.command(ONE_KEY);
+        let is_of_type = self.random.random_bool(0.75);
+        let mut command = self.command(if is_of_type {
+            TYPES[self.key_type].0
+        } else {
+            ANY_TYPE
+        });
         let words = &mut command.words;
         match self.random.random_range(0..30) {
             0 if words.len() > 1 => drop(words.pop()),
@@ -144,19 +198,30 @@ impl Generator {
     fn command(&mut self, forms: &str) -> Command {
         let mut form: Vec<_> = pick(&mut self.random, forms).split(' ').collect();
         let (options, most) = match form[0] {
-            "SET" => ("NX|XX|GET|GET|EX seconds|PX millis|KEEPTTL", 3),
-            "EXPIRE" | "PEXPIRE" => ("NX|XX|GT|LT", 2),
-            "GETEX" => ("EX seconds|PX millis|PERSIST", 2),
+            "SET" => (
+                "NX|XX|GET|GET|EX seconds|PX millis|EXAT second|PXAT milli|KEEPTTL",
+                3,
+            ),
+            "EXPIRE" | "PEXPIRE" | "EXPIREAT" | "PEXPIREAT" => ("NX|XX|GT|LT", 2),
+            "GETEX" => ("EX seconds|PX millis|EXAT second|PXAT milli|PERSIST", 2),
+            "ZADD" => ("NX|XX|GT|LT|CH|CH|INCR", 2),
+            name if name.starts_with("ZRANGE") || name.starts_with("ZREVRANGE") => {
+                ("WITHSCORES|WITHSCORES|REV|LIMIT rank rank", 2)
+            }
             _ => ("", 0),
         };
         for _ in 0..self.random.random_range(0..=most) {
             form.extend(pick(&mut self.random, options).split(' '));
         }
+        if form[0] == "ZADD" {
+            form.extend(["score", "name"].repeat(self.random.random_range(1..4)));
+        }
         Command {
             words: form.iter().map(|word| self.word(word)).collect(),
             tolerance: match form[0] {
-                "TTL" => Tolerance::Time(1),
-                "PTTL" => Tolerance::Time(1000),
+                "TTL" | "EXPIRETIME" => Tolerance::Time(1),
+                "PTTL" | "PEXPIRETIME" => Tolerance::Time(1000),
+                "EVALSHA" => Tolerance::Script,
                 _ => Tolerance::None,
             },
         }
@@ -167,15 +232,26 @@ impl Generator {
         match (form, random.random_range(0..10)) {
             ("key", _) => self.key.clone().into(),
             ("any", _) => self.any_key().into(),
-            ("value" | "integer" | "seconds" | "millis", 0) => pick(random, NOT_INTEGERS).into(),
+            ("name", _) => pick(random, NAMES).into(),
+            ("score", 1..) => pick(random, SCORES).into(),
+            ("bound", _) => pick(random, BOUNDS).into(),
+            ("member", _) => pick(random, MEMBERS).into(),
+            ("rank", 1..) => pick(random, RANKS).into(),
+            ("fraction", _) => pick(random, "1|-2|0.5|10.25|1e2|x").into(),
+            ("second" | "milli", 1) => pick(random, "0|-1|1|1000000").into(),
+            (
+                "value" | "integer" | "seconds" | "millis" | "second" | "milli" | "score" | "rank",
+                0,
+            ) => pick(random, NOT_INTEGERS).into(),
             ("value", 1) => pick(random, TEXTS).into(),
             ("value", 2) => random.random::<[u8; 12]>().into(),
             ("value" | "integer", _) => pick(random, INTEGERS).into(),
             ("seconds" | "millis", 1) => pick(random, NOT_TTLS).into(),
-            ("seconds" | "millis", _) => {
+            ("seconds" | "millis" | "second" | "milli", _) => {
                 let at = random.random_range(0..self.unused_ttls.len());
-                let units = if form == "millis" { 1000 } else { 1 };
-                (self.unused_ttls.swap_remove(at) * units)
+                let units = if form.starts_with("milli") { 1000 } else { 1 };
+                let since = if form.ends_with('s') { 0 } else { self.began };
+                ((since + self.unused_ttls.swap_remove(at)) * units)
                     .to_string()
                     .into()
             }
@@ -185,6 +261,10 @@ impl Generator {
     }
 
     fn any_key(&mut self) -> String {
-        format!("{}:{}", self.seed, pick(&mut self.random, "a|a|ü /*%2F"))
+        format!(
+            "{}:{}",
+            self.seed,
+            pick(&mut self.random, "a|a|h|z|ü /*%2F")
+        )
     }
 }

@@ -309,6 +309,8 @@ pub fn found(
 
 /// The Redis port stores a number as a string.
 pub(crate) fn number(value: &Value) -> u64 {
+    // a hash or sorted set has it in its only element
+    let value = value.get("n").unwrap_or(value);
     let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
     number.expect("only numbers were written")
 }

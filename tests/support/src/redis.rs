@@ -22,6 +22,10 @@ pub enum Resp {
     Array(Vec<Resp>),
     /// The missing string of RESP2.
     Nil,
+    /// The missing array of RESP2.
+    NilArray,
+    /// The digits of a number in RESP3.
+    Double(String),
     /// Any missing value in RESP3.
     Null,
     /// Keys and values in turn.
@@ -63,6 +67,8 @@ impl fmt::Debug for Resp {
             Self::Bulk(bytes) => write!(f, "\"{}\"", bytes.escape_ascii()),
             Self::Array(items) => write!(f, "{items:?}"),
             Self::Nil => write!(f, "nil"),
+            Self::NilArray => write!(f, "nil array"),
+            Self::Double(digits) => write!(f, ",{digits}"),
             Self::Null => write!(f, "null"),
             Self::Map(items) => write!(f, "%{items:?}"),
             Self::Verbatim(text) => write!(f, "={text:?}"),
@@ -138,6 +144,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Redis<S> {
             b'$' if rest == "-1" => Resp::Nil,
             b'$' => Resp::Bulk(self.bytes(rest.parse()?).await?),
             b'=' => Resp::Verbatim(String::from_utf8(self.bytes(rest.parse()?).await?)?),
+            b',' => Resp::Double(rest.clone()),
+            b'*' if rest == "-1" => Resp::NilArray,
             b'*' => Resp::Array(self.items(rest.parse()?).await?),
             b'%' => Resp::Map(self.items(2 * rest.parse::<usize>()?).await?),
             _ => bail!("unknown type of reply: \"{}\"", line.escape_ascii()),

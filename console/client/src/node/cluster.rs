@@ -217,6 +217,16 @@ impl Node<'_> {
         self.using(Feature::BACKGROUND, response).await
     }
 
+    /// Succeeds also if the cluster has them already.
+    pub async fn enable_redis_databases(
+        self,
+    ) -> Result<ringmaster_shared::api::admin::DatabasesResponse> {
+        let response = self
+            .post("/api/v1/admin/redis-databases", &serde_json::json!({}))
+            .await;
+        self.using(Feature::DATABASES, response).await
+    }
+
     pub async fn keyring(self) -> Result<KeysResponse> {
         self.call(get(KEYRING)).await
     }

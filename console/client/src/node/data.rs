@@ -17,8 +17,10 @@ use ringmaster_shared::{
         expiry::{BatchRenewRequest, HEADER_TTL, RenewRequest, RenewResponse},
         feature::Feature,
     },
+    collection::CollectionKind,
     id::ClusterId,
     json_text::JsonText,
+    version::ValueType,
 };
 use serde::de::DeserializeOwned;
 
@@ -161,7 +163,11 @@ impl Node<'_> {
         }
         let read: Versions = self.parse(&response)?;
         let siblings = read.siblings.map_or(1, |siblings| siblings.len());
-        Ok((Content::Json(read.value), siblings, read.ttl.map(time_left)))
+        Ok((
+            Content::of(read.value, read.raw.unwrap_or_default()),
+            siblings,
+            read.ttl.map(time_left),
+        ))
     }
 
     /// The response is a `WriteResponse`.
@@ -176,6 +182,8 @@ impl Node<'_> {
         } = mutation.clone();
         let (ttl, expires_at) = expiry.fields()?;
         let feature = match (&value, expiry) {
+            (Some(Content::Collection(CollectionKind::Hash, _)), _) => Some(Feature::HASHES),
+            (Some(Content::Collection(..)), _) => Some(Feature::SORTED_SETS),
             (_, Expiry::Never) if !keep_ttl => None,
             (None, _) => return Err(Error::invalid("a delete cannot expire")),
             (Some(Content::Json(_)), Expiry::Never) => Some(Feature::KEEP_TTL),
@@ -187,18 +195,18 @@ impl Node<'_> {
         };
         let mut request = match value {
             None => json(Method::DELETE, &path, &DeleteRequest { context })?,
-            Some(Content::Json(value)) => json(
-                Method::PUT,
-                &path,
-                &PutRequest {
+            Some(content @ (Content::Json(_) | Content::Collection(..))) => {
+                let (value, raw) = content.to_fields();
+                let put = PutRequest {
                     value,
-                    raw: false,
+                    raw,
                     context,
                     ttl,
                     expires_at,
                     keep_ttl,
-                },
-            )?,
+                };
+                json(Method::PUT, &path, &put)?
+            }
             Some(Content::Raw(bytes)) => {
                 let deadline = expires_at.map(|at| format!("expires_at={at}"));
                 let kept = keep_ttl.then(|| "keep_ttl=true".to_owned());
@@ -389,10 +397,21 @@ fn records_path(partition: u16, after: Option<&str>) -> String {
 /// The latest feature that the entries of a batch need.
 fn feature_of(request: &BatchPutRequest) -> Option<Feature> {
     let entries = || request.entries.iter();
-    let raw = entries()
-        .any(|entry| entry.raw)
-        .then_some(Feature::BATCH_RAW);
-    raw.or_else(|| {
+    let types = [
+        (
+            ValueType::Collection(CollectionKind::Hash),
+            Feature::BATCH_HASHES,
+        ),
+        (
+            ValueType::Collection(CollectionKind::SortedSet),
+            Feature::BATCH_SORTED_SETS,
+        ),
+        (ValueType::Bytes, Feature::BATCH_RAW),
+    ];
+    let used = types
+        .into_iter()
+        .find(|(raw, _)| entries().any(|entry| entry.raw == *raw));
+    used.map(|(_, feature)| feature).or_else(|| {
         entries().find_map(|entry| {
             let deadline = entry.expires_at.map(|_| Feature::BATCH_DEADLINE);
             entry.ttl.map(|_| Feature::BATCH_TTL).or(deadline)

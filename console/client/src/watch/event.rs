@@ -81,7 +81,7 @@ pub struct Put {
     /// Names this version, for a conditional write.
     pub context: Context,
     value: Option<JsonText>,
-    raw: Option<bool>,
+    raw: Option<ringmaster_shared::version::ValueType>,
     siblings: Option<Vec<SiblingInfo>>,
 }
 

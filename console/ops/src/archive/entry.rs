@@ -3,17 +3,19 @@
 //! ```json
 //! {"key": "greeting", "value": "hello"}
 //! {"key": "photo", "base64": "AP8="}
+//! {"key": "user", "value": {"name": "Ada"}, "type": "hash"}
 //! {"key": "cart", "siblings": [{"value": ["tea"]}, {"value": ["milk"]}]}
 //! {"key": "session", "value": 7, "expires_at": "2027-01-05T10:30:00Z"}
 //! ```
 //!
-//! Every release refuses a line with an unknown field, so none restores a value without its deadline.
+//! Every release refuses a line with an unknown field, so none restores a value without its deadline or type.
 
 use anyhow::{Context, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use ringmaster_client::admin::Content;
 use ringmaster_shared::{
+    collection::{self, CollectionKind},
     json_text::{JsonText, present},
     time,
 };
@@ -84,6 +86,8 @@ struct Line {
     value: Option<JsonText>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<CollectionKind>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,27 +105,39 @@ struct Sibling {
     value: Option<JsonText>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     base64: Option<String>,
+    #[serde(default, rename = "type", skip_serializing_if = "Option::is_none")]
+    kind: Option<CollectionKind>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     expires_at: Option<String>,
 }
 
 impl Sibling {
     fn of(value: &Value) -> Self {
-        let (json, base64) = match &value.content {
-            Content::Json(text) => (Some(text.clone()), None),
-            Content::Raw(bytes) => (None, Some(STANDARD.encode(bytes))),
+        let (json, base64, kind) = match &value.content {
+            Content::Json(text) => (Some(text.clone()), None, None),
+            Content::Raw(bytes) => (None, Some(STANDARD.encode(bytes)), None),
+            Content::Collection(kind, text) => (Some(text.clone()), None, Some(*kind)),
         };
         Self {
             value: json,
             base64,
+            kind,
             expires_at: value.expires_at.map(|deadline| deadline.to_string()),
         }
     }
 
     fn into_value(self) -> anyhow::Result<Value> {
-        let content = match (self.value, self.base64) {
-            (Some(value), None) => json(&value)?,
-            (None, Some(text)) => {
+        let content = match (self.value, self.base64, self.kind) {
+            (Some(value), None, None) => json(&value)?,
+            (Some(value), None, Some(kind)) => {
+                let text = collection::canonical(kind, value.as_str());
+                Content::Collection(
+                    kind,
+                    text.with_context(|| format!("its value is no {kind}"))?,
+                )
+            }
+            (None, Some(_), Some(_)) => bail!("\"type\" needs \"value\""),
+            (None, Some(text), None) => {
                 Content::Raw(STANDARD.decode(text).context("its base64 is invalid")?)
             }
             _ => bail!("it needs either \"value\" or \"base64\""),
@@ -161,6 +177,7 @@ impl Entry {
             key: self.key.clone(),
             value: only.value,
             base64: only.base64,
+            kind: only.kind,
             expires_at: only.expires_at,
             siblings,
         })
@@ -170,7 +187,7 @@ impl Entry {
         let line: Line = serde_json::from_str(line)?;
         let key = line.key;
         let values = match (line.siblings, line.value, line.base64, line.expires_at) {
-            (Some(siblings), None, None, None) => {
+            (Some(siblings), None, None, None) if line.kind.is_none() => {
                 ensure!(!siblings.is_empty(), "{key:?} has no value");
                 let values = siblings.into_iter().map(Sibling::into_value);
                 values.collect::<anyhow::Result<Vec<_>>>()
@@ -179,11 +196,14 @@ impl Entry {
                 let only = Sibling {
                     value,
                     base64,
+                    kind: line.kind,
                     expires_at,
                 };
                 only.into_value().map(|only| vec![only])
             }
-            (_, None, None, _) => bail!("{key:?} needs its \"expires_at\" in each sibling"),
+            (_, None, None, _) => {
+                bail!("{key:?} needs its \"expires_at\" or \"type\" in each sibling")
+            }
             _ => bail!("{key:?} has both \"siblings\" and a value"),
         };
         let values = values.with_context(|| format!("{key:?}"))?;
@@ -206,6 +226,10 @@ impl Entry {
 
     pub fn is_due(&self, now: Timestamp) -> bool {
         self.expires_at().is_some_and(|deadline| deadline <= now)
+    }
+
+    pub fn has_collection(&self) -> bool {
+        (self.values.iter()).any(|value| matches!(value.content, Content::Collection(..)))
     }
 
     /// Whether any sibling has one.
@@ -244,6 +268,8 @@ mod tests {
             r#"{"key":"null","value":null}"#,
             r#"{"key":"a\u0000\"\n","value":{"b":1,"b":2}}"#,
             r#"{"key":"photo","base64":"AP8="}"#,
+            r#"{"key":"h","value":{"b":"1","a":{"base64":"AP8="}},"type":"hash"}"#,
+            r#"{"key":"z","siblings":[{"value":{"m":0.1},"type":"zset"},{"value":{"m":0.1}}]}"#,
             r#"{"key":"looks raw","value":{"base64":"AP8="}}"#,
             r#"{"key":"cart","siblings":[{"value":["tea"]},{"base64":""},{"value":null}]}"#,
             r#"{"key":"s","base64":"AP8=","expires_at":"2027-01-05T10:30:00.123Z"}"#,

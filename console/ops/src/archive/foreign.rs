@@ -70,6 +70,8 @@ pub struct Skipped {
     pub keys: Vec<String>,
     /// The export was limited, and has only some of the keys.
     pub is_part: bool,
+    /// The keys of a Redis that the cluster cannot store, by the reason.
+    pub unsupported: std::collections::BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Default)]

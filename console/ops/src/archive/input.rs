@@ -31,6 +31,7 @@ pub enum Input {
         file: File,
         keys: u64,
         has_deadlines: bool,
+        has_collections: bool,
     },
 }
 
@@ -64,6 +65,15 @@ impl Input {
         match self {
             Self::Backup(backup) => backup.manifest.has_deadlines(),
             Self::Copy { has_deadlines, .. } => *has_deadlines,
+        }
+    }
+
+    pub fn has_collections(&self) -> bool {
+        match self {
+            Self::Backup(backup) => backup.manifest.has_collections(),
+            Self::Copy {
+                has_collections, ..
+            } => *has_collections,
         }
     }
 
@@ -102,9 +112,22 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
     let head = strip_bom(&head);
     check_format(head)?;
     let text = head.chain(text);
+    collect(|add| {
+        if let Some(source) = Source::of(head) {
+            return foreign::convert(source, text, rules, add);
+        }
+        Lines::new(text, name.to_owned()).try_for_each(|entry| add(entry?))?;
+        Ok(Skipped::default())
+    })
+}
+
+/// Checks and copies the entries that `read` passes to its argument.
+pub(super) fn collect(
+    read: impl FnOnce(&mut dyn FnMut(Entry) -> anyhow::Result<()>) -> anyhow::Result<Skipped>,
+) -> anyhow::Result<(Input, Skipped)> {
     let file = tempfile::tempfile().context("cannot create a temporary file")?;
     let mut out = GzEncoder::new(file, Compression::fast());
-    let (mut keys, mut has_deadlines) = (0, false);
+    let (mut keys, mut has_deadlines, mut has_collections) = (0, false, false);
     let mut known = HashSet::new();
     let mut add = |entry: Entry| {
         let is_new = Key::new(&entry.key).map_or(true, |key| known.insert(key.hash()));
@@ -121,22 +144,17 @@ fn copy(text: &mut dyn BufRead, name: &str, rules: Rules) -> anyhow::Result<(Inp
         }
         keys += 1;
         has_deadlines |= entry.has_deadline();
+        has_collections |= entry.has_collection();
         let written = writeln!(out, "{}", entry.to_line()?);
         written.context("cannot write to the directory for temporary files (TMPDIR)")
     };
-    let skipped = if let Some(source) = Source::of(head) {
-        foreign::convert(source, text, rules, &mut add)?
-    } else {
-        for entry in Lines::new(text, name.to_owned()) {
-            add(entry?)?;
-        }
-        Skipped::default()
-    };
+    let skipped = read(&mut add)?;
     let file = out.finish()?;
     let input = Input::Copy {
         file,
         keys,
         has_deadlines,
+        has_collections,
     };
     Ok((input, skipped))
 }

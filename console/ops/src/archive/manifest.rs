@@ -10,7 +10,20 @@ use serde::{Deserialize, Serialize};
 
 /// Of a backup without deadlines, which 0.2.0 reads too.
 const FORMAT: u32 = 1;
-pub(super) const FORMAT_WITH_DEADLINES: u32 = 2;
+const FORMAT_WITH_DEADLINES: u32 = 2;
+/// Of a backup with hashes or sorted sets. It may have deadlines.
+const FORMAT_WITH_COLLECTIONS: u32 = 3;
+
+/// The earliest format that has this entry.
+pub(super) fn format_of(entry: &super::Entry) -> u32 {
+    if entry.has_collection() {
+        FORMAT_WITH_COLLECTIONS
+    } else if entry.has_deadline() {
+        FORMAT_WITH_DEADLINES
+    } else {
+        FORMAT
+    }
+}
 
 /// Where the keys come from.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,7 +104,7 @@ impl Manifest {
         let head: Head = serde_json::from_slice(text).context("it is damaged")?;
         let format = head.format;
         ensure!(
-            matches!(format, FORMAT | FORMAT_WITH_DEADLINES),
+            (FORMAT..=FORMAT_WITH_COLLECTIONS).contains(&format),
             "format {format} is unknown to this version; use a newer ringmaster"
         );
         let manifest: Self = serde_json::from_slice(text).context("it is damaged")?;
@@ -123,7 +136,11 @@ impl Manifest {
     }
 
     pub fn has_deadlines(&self) -> bool {
-        self.format == FORMAT_WITH_DEADLINES
+        self.format >= FORMAT_WITH_DEADLINES
+    }
+
+    pub fn has_collections(&self) -> bool {
+        self.format >= FORMAT_WITH_COLLECTIONS
     }
 
     /// The number of keys without the locks and those that expire, which come and go.

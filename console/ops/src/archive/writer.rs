@@ -17,7 +17,7 @@ use super::{
     catalog::{Backup, create_private},
     entry::Entry,
     layout::{self, ADDED, Kind, MANIFEST},
-    manifest::{FORMAT_WITH_DEADLINES, FileEntry, Manifest},
+    manifest::{FileEntry, Manifest, format_of},
 };
 use crate::format::hex;
 
@@ -38,7 +38,8 @@ pub struct Writer {
     added: Option<Part>,
     files: Vec<FileEntry>,
     keys: u64,
-    has_deadlines: bool,
+    /// The latest that an entry needs.
+    format: u32,
     is_finished: bool,
 }
 
@@ -101,7 +102,7 @@ impl Writer {
             added: None,
             files: Vec::new(),
             keys: 0,
-            has_deadlines: false,
+            format: 0,
             is_finished: false,
         })
     }
@@ -128,7 +129,7 @@ impl Writer {
     }
 
     fn line(&mut self, entry: &Entry) -> serde_json::Result<String> {
-        self.has_deadlines |= entry.has_deadline();
+        self.format = self.format.max(format_of(entry));
         Ok(entry.to_line()? + "\n")
     }
 
@@ -154,9 +155,7 @@ impl Writer {
     }
 
     fn complete(&mut self, kind: Kind, mut manifest: Manifest) -> anyhow::Result<Backup> {
-        if self.has_deadlines {
-            manifest.format = FORMAT_WITH_DEADLINES;
-        }
+        manifest.format = manifest.format.max(self.format);
         if let Some(part) = self.open.take() {
             self.files.push(part.end()?);
         }

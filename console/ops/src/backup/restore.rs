@@ -5,6 +5,7 @@
 
 mod compare;
 mod deadlines;
+mod redis_keys;
 
 use std::{collections::HashSet, path::Path, pin::pin};
 
@@ -132,8 +133,11 @@ impl Restore {
                 plan.prefix
             );
         }
+        let ring = connected.cluster.ring().await?;
+        connected.cluster.note_ring(&ring);
+        redis_keys::check(&ring, &input, observer).await?;
         Ok(Self {
-            clock: deadlines::clock_for(&connected.cluster, &input, &plan, observer).await?,
+            clock: deadlines::clock_for(&connected.cluster, &ring, &input, &plan, observer).await?,
             cluster: connected.cluster,
             id: connected.id,
             status: connected.status,

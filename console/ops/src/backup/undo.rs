@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use jiff::Timestamp;
 use ring::digest::{self, SHA256};
 use ringmaster_client::admin::Content;
-use ringmaster_shared::{id::ClusterId, json_text::JsonText};
+use ringmaster_shared::{collection::CollectionKind, id::ClusterId, json_text::JsonText};
 use rustix::fs::Access;
 use tokio::task::block_in_place;
 
@@ -58,6 +58,10 @@ pub(super) fn added(key: &str, values: &[Value]) -> Entry {
         let (tag, bytes) = match &value.content {
             Content::Json(text) => (b"j", text.as_str().as_bytes()),
             Content::Raw(bytes) => (b"r", bytes.as_slice()),
+            Content::Collection(CollectionKind::Hash, text) => (b"h", text.as_str().as_bytes()),
+            Content::Collection(CollectionKind::SortedSet, text) => {
+                (b"z", text.as_str().as_bytes())
+            }
         };
         hash.update(tag);
         hash.update(bytes);

@@ -7,18 +7,23 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use ringmaster_client::{Error, Outcome, admin::Content};
 use ringmaster_shared::{
-    api::data::{BatchPut, BatchPutRequest},
+    api::{data::BatchPutRequest, ring::RingResponse},
     json_text::JsonText,
 };
 
-use super::{Cluster, restoring::BATCHED_BYTES_MAX};
-use crate::archive::{Entry, Value};
+use super::{Cluster, restoring::puts};
+use crate::archive::Entry;
+
+/// The siblings of one key may be as large as a whole request.
+const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Whether the shortcut will pay for the next entries.
 #[derive(Debug, Default)]
 pub(super) struct Forecast {
     is_unsupported: AtomicBool,
     most_keys_exist: AtomicBool,
+    /// Nodes before 0.4.0 take none in a batch.
+    takes_bytes: AtomicBool,
 }
 
 impl Forecast {
@@ -26,6 +31,16 @@ impl Forecast {
     pub fn note(&self, absent: u64, keys: usize) {
         self.most_keys_exist
             .store(2 * absent < keys as u64, Relaxed);
+    }
+
+    pub fn is_batched(&self, entry: &Entry) -> bool {
+        let has_bytes = || {
+            entry
+                .values
+                .iter()
+                .any(|value| matches!(value.content, Content::Raw(_)))
+        };
+        entry.bytes() <= BATCHED_BYTES_MAX && (self.takes_bytes.load(Relaxed) || !has_bytes())
     }
 
     pub fn is_supported(&self) -> bool {
@@ -47,6 +62,13 @@ pub(super) struct Added {
 }
 
 impl Cluster {
+    /// Lets raw bytes share a request if the cluster takes them so.
+    pub fn note_ring(&self, ring: &RingResponse) {
+        self.forecast
+            .takes_bytes
+            .store(ring.accepts_anchors, Relaxed);
+    }
+
     pub(super) async fn put_if_absent(
         &self,
         request: &BatchPutRequest,
@@ -65,23 +87,13 @@ impl Cluster {
             entries: Vec::new(),
         };
         let is_worthwhile = self.forecast.is_good();
+        let mut sent = Vec::new();
         for entry in entries {
-            let fits = is_worthwhile && entry.bytes() <= BATCHED_BYTES_MAX;
-            match &entry.values[..] {
-                [
-                    Value {
-                        content: Content::Json(value),
-                        expires_at,
-                    },
-                ] if fits => request.entries.push(BatchPut {
-                    value: value.clone(),
-                    raw: false,
-                    key: entry.key,
-                    context: None,
-                    ttl: None,
-                    expires_at: *expires_at,
-                }),
-                _ => added.rest.push(entry),
+            if is_worthwhile && entry.values.len() == 1 && self.forecast.is_batched(&entry) {
+                request.entries.extend(puts(&entry, None));
+                sent.push(entry);
+            } else {
+                added.rest.push(entry);
             }
         }
         if request.entries.is_empty() {
@@ -89,7 +101,7 @@ impl Cluster {
         }
         let results = self.put_if_absent(&request).await;
         let results = results.unwrap_or_else(|error| vec![Err(error); request.entries.len()]);
-        for (put, result) in request.entries.into_iter().zip(results) {
+        for (entry, result) in sent.into_iter().zip(results) {
             let Err(error) = result else {
                 added.count += 1;
                 continue;
@@ -97,16 +109,9 @@ impl Cluster {
             // After an unknown outcome, a value that equals the entry's may have been there before. So the key
             // counts as not written, as it does in the next run after an interruption.
             if error.outcome() == Outcome::Stored {
-                added.concurrent.push(put.key.clone());
+                added.concurrent.push(entry.key.clone());
             }
-            let value = Value {
-                content: Content::Json(put.value),
-                expires_at: put.expires_at,
-            };
-            added.rest.push(Entry {
-                key: put.key,
-                values: vec![value],
-            });
+            added.rest.push(entry);
         }
         added
     }

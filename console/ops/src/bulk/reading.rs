@@ -16,6 +16,7 @@ use ringmaster_shared::{
     api::data::{RecordValue, RecordView, RecordsResponse},
     error::ErrorCode,
     key::{Key, PARTITION_COUNT_DEFAULT},
+    version::ValueType,
 };
 use tokio::sync::mpsc;
 
@@ -272,7 +273,10 @@ impl Cluster {
         let mut values = Vec::new();
         for version in versions {
             let Some(text) = version.value else { continue };
-            let stored = match (Content::of(text, version.raw != Some(false)), version.raw) {
+            let stored = match (
+                Content::of(text, version.raw.unwrap_or(ValueType::Bytes)),
+                version.raw,
+            ) {
                 (Content::Raw(_), None) if values.is_empty() => {
                     self.patient.read(|node| node.content(key)).await?.0
                 }

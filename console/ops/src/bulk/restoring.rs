@@ -19,7 +19,7 @@ use anyhow::{anyhow, bail};
 use jiff::Timestamp;
 use ringmaster_client::{
     Error as ClientError, Outcome,
-    admin::{Condition, Content, Mutation, blank_context},
+    admin::{Condition, Mutation, blank_context},
 };
 use ringmaster_shared::{
     api::data::{BATCH_MAX, BatchPut, BatchPutRequest},
@@ -27,6 +27,7 @@ use ringmaster_shared::{
     id::ClusterId,
     json_text::JsonText,
     key::Key,
+    version::ValueType,
 };
 use serde::de::IgnoredAny;
 
@@ -38,9 +39,6 @@ use crate::{
     doctor::code::Code,
     snapshot::{Snapshot, clusters},
 };
-
-/// The siblings of one key may be as large as a whole request.
-pub(super) const BATCHED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Versions that may be replaced, because they are saved: hashes of keys and their contexts.
 #[derive(Debug, Default)]
@@ -305,7 +303,7 @@ impl Cluster {
         let probe = |key: &String| BatchPut {
             key: key.clone(),
             value: JsonText::string(""),
-            raw: false,
+            raw: ValueType::Json,
             context: Some("invalid".to_owned()),
             ttl: None,
             expires_at: None,
@@ -354,17 +352,15 @@ impl Cluster {
         }
     }
 
-    /// Those with only JSON in one request, the others and the very large ones one by one.
+    /// Most in one request, and the others one by one.
     async fn write(&self, writes: Vec<Write>) -> anyhow::Result<Vec<(Write, Written)>> {
-        let is_batched = |write: &Write| {
-            let mut values = write.entry.values.iter();
-            write.entry.bytes() <= BATCHED_BYTES_MAX
-                && values.all(|value| matches!(value.content, Content::Json(_)))
-        };
-        let (json, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
-        let (creates, json) = json.into_iter().partition(|write| write.context.is_none());
+        let is_batched = |write: &Write| self.forecast.is_batched(&write.entry);
+        let (batched, others): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(is_batched);
+        let (creates, batched) = batched
+            .into_iter()
+            .partition(|write| write.context.is_none());
         let mut written = self.write_batch(creates, true).await?;
-        written.extend(self.write_batch(json, false).await?);
+        written.extend(self.write_batch(batched, false).await?);
         for write in others {
             let outcome = self.write_one(&write).await?;
             written.push((write, outcome));
@@ -381,7 +377,10 @@ impl Cluster {
             return Ok(Vec::new());
         }
         let request = BatchPutRequest {
-            entries: writes.iter().flat_map(puts).collect(),
+            entries: writes
+                .iter()
+                .flat_map(|write| puts(&write.entry, write.context.as_ref()))
+                .collect(),
         };
         let sent = if if_absent {
             self.put_if_absent(&request).await
@@ -439,18 +438,17 @@ impl Cluster {
 }
 
 /// The writes of one entry, the oldest value first. All have the same context, so they stay siblings.
-fn puts(write: &Write) -> impl Iterator<Item = BatchPut> {
-    let values = write.entry.values.iter().rev();
-    values.filter_map(|value| match &value.content {
-        Content::Json(json) => Some(BatchPut {
-            key: write.entry.key.clone(),
-            value: json.clone(),
-            raw: false,
-            context: write.context.clone(),
+pub(super) fn puts(entry: &Entry, context: Option<&String>) -> impl Iterator<Item = BatchPut> {
+    entry.values.iter().rev().map(move |stored| {
+        let (value, raw) = stored.content.to_fields();
+        BatchPut {
+            key: entry.key.clone(),
+            value,
+            raw,
+            context: context.cloned(),
             ttl: None,
-            expires_at: value.expires_at,
-        }),
-        Content::Raw(_) => None,
+            expires_at: stored.expires_at,
+        }
     })
 }
 

@@ -45,6 +45,8 @@ pub enum Code {
     PartitionsDirty,
     PathCut,
     QuorumLost,
+    RedisDatabasesShared,
+    RedisUnsupported,
     RefillBlocked,
     /// A node reports a problem that no rule knows.
     Reported,
@@ -146,6 +148,8 @@ impl Code {
             | Self::ConsoleSeesOne
             | Self::FewCopies
             | Self::NodeWontJoin
+            | Self::RedisDatabasesShared
+            | Self::RedisUnsupported
             | Self::Reported
             | Self::SeedUnreachable
             | Self::UpgradeUnfinished

@@ -8,6 +8,7 @@ mod culprits;
 mod progress;
 mod proposals;
 mod quorum;
+mod redis;
 mod split_brain;
 mod transitions;
 mod troubles;

@@ -84,13 +84,16 @@ pub struct ExportArgs {
     pub prefix: String,
 }
 
-/// Write the keys of a file that do not exist: of an export, of etcd or of Consul.
+/// Write the keys that do not exist: of an export, of etcd, of Consul or of a live Redis.
 ///
 /// It reads the output of `ringmaster export`, `etcdctl get "" --prefix -w json` and `consul kv export`.
 /// Values of etcd and Consul become JSON if they are valid JSON, else text, else raw bytes.
+/// From a Redis it copies strings, hashes and sorted sets with their deadlines, and changes nothing there.
 #[derive(Debug, Clone, Args)]
+#[expect(clippy::doc_markdown, reason = "the text of --help")]
 pub struct ImportArgs {
-    /// "-" reads standard input
+    /// "-" reads standard input; redis://HOST:PORT reads all databases of a Redis, or the one that /NUMBER names. The
+    /// password is in the URL or in REDISCLI_AUTH
     pub file: String,
     /// Also replace values that differ, after saving them in the directory undo-TIME
     #[arg(long)]

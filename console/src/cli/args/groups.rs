@@ -11,7 +11,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
     ("Read and write keys", &["get", "list", "put", "renew", "del", "watch", "lock"]),
     ("Back up and restore", &["backup", "verify", "restore", "export", "import"]),
     ("Restart and drain nodes", &["restart", "drain", "resume", "standby", "start"]),
-    ("Change the ring, and recover", &["join", "leave", "remove", "replace", "rebalance", "adopt", "repair", "refill"]),
+    ("Change the ring, and recover", &["join", "leave", "remove", "replace", "rebalance", "adopt", "repair", "refill", "enable-databases"]),
     ("Set up a cluster", &["demo", "init", "install", "cert", "token", "keyring"]),
     ("Shell and manual", &["completions", "man"]),
 ];

@@ -1,18 +1,22 @@
-//! `ringmaster import`: a restore from the export of a cluster, of etcd or of Consul.
+//! `ringmaster import`: a restore from the export of a cluster, of etcd or of Consul, or from a live Redis.
 
 use std::path::Path;
 
-use ringmaster_client::Client;
+use ringmaster_client::{Client, admin::Node};
 use ringmaster_ops::{
-    archive::{Input, Rules, Skipped},
+    archive::{Input, Rules, Skipped, redis},
     backup::restore::Plan,
-    bulk::Cluster,
+    bulk::{Cluster, value_limit},
     format,
 };
 
 use super::restore::{NAMED, apply, begin, preview, undo_directory};
 use crate::{
-    cli::{args::ImportArgs, error::Result, long_work::off_thread},
+    cli::{
+        args::ImportArgs,
+        error::Result,
+        long_work::{OBSERVER, off_thread},
+    },
     exit::{self, Exit},
     output::{notice, report},
 };
@@ -24,7 +28,16 @@ pub async fn run(client: &Client, args: &ImportArgs) -> Result<Exit> {
         empty_values: args.empty_values,
     };
     let file = args.file.clone();
-    let (input, skipped) = off_thread(move || Input::read(&file, rules)).await?;
+    let (input, skipped) = if redis::is_url(&file) {
+        let cluster = redis::Abilities {
+            has_databases: client.read(Node::ring).await?.has_redis_databases,
+            value_bytes_max: value_limit(&client.read(Node::status).await?).unwrap_or(usize::MAX),
+        };
+        let password = std::env::var("REDISCLI_AUTH").ok();
+        off_thread(move || redis::read(&file, password, cluster, OBSERVER)).await?
+    } else {
+        off_thread(move || Input::read(&file, rules)).await?
+    };
     let is_whole = report_skipped(&skipped);
     let cluster = Cluster::connect(client, notice).await?;
     let plan = Plan {
@@ -73,5 +86,14 @@ fn report_skipped(skipped: &Skipped) -> bool {
             count(skipped.keys.len() as u64)
         );
     }
-    skipped.keys.is_empty() && !skipped.is_part
+    for (why, keys) in &skipped.unsupported {
+        report!("left out {}, because {why}:", count(keys.len() as u64));
+        for key in keys.iter().take(NAMED) {
+            report!("  {key:?}");
+        }
+        if keys.len() > NAMED {
+            report!("  and {} more", keys.len() - NAMED);
+        }
+    }
+    skipped.keys.is_empty() && skipped.unsupported.is_empty() && !skipped.is_part
 }

@@ -481,6 +481,7 @@ fn lasts_until_the_store_is_wiped(number: u32) {
         accepts_deadlines: true,
         accepts_anchors: number >= 5,
         accepts_format_6: number >= 6,
+        has_redis_databases: false,
         ..topology(5)
     };
     let ballot = Ballot {

@@ -101,6 +101,7 @@ pub async fn found(
     topology
         .directories
         .insert(node.facts.id.clone(), directory);
+    topology.has_redis_databases = true;
     let topology = topology.with_format(RecordFormat::LATEST);
     let id = cluster_id.clone();
     on_disk(node, move |identity| identity.set_cluster(id)).await?;

@@ -107,6 +107,9 @@ impl Handler for Dispatch {
             Request::Observe { marks } => node.observe(&marks),
             Request::Figures => node.figures(),
             Request::Usage { json } => Box::pin(node.usage(&json)).await,
+            Request::Script { digest } => {
+                (node.node.upgrade()).map_or_else(not_ready, |node| node.redis.script(&digest))
+            }
             Request::Formation(request) => Box::pin(node.formation(request)).await,
             Request::Scan {
                 partition,

@@ -110,6 +110,7 @@ pub struct NodeSnapshot {
     /// Requests were refused within the last seconds.
     pub overloaded: bool,
     pub background: BackgroundStatus,
+    pub redis_refusals: Vec<ringmaster_shared::api::health::RedisRefusal>,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
     /// Why lost data cannot be recovered before an operator decides, if so.
@@ -295,6 +296,7 @@ fn status(
         }),
         access: Some(look.access.status.clone()),
         background: Some(look.background.clone()),
+        redis_refusals: look.redis_refusals.clone(),
         timestamp: look.now.as_second(),
     }
 }
@@ -470,6 +472,7 @@ fn no_ring() -> RingResponse {
         accepts_deadlines: false,
         accepts_anchors: false,
         accepts_format_6: false,
+        has_redis_databases: false,
     }
 }
 

@@ -26,7 +26,8 @@ impl RequestLog {
         let recent = entries.iter_mut().rev();
         let mut recent = recent.take_while(|old| old.at.as_second() == request.at.as_second());
         let similar = recent.find(|old| {
-            (old.operation, old.error) == (request.operation, request.error)
+            (old.operation, old.error, &old.lacks)
+                == (request.operation, request.error, &request.lacks)
                 && old.client == request.client
         });
         if let Some(old) = similar {
@@ -70,6 +71,7 @@ mod tests {
             took_ms,
             status: 200,
             error,
+            lacks: None,
             keys: 1,
             bytes: 0,
             waited_for: Vec::new(),

@@ -2,57 +2,65 @@
 //! Redis does.
 
 use bytes::Bytes;
-use ringmaster_shared::{api::expiry::TTL_MAX, key::Key};
+use ringmaster_shared::key::Key;
 
-use super::{Command, ExpireIf, Lifetime, Set, SetReply};
-use crate::{
-    error::{Error, Result, shown},
-    reply::Reply,
-    table::{integer, key, keyword},
+use super::{
+    Command, Set, SetReply,
+    hash::HashCommand,
+    lifetime::{ExpireIf, Lifetime, unit_ms},
+    sorted_set::SortedSetCommand,
 };
-
-const SECOND: i64 = 1000;
-const MILLISECOND: i64 = 1;
+use crate::{
+    error::{Error, Result},
+    keyspace::Keyspace,
+    number::{Amount, float, integer},
+    reply::Reply,
+    table::keyword,
+};
 
 pub enum Parsed {
     /// The command needs no key.
     Reply(Reply),
+    Time,
     OnKeys(Command, Vec<Key>),
 }
 
 /// `name` and `arguments` come from [`look_up`](crate::table::look_up).
-pub fn parse(name: &str, arguments: &[Bytes], value_bytes_max: usize) -> Result<Parsed> {
+pub fn parse(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Parsed> {
     let reply = match (name, arguments) {
-        ("PING", []) => Reply::Status("PONG"),
+        ("PING", []) => Reply::status("PONG"),
         ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
         ("PING", _) => return Err(Error::arity(name)),
-        ("SELECT", [number]) if integer(number)? == 0 => Reply::OK,
+        ("TIME", _) => return Ok(Parsed::Time),
         ("SELECT", _) => {
-            return Err(Error::unsupported(
-                "DB index is out of range: ringd supports only database 0",
-            ));
+            let mut next = *keyspace;
+            next.select(arguments)?;
+            if next.database() != keyspace.database() {
+                return Err(Error::lacking("SELECT of another database in a script"));
+            }
+            Reply::OK
         }
-        _ => return on_keys(name, arguments, value_bytes_max),
+        _ => return on_keys(name, arguments, keyspace),
     };
     Ok(Parsed::Reply(reply))
 }
 
-fn on_keys(name: &str, arguments: &[Bytes], value_bytes_max: usize) -> Result<Parsed> {
-    let (command, keys) = match name {
-        "MGET" => (Command::GetEach, arguments.len()),
-        "EXISTS" => (Command::Exists, arguments.len()),
-        "DEL" | "UNLINK" => (Command::Delete, arguments.len()),
+fn on_keys(name: &str, arguments: &[Bytes], keyspace: &Keyspace) -> Result<Parsed> {
+    let (command, keys) = match (name, arguments) {
+        ("MGET", _) => (Command::GetEach, arguments.len()),
+        ("EXISTS", _) => (Command::Exists, arguments.len()),
+        ("DEL" | "UNLINK", _) => (Command::Delete, arguments.len()),
+        ("MSET" | "MSETNX", _) if arguments.len() % 2 == 1 => return Err(Error::arity(name)),
+        ("MSETNX", [_, _, _, ..]) => {
+            return Err(Error::lacking("MSETNX of several keys"));
+        }
+        ("MSET", [_, _, _, ..]) | ("RENAME", _) => return Err(Error::second_key()),
         _ => (on_one_key(name, arguments.get(1..).unwrap_or_default())?, 1),
     };
-    if let Command::Set(Set { value, .. }) = &command
-        && value.len() > value_bytes_max
-    {
-        let bytes = value.len();
-        return Err(Error::unsupported(format!(
-            "the value has {bytes} bytes, {value_bytes_max} are allowed"
-        )));
+    if let Command::Set(set) = &command {
+        keyspace.check_size(set.value.len())?;
     }
-    let keys = arguments.iter().take(keys).map(|word| key(word));
+    let keys = arguments.iter().take(keys).map(|word| keyspace.key(word));
     Ok(Parsed::OnKeys(command, keys.collect::<Result<_>>()?))
 }
 
@@ -66,44 +74,50 @@ fn on_one_key(name: &str, after_key: &[Bytes]) -> Result<Command> {
             replies,
         })
     };
-    let unit = if name.starts_with('P') {
-        MILLISECOND
-    } else {
-        SECOND
-    };
+    let increment = |amount| Command::Increment(Amount::Integer(amount));
+    let unit_ms = unit_ms(name);
     Ok(match (name, after_key) {
         ("GET", _) | ("GETEX", []) => Command::Get,
+        ("GETRANGE", [start, end]) => Command::GetRange(integer(start)?, integer(end)?),
         ("STRLEN", _) => Command::Length,
         ("TYPE", _) => Command::Type,
-        ("TTL" | "PTTL", _) => Command::TimeLeft {
-            unit_ms: unit.unsigned_abs(),
-        },
-        ("SET", [value, words @ ..]) => {
+        ("TTL" | "PTTL", _) => Command::TimeLeft { unit_ms },
+        ("EXPIRETIME" | "PEXPIRETIME", _) => Command::Deadline { unit_ms },
+        ("SET" | "MSET", [value, words @ ..]) => {
             let options = Options::parse(name, words)?;
             set(value, options.lifetime?, options.if_exists, options.replies)
         }
-        ("SETNX", [value]) => set(value, Lifetime::Unlimited, Some(false), SetReply::Count),
-        ("SETEX" | "PSETEX", [time, value]) => {
-            set(value, lifetime(name, time, unit)?, None, SetReply::Status)
+        ("SETNX" | "MSETNX", [value]) => {
+            set(value, Lifetime::Unlimited, Some(false), SetReply::Count)
         }
+        ("GETSET", [value]) => set(value, Lifetime::Unlimited, None, SetReply::OldValue),
+        ("SETEX" | "PSETEX", [time, value]) => set(
+            value,
+            Lifetime::parse(name, name, time)?,
+            None,
+            SetReply::Status,
+        ),
         ("GETDEL", _) => Command::GetAndDelete,
-        ("INCR", _) => Command::Increment(1),
-        ("DECR", _) => Command::Increment(-1),
-        ("INCRBY", [amount]) => Command::Increment(integer(amount)?),
+        ("INCR", _) => increment(1),
+        ("DECR", _) => increment(-1),
+        ("INCRBY", [amount]) => increment(integer(amount)?),
         ("DECRBY", [amount]) => {
             let negated = integer(amount)?.checked_neg();
-            Command::Increment(negated.ok_or_else(|| Error::invalid("decrement would overflow"))?)
+            increment(negated.ok_or_else(|| Error::invalid("decrement would overflow"))?)
         }
-        ("EXPIRE" | "PEXPIRE", [time, words @ ..]) => Command::Expire {
-            only_if: expire_if(words)?,
-            after_ms: millis(name, time, unit)?,
-        },
+        ("INCRBYFLOAT", [amount]) => Command::Increment(Amount::Float(float(amount)?)),
+        ("EXPIRE" | "PEXPIRE" | "EXPIREAT" | "PEXPIREAT", [time, words @ ..]) => {
+            let only_if = ExpireIf::parse(words)?;
+            Command::Expire(Lifetime::parse(name, name, time)?, only_if)
+        }
         ("PERSIST", _) => Command::Persist,
         ("GETEX", words) => Command::GetAndExpire(Options::parse(name, words)?.lifetime),
+        _ if name.starts_with('H') && name != "HELLO" => {
+            Command::Hash(HashCommand::parse(name, after_key)?)
+        }
+        _ if name.starts_with('Z') => Command::SortedSet(SortedSetCommand::parse(name, after_key)?),
         _ => {
-            return Err(Error::unsupported(format!(
-                "ringd does not support {name} in a transaction or script"
-            )));
+            return Err(Error::lacking(format!("{name} in a transaction or script")));
         }
     })
 }
@@ -131,16 +145,15 @@ impl Options {
                 ("SET", "NX") if options.if_exists != Some(true) => options.if_exists = Some(false),
                 ("SET", "XX") if options.if_exists != Some(false) => options.if_exists = Some(true),
                 ("SET", "GET") => options.replies = SetReply::OldValue,
-                (_, "EXAT" | "PXAT" | "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE") => {
-                    return Err(Error::unsupported(format!(
-                        "ringd does not support the option {option} of {name}"
-                    )));
+                (_, "IFEQ" | "IFNE" | "IFDEQ" | "IFDNE") => {
+                    return Err(Error::lacking(format!("the option {option} of {name}")));
                 }
                 _ if *lifetime_option.get_or_insert_with(|| option.clone()) != option => {
                     return Err(Error::syntax());
                 }
-                (_, "EX") => options.lifetime = lifetime(name, time()?, SECOND),
-                (_, "PX") => options.lifetime = lifetime(name, time()?, MILLISECOND),
+                (_, form @ ("EX" | "PX" | "EXAT" | "PXAT")) => {
+                    options.lifetime = Lifetime::parse(name, form, time()?);
+                }
                 ("SET", "KEEPTTL") => options.lifetime = Ok(Lifetime::Unchanged),
                 ("GETEX", "PERSIST") => {}
                 _ => return Err(Error::syntax()),
@@ -148,61 +161,4 @@ impl Options {
         }
         Ok(options)
     }
-}
-
-fn expire_if(words: &[Bytes]) -> Result<ExpireIf> {
-    let mut only_if = ExpireIf::default();
-    for word in words {
-        match keyword(word).as_str() {
-            "NX" => only_if.has_no_deadline = true,
-            "XX" => only_if.has_deadline = true,
-            "GT" => only_if.is_later = true,
-            "LT" => only_if.is_earlier = true,
-            _ => {
-                return Err(Error::invalid(format!(
-                    "Unsupported option {}",
-                    shown(word)
-                )));
-            }
-        }
-    }
-    let needs_deadline = only_if.has_deadline || only_if.is_later || only_if.is_earlier;
-    let conflict = if only_if.has_no_deadline && needs_deadline {
-        "NX and XX, GT or LT"
-    } else if only_if.is_later && only_if.is_earlier {
-        "GT and LT"
-    } else {
-        return Ok(only_if);
-    };
-    Err(Error::invalid(format!(
-        "{conflict} options at the same time are not compatible"
-    )))
-}
-
-fn lifetime(name: &str, time: &[u8], unit: i64) -> Result<Lifetime> {
-    match millis(name, time, unit)? {
-        ttl @ 1.. => Ok(Lifetime::Millis(ttl.unsigned_abs())),
-        _ => Err(invalid_time(name)),
-    }
-}
-
-fn millis(name: &str, time: &[u8], unit: i64) -> Result<i64> {
-    // in Redis, the deadline would overflow
-    let millis = integer(time)?
-        .checked_mul(unit)
-        .filter(|ms| *ms < i64::MAX / 2);
-    let millis = millis.ok_or_else(|| invalid_time(name))?;
-    if u128::try_from(millis).is_ok_and(|ms| ms > TTL_MAX.as_millis()) {
-        return Err(Error::unsupported(
-            "ringd does not support a TTL of more than ten years",
-        ));
-    }
-    Ok(millis)
-}
-
-fn invalid_time(name: &str) -> Error {
-    Error::invalid(format!(
-        "invalid expire time in '{}' command",
-        name.to_ascii_lowercase()
-    ))
 }

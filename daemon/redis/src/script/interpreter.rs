@@ -1,218 +1,266 @@
-//! Runs a script on one key. Each step, and each byte that an operation reads, counts against a limit.
+//! Runs a script by walking its tree. Each step, each copied value and each byte that it reads counts against a limit,
+//! which so bounds its memory too.
 
-use bytes::Bytes;
+mod expression;
+
+use std::{mem::replace, vec};
 
 use super::{
-    Call, NESTING_MAX,
+    Call, library,
     parser::{Expression, Function, Statement},
-    value::{ARGUMENT_DIGITS, Lua},
+    table::Table,
+    value::Lua,
 };
 use crate::{
-    command::{self, Parsed},
-    entry::Entry,
+    environment::{Environment, check_limit},
     error::{Error, Result},
     reply::Reply,
-    table,
 };
 
-/// Statements, expressions, runs of a loop, and returned values.
-const STEPS_MAX: usize = 1000;
-const STRING_BYTES_MAX: usize = 4 << 20;
-/// For [`Environment::cost`].
-const BYTES_OF_A_STEP: usize = 4;
-
-/// What the commands and scripts of one program share, the limits included.
-pub struct Environment {
-    pub entry: Option<Entry>,
-    pub now: u64,
-    value_bytes_max: usize,
-    steps: usize,
-    string_bytes: usize,
-}
-
-impl Environment {
-    pub fn new(entry: Option<Entry>, now: u64, value_bytes_max: usize) -> Self {
-        Self {
-            entry,
-            now,
-            value_bytes_max,
-            steps: 0,
-            string_bytes: 0,
-        }
-    }
-
-    /// The work of its scripts so far, in bytes of strings.
-    pub fn cost(&self) -> usize {
-        self.string_bytes + self.steps * BYTES_OF_A_STEP
-    }
-
-    fn count_step(&mut self) -> Result<()> {
-        self.steps += 1;
-        check_limit(self.steps, STEPS_MAX, "steps")
-    }
-
-    fn count_strings(&mut self, operands: &[Lua]) -> Result<()> {
-        for operand in operands {
-            if let Lua::String(bytes) = operand {
-                self.string_bytes += bytes.len();
-            }
-        }
-        check_limit(self.string_bytes, STRING_BYTES_MAX, "bytes of strings")
-    }
-}
-
-fn check_limit(used: usize, limit: usize, what: &str) -> Result<()> {
-    if used > limit {
-        return Err(Error::unsupported(format!(
-            "ringd does not support more than {limit} {what} in a script or transaction"
-        )));
-    }
-    Ok(())
-}
+/// Of blocks, expressions and calls that run at once. They use the stack of the thread.
+const DEPTH_MAX: usize = 128;
 
 impl Call {
     pub fn run(&self, environment: &mut Environment) -> Result<Reply> {
         let mut interpreter = Interpreter {
             call: self,
             environment,
-            stack: Vec::new(),
+            random: self.nonce.0,
+            tables: Vec::new(),
+            closures: Vec::new(),
+            cells: Vec::new(),
+            frame: Frame::default(),
+            depth: 0,
         };
-        let returned = interpreter.block(&self.script.body, &self.globals)?;
-        interpreter.reply(&returned.unwrap_or_default(), 0)
+        let globals = self.globals.each_ref().map(|words| {
+            let list: Vec<_> = words.iter().cloned().map(Lua::String).collect();
+            interpreter.new_table(list.into())
+        });
+        let returned = interpreter.block(&self.script.body, globals.into())?;
+        library::to_reply(&mut interpreter, &first(returned.into_values()), 0)
     }
 }
 
-struct Interpreter<'a> {
-    call: &'a Call,
-    environment: &'a mut Environment,
-    stack: Vec<Lua>,
+pub struct Interpreter<'a> {
+    pub call: &'a Call,
+    pub environment: &'a mut Environment,
+    /// The state of `math.random`.
+    pub random: u64,
+    pub tables: Vec<Table>,
+    closures: Vec<Closure<'a>>,
+    /// Every variable that was declared, because a closure may outlive its scope.
+    cells: Vec<Lua>,
+    frame: Frame,
+    depth: usize,
 }
 
-impl Interpreter<'_> {
-    /// `Some` if the script returns.
-    fn block(&mut self, block: &[Statement], variables: &[Lua]) -> Result<Option<Lua>> {
-        self.environment.count_step()?;
-        let outer = self.stack.len();
-        self.stack.extend_from_slice(variables);
-        for statement in block {
-            if let Some(returned) = self.statement(statement)? {
-                return Ok(Some(returned));
-            }
+#[derive(Default)]
+struct Frame {
+    /// The cell of each variable in scope.
+    variables: Vec<usize>,
+    /// The arguments after the parameters.
+    rest: Vec<Lua>,
+}
+
+pub enum Closure<'a> {
+    /// With the cells of the variables that it sees.
+    Function(&'a Function, Vec<usize>),
+    /// Each call returns the next values.
+    Iterator(vec::IntoIter<Vec<Lua>>),
+}
+
+enum Flow {
+    Next,
+    Break,
+    Return(Vec<Lua>),
+}
+
+impl Flow {
+    fn into_values(self) -> Vec<Lua> {
+        match self {
+            Self::Return(values) => values,
+            Self::Next | Self::Break => Vec::new(),
         }
-        self.stack.truncate(outer);
-        Ok(None)
     }
 
-    fn statement(&mut self, statement: &Statement) -> Result<Option<Lua>> {
-        self.environment.count_step()?;
+    /// After a run of a loop's body: how the loop ends, if it does.
+    fn of_loop(self) -> Option<Self> {
+        match self {
+            Self::Next => None,
+            Self::Break => Some(Self::Next),
+            Self::Return(_) => Some(self),
+        }
+    }
+}
+
+fn lacking(name: &str) -> Error {
+    Error::lacking(format!("'{name}' in scripts"))
+}
+
+pub fn first(values: Vec<Lua>) -> Lua {
+    values.into_iter().next().unwrap_or_default()
+}
+
+impl<'a> Interpreter<'a> {
+    pub fn new_table(&mut self, table: Table) -> Lua {
+        self.tables.push(table);
+        Lua::Table(self.tables.len() - 1)
+    }
+
+    pub fn new_closure(&mut self, closure: Closure<'a>) -> Lua {
+        self.closures.push(closure);
+        Lua::Closure(self.closures.len() - 1)
+    }
+
+    pub fn call(&mut self, function: &Lua, mut arguments: Vec<Lua>) -> Result<Vec<Lua>> {
+        let (function, variables) = match function {
+            Lua::Builtin(builtin) => return self.nested(|this| builtin.call(this, arguments)),
+            Lua::Closure(at) => match &mut self.closures[*at] {
+                Closure::Function(function, variables) => (*function, variables.clone()),
+                Closure::Iterator(values) => return Ok(values.next().unwrap_or_default()),
+            },
+            Lua::Lacking(name) => return Err(lacking(name)),
+            other => return Err(other.misuse("call")),
+        };
+        let rest = arguments.split_off(function.parameters.min(arguments.len()));
+        arguments.resize(function.parameters, Lua::Nil);
+        let outer = replace(&mut self.frame, Frame { variables, rest });
+        let flow = self.block(&function.body, arguments);
+        self.frame = outer;
+        flow.map(Flow::into_values)
+    }
+
+    /// One step, one level deeper.
+    pub fn nested<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.environment.count_steps(1)?;
+        check_limit(
+            self.depth,
+            DEPTH_MAX,
+            "levels of calls, blocks and expressions",
+        )?;
+        self.depth += 1;
+        let result = run(self);
+        self.depth -= 1;
+        result
+    }
+
+    fn declare(&mut self, values: Vec<Lua>) -> Result<()> {
+        self.environment.count_steps(values.len())?;
+        let cells = self.cells.len()..self.cells.len() + values.len();
+        self.frame.variables.extend(cells);
+        self.cells.extend(values);
+        Ok(())
+    }
+
+    fn block(&mut self, block: &'a [Statement], variables: Vec<Lua>) -> Result<Flow> {
+        self.nested(|this| {
+            let (outer, mut flow) = (this.frame.variables.len(), Flow::Next);
+            this.declare(variables)?;
+            for statement in block {
+                flow = this.statement(statement)?;
+                if !matches!(flow, Flow::Next) {
+                    break;
+                }
+            }
+            this.frame.variables.truncate(outer);
+            Ok(flow)
+        })
+    }
+
+    fn statement(&mut self, statement: &'a Statement) -> Result<Flow> {
+        self.environment.count_steps(1)?;
         match statement {
             Statement::Local(count, values) => {
-                let mut values = self.evaluate_all(values)?;
-                values.resize(*count, Lua::Nil);
-                self.stack.append(&mut values);
+                let values = self.exactly(*count, values)?;
+                self.declare(values)?;
             }
-            Statement::Assign(variable, value) => self.stack[*variable] = self.evaluate(value)?,
+            Statement::LocalFunction(function) => {
+                let cell = self.cells.len();
+                self.declare(vec![Lua::Nil])?;
+                self.cells[cell] = self.closure(function)?;
+            }
+            Statement::Assign(targets, values) => self.assign(targets, values)?,
             Statement::Call(call) => drop(self.evaluate(call)?),
             Statement::If(branches) => {
                 for (condition, block) in branches {
                     if self.evaluate(condition)?.is_true() {
-                        return self.block(block, &[]);
+                        return self.block(block, Vec::new());
                     }
                 }
             }
-            Statement::ForEach(list, block) => {
-                for (index, item) in (1..).zip(self.evaluate(list)?.items()?) {
-                    let variables = [Lua::Number(f64::from(index)), item.clone()];
-                    if let Some(returned) = self.block(block, &variables)? {
-                        return Ok(Some(returned));
+            Statement::While(condition, body) => {
+                while self.evaluate(condition)?.is_true() {
+                    if let Some(flow) = self.block(body, Vec::new())?.of_loop() {
+                        return Ok(flow);
                     }
                 }
             }
-            Statement::Return(value) => return self.evaluate(value).map(Some),
+            Statement::ForRange(range, body) => return self.for_range(range, body),
+            Statement::ForEach(count, iterator, body) => {
+                return self.for_each(*count, iterator, body);
+            }
+            Statement::Return(values) => return self.evaluate_all(values).map(Flow::Return),
+            Statement::Break => return Ok(Flow::Break),
         }
-        Ok(None)
+        Ok(Flow::Next)
     }
 
-    fn evaluate_all(&mut self, all: &[Expression]) -> Result<Vec<Lua>> {
-        all.iter().map(|one| self.evaluate(one)).collect()
-    }
-
-    fn evaluate(&mut self, expression: &Expression) -> Result<Lua> {
-        self.environment.count_step()?;
-        match expression {
-            Expression::Literal(value) => Ok(value.clone()),
-            Expression::Variable(variable) => Ok(self.stack[*variable].clone()),
-            Expression::And(both) | Expression::Or(both) => {
-                let left = self.evaluate(&both[0])?;
-                let decides = left.is_true() == matches!(expression, Expression::Or(_));
-                if decides {
-                    Ok(left)
-                } else {
-                    self.evaluate(&both[1])
-                }
-            }
-            Expression::Binary(operator, both) => {
-                let both = [self.evaluate(&both[0])?, self.evaluate(&both[1])?];
-                self.environment.count_strings(&both)?;
-                operator.apply(&both[0], &both[1])
-            }
-            Expression::Apply(function, arguments) => {
-                let arguments = self.evaluate_all(arguments)?;
-                self.apply(*function, arguments)
+    /// All expressions are evaluated before the first target changes.
+    fn assign(&mut self, targets: &'a [Expression], values: &'a [Expression]) -> Result<()> {
+        let mut fields = Vec::new();
+        for target in targets {
+            if let Expression::Index(both) = target {
+                fields.push(self.evaluate_both(both)?);
             }
         }
-    }
-
-    fn apply(&mut self, function: Function, arguments: Vec<Lua>) -> Result<Lua> {
-        if !matches!(function, Function::Not | Function::Length | Function::List) {
-            self.environment.count_strings(&arguments)?;
-        }
-        Ok(match function {
-            Function::Not => Lua::Boolean(!arguments[0].is_true()),
-            Function::Negate => Lua::Number(-arguments[0].operand()?),
-            Function::Length => Lua::Number(arguments[0].length()? as f64),
-            Function::List => Lua::List(arguments.into()),
-            Function::ToNumber => arguments[0].to_number().map_or(Lua::Nil, Lua::Number),
-            Function::Call => self.command(&arguments)?.into(),
-            Function::ProtectedCall => self.command(&arguments).or_else(Error::into_reply)?.into(),
-        })
-    }
-
-    fn command(&mut self, arguments: &[Lua]) -> Result<Reply> {
-        let word = |value: &Lua| {
-            value
-                .to_bytes(ARGUMENT_DIGITS)
-                .ok_or_else(|| value.misuse("call a command with"))
-        };
-        let words: Vec<Bytes> = arguments.iter().map(word).collect::<Result<_>>()?;
-        let (name, arguments) = table::look_up(&words)?;
-        let environment = &mut *self.environment;
-        match command::parse(name, arguments, environment.value_bytes_max)? {
-            Parsed::Reply(reply) => Ok(reply),
-            Parsed::OnKeys(command, keys)
-                if keys.iter().all(|key| Some(key) == self.call.key.as_ref()) =>
-            {
-                command.apply_repeatedly(keys.len(), &mut environment.entry, environment.now)
+        let values = self.exactly(targets.len(), values)?;
+        self.environment.count_steps(values.len())?;
+        for (target, value) in targets.iter().zip(values).rev() {
+            let field = fields.pop_if(|_| matches!(target, Expression::Index(_)));
+            match (target, field) {
+                (Expression::Variable(at), _) => self.cells[self.frame.variables[*at]] = value,
+                (_, Some([Lua::Table(at), key])) => self.tables[at].set(key, value)?,
+                (_, Some([other, _])) => return Err(other.misuse("set a field of")),
+                _ => return Err(Error::invalid("script: attempt to set a global variable")),
             }
-            Parsed::OnKeys(..) => Err(Error::unsupported(
-                "ringd does not support scripts that use another key than KEYS[1]",
-            )),
         }
+        Ok(())
     }
 
-    fn reply(&mut self, value: &Lua, depth: usize) -> Result<Reply> {
-        self.environment.count_step()?;
-        check_limit(depth, NESTING_MAX, "levels of nesting")?;
-        Ok(match value {
-            Lua::Nil | Lua::Boolean(false) => Reply::Null,
-            Lua::Boolean(true) => Reply::Integer(1),
-            Lua::Number(number) => Reply::Integer(*number as i64),
-            Lua::String(bytes) => Reply::Bulk(bytes.clone()),
-            Lua::Reply(reply) => Reply::clone(reply),
-            Lua::List(_) => {
-                let items = value.items()?.map(|item| self.reply(item, depth + 1));
-                Reply::Array(items.collect::<Result<_>>()?)
+    fn for_range(&mut self, range: &'a [Expression], body: &'a [Statement]) -> Result<Flow> {
+        let mut numbers = [1.0; 3];
+        for (number, expression) in numbers.iter_mut().zip(range) {
+            let value = self.evaluate(expression)?;
+            self.environment.count_bytes(value.size())?;
+            *number = value.operand()?;
+        }
+        let [mut at, limit, step] = numbers;
+        while if step > 0.0 { at <= limit } else { at >= limit } {
+            if let Some(flow) = self.block(body, vec![Lua::Number(at)])?.of_loop() {
+                return Ok(flow);
             }
-        })
+            at += step;
+        }
+        Ok(Flow::Next)
+    }
+
+    fn for_each(
+        &mut self,
+        count: usize,
+        iterator: &'a [Expression],
+        body: &'a [Statement],
+    ) -> Result<Flow> {
+        let mut iterator = self.exactly(3, iterator)?;
+        loop {
+            let mut values = self.call(&iterator[0], iterator[1..].to_vec())?;
+            values.resize(count, Lua::Nil);
+            if values[0] == Lua::Nil {
+                return Ok(Flow::Next);
+            }
+            iterator[2] = values[0].clone();
+            if let Some(flow) = self.block(body, values)?.of_loop() {
+                return Ok(flow);
+            }
+        }
     }
 }

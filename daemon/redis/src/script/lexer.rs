@@ -2,11 +2,8 @@
 
 use memchr::{memchr_iter, memchr2, memmem};
 
-use super::{
-    compile_error,
-    value::{Lua, parse_number},
-};
-use crate::{decoder::control_character, error::Result};
+use super::{compile_error, value::Lua};
+use crate::{decoder::control_character, error::Result, number::parse_number};
 
 #[derive(Debug)]
 pub struct Token<'a> {
@@ -49,7 +46,13 @@ fn next(source: &[u8]) -> Option<(usize, Option<Lua>)> {
         [b'-', b'-', comment @ ..] => 2 + comment_length(comment)?,
         [b'"' | b'\'', ..] => return string(source),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => return number(source),
-        [b'=' | b'~' | b'<' | b'>', b'=', ..] | [b'.', b'.', ..] | [b'[', b'[', ..] => 2,
+        [b'[', b'[' | b'=', ..] => {
+            let (length, content) = long_bracket(source)?;
+            let content = content.strip_prefix(b"\n").unwrap_or(content);
+            return Some((length, Some(Lua::String(content.to_vec().into()))));
+        }
+        [b'.', b'.', b'.', ..] => 3,
+        [b'=' | b'~' | b'<' | b'>', b'=', ..] | [b'.', b'.', ..] => 2,
         _ => source
             .iter()
             .take_while(|byte| is_in_name(**byte))
@@ -66,14 +69,25 @@ fn next(source: &[u8]) -> Option<(usize, Option<Lua>)> {
 }
 
 fn comment_length(comment: &[u8]) -> Option<usize> {
-    if let [b'[', rest @ ..] = comment {
-        let level = rest.iter().take_while(|byte| **byte == b'=').count();
-        if rest.get(level) == Some(&b'[') {
-            let end = [b"]", &rest[..level], b"]"].concat();
-            return memmem::find(comment, &end).map(|at| at + end.len());
-        }
+    if level(comment).is_some() {
+        return long_bracket(comment).map(|(length, _)| length);
     }
     Some(memchr2(b'\n', b'\r', comment).unwrap_or(comment.len()))
+}
+
+/// The number of equal signs in an opening long bracket, such as `[==[`.
+fn level(source: &[u8]) -> Option<usize> {
+    let rest = source.strip_prefix(b"[")?;
+    let level = rest.iter().take_while(|byte| **byte == b'=').count();
+    (rest.get(level) == Some(&b'[')).then_some(level)
+}
+
+/// The length with both brackets, and the content.
+fn long_bracket(source: &[u8]) -> Option<(usize, &[u8])> {
+    let bracket = level(source)? + 2;
+    let end = [b"]", &source[1..bracket - 1], b"]"].concat();
+    let length = memmem::find(&source[bracket..], &end)?;
+    Some((length + 2 * bracket, &source[bracket..bracket + length]))
 }
 
 fn number(source: &[u8]) -> Option<(usize, Option<Lua>)> {

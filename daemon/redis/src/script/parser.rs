@@ -1,72 +1,30 @@
-//! Parses the subset of Lua by recursive descent. Neither the parser nor its tree nests deeper than `NESTING_MAX`.
+//! Parses Lua 5.1 by recursive descent, which nests no deeper than `NESTING_MAX`.
+//!
+//! A variable becomes its position among those that are in scope, which begin with `KEYS` and `ARGV`.
 
-use bytes::Bytes;
+mod expression;
+mod syntax;
 
+pub use self::syntax::{Block, Expression, Function, Statement, Unary};
 use super::{
     NESTING_MAX, compile_error,
     lexer::{Token, is_in_name},
-    value::{Lua, Operator},
+    value::Lua,
 };
 use crate::error::{Error, Result, shown};
 
 /// As in Lua.
 const VARIABLES_MAX: usize = 200;
-const UNARY_PRIORITY: u8 = 8;
-const RESERVED: &str = "and break do else elseif end for function if in ipairs local not or repeat return then until while";
-
-pub type Block = Vec<Statement>;
-
-/// A variable is a position on the stack, which begins with `KEYS` and `ARGV`.
-#[derive(Debug)]
-pub enum Statement {
-    /// Pushes so many variables.
-    Local(usize, Vec<Expression>),
-    Assign(usize, Expression),
-    Call(Expression),
-    /// Runs the first block whose condition holds.
-    If(Vec<(Expression, Block)>),
-    /// Pushes the index and the item for each run of the block.
-    ForEach(Expression, Block),
-    Return(Expression),
-}
-
-#[derive(Debug)]
-pub enum Expression {
-    Literal(Lua),
-    Variable(usize),
-    And(Box<[Expression; 2]>),
-    Or(Box<[Expression; 2]>),
-    Binary(Operator, Box<[Expression; 2]>),
-    Apply(Function, Vec<Expression>),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Function {
-    Not,
-    Negate,
-    Length,
-    List,
-    ToNumber,
-    Call,
-    ProtectedCall,
-}
-
-impl Expression {
-    fn height(&self) -> usize {
-        let operands: &[Self] = match self {
-            Self::Literal(_) | Self::Variable(_) => &[],
-            Self::And(both) | Self::Or(both) | Self::Binary(_, both) => &both[..],
-            Self::Apply(_, all) => all,
-        };
-        1 + operands.iter().map(Self::height).max().unwrap_or(0)
-    }
-}
+const RESERVED: &str =
+    "and break do else elseif end for function if in local not or repeat return then until while";
+const ALWAYS: Expression = Expression::Literal(Lua::Boolean(true));
 
 pub fn parse(tokens: &[Token<'_>]) -> Result<Block> {
     let mut parser = Parser {
         tokens,
         variables: vec![b"KEYS", b"ARGV"],
         depth: 0,
+        is_in_loop: false,
     };
     let body = parser.block(&[])?;
     parser.expect("")?;
@@ -78,6 +36,7 @@ struct Parser<'a> {
     tokens: &'a [Token<'a>],
     variables: Vec<&'a [u8]>,
     depth: usize,
+    is_in_loop: bool,
 }
 
 impl<'a> Parser<'a> {
@@ -112,22 +71,26 @@ impl<'a> Parser<'a> {
     fn unexpected(&self) -> Error {
         match self.peek() {
             [] => self.error("the script ends too early"),
-            text => self.error(&format!("'{}' is not supported here", shown(text))),
+            text => self.error(&format!("'{}' is not expected here", shown(text))),
         }
     }
 
-    fn check_nesting(&self, levels: usize) -> Result<()> {
-        if self.depth + levels > NESTING_MAX {
-            return Err(self.error(&format!("more than {NESTING_MAX} levels of nesting")));
+    /// Until the enclosing [`Self::nested`] ends.
+    fn descend(&mut self) -> Result<()> {
+        self.depth += 1;
+        if self.depth > NESTING_MAX {
+            return Err(self.error(&format!(
+                "ringd does not support more than {NESTING_MAX} levels of nesting"
+            )));
         }
         Ok(())
     }
 
     fn nested<T>(&mut self, parse: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        self.check_nesting(1)?;
-        self.depth += 1;
+        let outer = self.depth;
+        self.descend()?;
         let parsed = parse(self);
-        self.depth -= 1;
+        self.depth = outer;
         parsed
     }
 
@@ -151,28 +114,57 @@ impl<'a> Parser<'a> {
         Ok(name)
     }
 
-    fn variable(&mut self) -> Option<usize> {
-        let position = self
-            .variables
-            .iter()
-            .rposition(|name| *name == self.peek())?;
-        self.advance();
-        Some(position)
+    fn declare(&mut self, names: &[&'a [u8]]) -> Result<()> {
+        self.variables.extend(names);
+        if self.variables.len() > VARIABLES_MAX {
+            return Err(self.error(&format!("more than {VARIABLES_MAX} variables")));
+        }
+        Ok(())
     }
 
     fn is_at_block_end(&self) -> bool {
-        matches!(self.peek(), b"" | b"end" | b"else" | b"elseif")
+        matches!(self.peek(), b"" | b"end" | b"else" | b"elseif" | b"until")
     }
 
     fn block(&mut self, variables: &[&'a [u8]]) -> Result<Block> {
-        let (outer, mut block) = (self.variables.len(), Vec::new());
-        self.variables.extend(variables);
-        while !self.is_at_block_end() && !matches!(block.last(), Some(Statement::Return(_))) {
+        let outer = self.variables.len();
+        self.declare(variables)?;
+        let block = self.statements();
+        self.variables.truncate(outer);
+        block
+    }
+
+    /// Their variables stay in scope.
+    fn statements(&mut self) -> Result<Block> {
+        let mut block = Vec::new();
+        while !self.is_at_block_end()
+            && !matches!(block.last(), Some(Statement::Return(_) | Statement::Break))
+        {
             block.push(self.nested(Self::statement)?);
             self.accept(";");
         }
-        self.variables.truncate(outer);
         Ok(block)
+    }
+
+    fn with_loop<T>(
+        &mut self,
+        is_in_loop: bool,
+        parse: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
+        let outer = std::mem::replace(&mut self.is_in_loop, is_in_loop);
+        let parsed = parse(self);
+        self.is_in_loop = outer;
+        parsed
+    }
+
+    fn block_to_end(&mut self, variables: &[&'a [u8]]) -> Result<Block> {
+        let block = self.block(variables)?;
+        self.expect("end").map(|()| block)
+    }
+
+    fn loop_body(&mut self, variables: &[&'a [u8]]) -> Result<Block> {
+        self.expect("do")?;
+        self.with_loop(true, |parser| parser.block_to_end(variables))
     }
 
     fn statement(&mut self) -> Result<Statement> {
@@ -181,31 +173,40 @@ impl<'a> Parser<'a> {
         } else if self.accept("if") {
             self.branches()
         } else if self.accept("for") {
-            self.for_each()
+            self.for_loop()
+        } else if self.accept("while") {
+            Ok(Statement::While(self.expression()?, self.loop_body(&[])?))
+        } else if self.accept("repeat") {
+            self.with_loop(true, Self::repeat)
+        } else if self.accept("do") {
+            Ok(Statement::If(vec![(ALWAYS, self.block_to_end(&[])?)]))
+        } else if self.accept("function") {
+            self.function_statement()
+        } else if self.is_in_loop && self.accept("break") {
+            Ok(Statement::Break)
         } else if self.accept("return") {
             if self.is_at_block_end() || self.peek() == b";" {
-                return Ok(Statement::Return(Expression::Literal(Lua::Nil)));
+                return Ok(Statement::Return(Vec::new()));
             }
-            self.expression().map(Statement::Return)
-        } else if let Some(variable) = self.variable() {
-            self.expect("=")?;
-            Ok(Statement::Assign(variable, self.expression()?))
+            self.several(Self::expression).map(Statement::Return)
         } else {
-            self.call().map(Statement::Call)
+            self.call_or_assignment()
         }
     }
 
     fn local(&mut self) -> Result<Statement> {
+        if self.accept("function") {
+            let name = self.name()?;
+            self.declare(&[name])?;
+            return self.function(Vec::new()).map(Statement::LocalFunction);
+        }
         let names = self.several(Self::name)?;
         let values = if self.accept("=") {
             self.several(Self::expression)?
         } else {
             Vec::new()
         };
-        self.variables.extend(&names);
-        if self.variables.len() > VARIABLES_MAX {
-            return Err(self.error(&format!("more than {VARIABLES_MAX} variables")));
-        }
+        self.declare(&names)?;
         Ok(Statement::Local(names.len(), values))
     }
 
@@ -217,134 +218,82 @@ impl<'a> Parser<'a> {
             branches.push((condition, self.block(&[])?));
         }
         if self.accept("else") {
-            branches.push((Expression::Literal(Lua::Boolean(true)), self.block(&[])?));
+            branches.push((ALWAYS, self.block(&[])?));
         }
         self.expect("end")?;
         Ok(Statement::If(branches))
     }
 
-    fn for_each(&mut self) -> Result<Statement> {
-        let index = self.name()?;
-        if !self.accept(",") {
-            return Err(self.error("the only supported loop is 'for i, item in ipairs(list)'"));
+    fn for_loop(&mut self) -> Result<Statement> {
+        let names = self.several(Self::name)?;
+        let is_numeric = names.len() == 1 && self.accept("=");
+        if !is_numeric {
+            self.expect("in")?;
         }
-        let item = self.name()?;
-        self.expect("in")?;
-        self.expect("ipairs")?;
-        let list = self.between("(", ")")?;
-        self.expect("do")?;
-        let body = self.block(&[index, item])?;
-        self.expect("end")?;
-        Ok(Statement::ForEach(list, body))
+        let values = self.several(Self::expression)?;
+        match values.len() {
+            _ if !is_numeric => Ok(Statement::ForEach(
+                names.len(),
+                values,
+                self.loop_body(&names)?,
+            )),
+            2 | 3 => Ok(Statement::ForRange(values, self.loop_body(&names)?)),
+            _ => Err(self.error("'for' needs a start, a limit and perhaps a step")),
+        }
     }
 
-    fn between(&mut self, open: &str, close: &str) -> Result<Expression> {
-        self.expect(open)?;
-        let inner = self.expression()?;
-        self.expect(close)?;
-        Ok(inner)
+    /// The condition sees the variables of the body, so it becomes its last statement.
+    fn repeat(&mut self) -> Result<Statement> {
+        let outer = self.variables.len();
+        let mut body = self.statements()?;
+        self.expect("until")?;
+        body.push(Statement::If(vec![(
+            self.expression()?,
+            vec![Statement::Break],
+        )]));
+        self.variables.truncate(outer);
+        Ok(Statement::While(ALWAYS, body))
     }
 
-    fn expression(&mut self) -> Result<Expression> {
-        self.nested(|parser| parser.operation(0))
-    }
-
-    /// Takes the operators whose priority is above `limit`.
-    fn operation(&mut self, limit: u8) -> Result<Expression> {
-        let unary = [
-            ("not", Function::Not),
-            ("-", Function::Negate),
-            ("#", Function::Length),
-        ];
-        let mut left = match unary.into_iter().find(|(text, _)| self.accept(text)) {
-            Some((_, function)) => {
-                let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
-                Expression::Apply(function, vec![operand])
-            }
-            None => self.operand()?,
-        };
-        loop {
-            let text = self.peek();
-            // `..` and `^` are right-associative
-            let (priority, right_priority) = match text {
-                b"or" => (1, 1),
-                b"and" => (2, 2),
-                b"==" | b"~=" | b"<" | b"<=" | b">" | b">=" => (3, 3),
-                b".." => (5, 4),
-                b"+" | b"-" => (6, 6),
-                b"*" | b"/" | b"%" => (7, 7),
-                b"^" => (10, 9),
-                _ => (0, 0),
-            };
-            if priority <= limit {
-                return Ok(left);
-            }
+    fn function_statement(&mut self) -> Result<Statement> {
+        let (mut target, mut parameters) = (self.variable()?, Vec::new());
+        while parameters.is_empty() && matches!(self.peek(), b"." | b":") {
+            parameters.extend((self.peek() == b":").then_some(&b"self"[..]));
             self.advance();
-            self.check_nesting(left.height())?;
-            let both = Box::new([
-                left,
-                self.nested(|parser| parser.operation(right_priority))?,
-            ]);
-            left = match Operator::of(text) {
-                Some(operator) => Expression::Binary(operator, both),
-                None if text == b"and" => Expression::And(both),
-                None => Expression::Or(both),
-            };
+            self.descend()?;
+            target = Expression::Index(Box::new([target, Expression::Literal(self.field()?)]));
         }
+        let function = Expression::Function(self.function(parameters)?);
+        Ok(Statement::Assign(vec![target], vec![function]))
     }
 
-    fn operand(&mut self) -> Result<Expression> {
-        if let Some(literal) = self.tokens[0].literal.clone() {
-            self.advance();
-            return Ok(Expression::Literal(literal));
-        }
-        let mut operand = match self.variable() {
-            Some(variable) => Expression::Variable(variable),
-            None if self.accept("{") => return self.list(),
-            None if self.peek() == b"(" => self.between("(", ")")?,
-            None => self.call()?,
-        };
-        loop {
-            let index = if self.peek() == b"[" {
-                self.between("[", "]")?
-            } else if self.accept(".") {
-                Expression::Literal(Lua::String(Bytes::copy_from_slice(self.name()?)))
-            } else {
-                return Ok(operand);
-            };
-            self.check_nesting(operand.height())?;
-            operand = Expression::Binary(Operator::Index, Box::new([operand, index]));
-        }
-    }
-
-    fn list(&mut self) -> Result<Expression> {
-        let mut items = Vec::new();
-        while !self.accept("}") {
-            items.push(self.expression()?);
-            if self.peek() != b"}" {
-                self.expect(",")?;
-            }
-        }
-        Ok(Expression::Apply(Function::List, items))
-    }
-
-    fn call(&mut self) -> Result<Expression> {
-        if self.accept("tonumber") {
-            return Ok(Expression::Apply(
-                Function::ToNumber,
-                vec![self.between("(", ")")?],
-            ));
-        }
-        self.expect("redis")?;
-        self.expect(".")?;
-        let function = if self.accept("pcall") {
-            Function::ProtectedCall
-        } else {
-            self.expect("call").map(|()| Function::Call)?
-        };
+    /// From its list of parameters to its end.
+    fn function(&mut self, mut parameters: Vec<&'a [u8]>) -> Result<Function> {
         self.expect("(")?;
-        let arguments = self.several(Self::expression)?;
+        while self.peek() != b")" && !self.accept("...") {
+            parameters.push(self.name()?);
+            if !self.accept(",") {
+                break;
+            }
+        }
         self.expect(")")?;
-        Ok(Expression::Apply(function, arguments))
+        Ok(Function {
+            parameters: parameters.len(),
+            body: self.with_loop(false, |parser| parser.block_to_end(&parameters))?,
+        })
+    }
+
+    fn call_or_assignment(&mut self) -> Result<Statement> {
+        let mut targets = self.several(|parser| parser.nested(Self::suffixed))?;
+        let is_call = |target: &mut Expression| {
+            matches!(target, Expression::Call(..) | Expression::Method(..))
+        };
+        if targets.len() == 1
+            && let Some(call) = targets.pop_if(is_call)
+        {
+            return Ok(Statement::Call(call));
+        }
+        self.expect("=")?;
+        Ok(Statement::Assign(targets, self.several(Self::expression)?))
     }
 }

@@ -1,34 +1,60 @@
-//! The values of a script, with the operators and conversions of Lua 5.1. Tables cannot be changed.
+//! The values of a script, with the operators and conversions of Lua 5.1.
+//!
+//! A table or closure is a position in a list of the interpreter, which frees all of them when the run ends. So cycles
+//! leak nothing, and no value depends on an address.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::{
+    cmp::Ordering,
+    hash::{Hash, Hasher},
+};
 
 use bytes::Bytes;
 
+use super::library::{Builtin, Library};
 use crate::{
     error::{Error, Result},
-    reply::Reply,
+    number::{format_number, parse_number},
 };
 
 /// Significant digits of a number in a string.
-const CONCAT_DIGITS: i32 = 14;
-/// The same for the argument of a command.
-pub const ARGUMENT_DIGITS: i32 = 17;
+pub const STRING_DIGITS: i32 = 14;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub enum Lua {
     #[default]
     Nil,
     Boolean(bool),
     Number(f64),
     String(Bytes),
-    List(Arc<[Lua]>),
-    /// A status or an error, as a table with the field `ok` or `err`.
-    Reply(Arc<Reply>),
+    Table(usize),
+    Closure(usize),
+    Builtin(&'static Builtin),
+    Library(&'static Library),
+    /// The name of a function that only Redis has.
+    Lacking(&'static str),
+}
+
+/// Tables refuse NaN as a key.
+impl Eq for Lua {}
+
+impl Hash for Lua {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            // adding 0 turns -0 into 0, which it equals
+            Self::Number(number) => (number + 0.0).to_bits().hash(state),
+            Self::String(bytes) => bytes.hash(state),
+            Self::Table(at) | Self::Closure(at) => at.hash(state),
+            Self::Nil
+            | Self::Boolean(_)
+            | Self::Builtin(_)
+            | Self::Library(_)
+            | Self::Lacking(_) => {}
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
 pub enum Operator {
-    Index,
     Concat,
     Equal,
     Unequal,
@@ -58,17 +84,16 @@ impl Operator {
 
     pub fn apply(self, left: &Lua, right: &Lua) -> Result<Lua> {
         Ok(match self {
-            Self::Index => left.index(right)?,
             Self::Concat => {
                 let text = |value: &Lua| {
                     value
-                        .to_bytes(CONCAT_DIGITS)
+                        .to_bytes(STRING_DIGITS)
                         .ok_or_else(|| value.misuse("concatenate"))
                 };
                 Lua::String([text(left)?, text(right)?].concat().into())
             }
-            Self::Equal => Lua::Boolean(left.equals(right)),
-            Self::Unequal => Lua::Boolean(!left.equals(right)),
+            Self::Equal => Lua::Boolean(left == right),
+            Self::Unequal => Lua::Boolean(left != right),
             Self::Order(holds) => Lua::Boolean(match (left, right) {
                 (Lua::Number(a), Lua::Number(b)) => a.partial_cmp(b).is_some_and(holds),
                 (Lua::String(a), Lua::String(b)) => holds(a.cmp(b)),
@@ -80,17 +105,26 @@ impl Operator {
 }
 
 impl Lua {
+    pub fn text(text: impl Into<Bytes>) -> Self {
+        Self::String(text.into())
+    }
+
+    pub fn count(count: usize) -> Self {
+        Self::Number(count as f64)
+    }
+
     pub fn is_true(&self) -> bool {
         !matches!(self, Self::Nil | Self::Boolean(false))
     }
 
-    fn type_name(&self) -> &'static str {
+    pub fn type_name(&self) -> &'static str {
         match self {
             Self::Nil => "nil",
             Self::Boolean(_) => "boolean",
             Self::Number(_) => "number",
             Self::String(_) => "string",
-            Self::List(_) | Self::Reply(_) => "table",
+            Self::Table(_) | Self::Library(_) => "table",
+            Self::Closure(_) | Self::Builtin(_) | Self::Lacking(_) => "function",
         }
     }
 
@@ -101,56 +135,12 @@ impl Lua {
         ))
     }
 
-    fn equals(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Nil, Self::Nil) => true,
-            (Self::Boolean(a), Self::Boolean(b)) => a == b,
-            (Self::Number(a), Self::Number(b)) => a.eq(b),
-            (Self::String(a), Self::String(b)) => a == b,
-            (Self::List(a), Self::List(b)) => Arc::ptr_eq(a, b),
-            (Self::Reply(a), Self::Reply(b)) => Arc::ptr_eq(a, b),
-            _ => false,
-        }
-    }
-
-    fn index(&self, index: &Self) -> Result<Self> {
-        Ok(match (self, index) {
-            (Self::List(items), Self::Number(at)) if at.fract() == 0.0 && *at >= 1.0 => {
-                let item = usize::try_from(*at as i64)
-                    .ok()
-                    .and_then(|at| items.get(at - 1));
-                item.cloned().unwrap_or_default()
-            }
-            (Self::Reply(reply), Self::String(field)) => match (&**reply, &field[..]) {
-                (Reply::Status(text), b"ok") => Self::String(Bytes::from(*text)),
-                (Reply::Error(text), b"err") => Self::String(text.clone().into()),
-                _ => Self::Nil,
-            },
-            (Self::List(_) | Self::Reply(_) | Self::String(_), _) => Self::Nil,
-            _ => return Err(self.misuse("index")),
-        })
-    }
-
-    pub fn length(&self) -> Result<usize> {
+    /// The bytes that an operation may read.
+    pub fn size(&self) -> usize {
         match self {
-            Self::String(bytes) => Ok(bytes.len()),
-            Self::List(items) => Ok(items
-                .iter()
-                .rposition(|item| !matches!(item, Self::Nil))
-                .map_or(0, |last| last + 1)),
-            Self::Reply(_) => Ok(0),
-            _ => Err(self.misuse("get length of")),
+            Self::String(bytes) => bytes.len(),
+            _ => 0,
         }
-    }
-
-    /// Those of a table, up to the first `nil`.
-    pub fn items(&self) -> Result<impl Iterator<Item = &Self>> {
-        let items: &[Self] = match self {
-            Self::List(items) => items,
-            Self::Reply(_) => &[],
-            _ => return Err(self.misuse("iterate over")),
-        };
-        Ok(items.iter().take_while(|item| !matches!(item, Self::Nil)))
     }
 
     pub fn to_number(&self) -> Option<f64> {
@@ -172,51 +162,5 @@ impl Lua {
             Self::Number(number) => Some(format_number(*number, digits).into()),
             _ => None,
         }
-    }
-}
-
-impl From<Reply> for Lua {
-    fn from(reply: Reply) -> Self {
-        match reply {
-            Reply::Integer(number) => Self::Number(number as f64),
-            Reply::Bulk(bytes) => Self::String(bytes),
-            Reply::Null => Self::Boolean(false),
-            Reply::Array(items) => Self::List(items.into_iter().map(Self::from).collect()),
-            other => Self::Reply(Arc::new(other)),
-        }
-    }
-}
-
-pub fn parse_number(text: &[u8]) -> Option<f64> {
-    let text = str::from_utf8(text.trim_ascii()).ok()?;
-    match text.split_once(['x', 'X']) {
-        Some((zero @ ("0" | "+0" | "-0"), hex)) if !hex.starts_with('+') => {
-            let magnitude = u128::from_str_radix(hex, 16).ok()? as f64;
-            Some(if zero == "-0" { -magnitude } else { magnitude })
-        }
-        _ => text.parse().ok(),
-    }
-}
-
-/// As `%g` of C does with this precision.
-fn format_number(number: f64, digits: i32) -> String {
-    let decimals = |exponent: i32| (digits - 1 - exponent).unsigned_abs() as usize;
-    let scientific = format!("{number:.*e}", decimals(0));
-    let Some((mantissa, exponent)) = scientific.split_once('e') else {
-        return scientific.to_ascii_lowercase();
-    };
-    let exponent: i32 = exponent.parse().unwrap_or_default();
-    if (-4..digits).contains(&exponent) {
-        without_trailing_zeros(&format!("{number:.*}", decimals(exponent))).to_owned()
-    } else {
-        format!("{}e{exponent:+03}", without_trailing_zeros(mantissa))
-    }
-}
-
-fn without_trailing_zeros(decimal: &str) -> &str {
-    if decimal.contains('.') {
-        decimal.trim_end_matches('0').trim_end_matches('.')
-    } else {
-        decimal
     }
 }

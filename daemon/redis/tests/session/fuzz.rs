@@ -7,8 +7,8 @@ use proptest::{
     sample::{Index, select},
 };
 
-use super::{Client, port};
-use crate::{Decoder, Protocol, Reply, Scan, table::COMMANDS};
+use super::{Client, port, scan_for};
+use crate::{Decoder, Protocol, Reply, table::COMMANDS};
 
 fn one_of(words: &'static str) -> impl Strategy<Value = String> + Clone {
     select(words.split(' ').collect::<Vec<_>>()).prop_map(str::to_owned)
@@ -32,7 +32,7 @@ fn damaged(input: impl Strategy<Value = Vec<u8>>) -> impl Strategy<Value = Vec<u
 
 fn request() -> impl Strategy<Value = Vec<Bytes>> {
     let word = one_of(
-        "k k j 0 1 3 -1 9223372036854775807 -9223372036854775808 NX XX GT LT GET EX PX KEEPTTL PERSIST MATCH COUNT AUTH SETNAME SETINFO LOAD return",
+        "k k j 0 1 3 -1 9223372036854775807 -9223372036854775808 NX XX GT LT GET EX PX KEEPTTL PERSIST MATCH COUNT AUTH SETNAME SETINFO LOAD return EXAT INCR CH BYSCORE BYLEX REV LIMIT WITHSCORES inf -inf (1 [k - + 0.5",
     );
     let word = prop_oneof![9 => word.prop_map(Bytes::from), 1 => vec(any::<u8>(), 0..4).prop_map(Bytes::from)];
     (select(COMMANDS), vec(word, 0..6)).prop_map(|((name, _, most), words)| {
@@ -67,30 +67,58 @@ fn decoded(bytes: &[u8], piece: usize, bytes_max: usize) -> (Vec<Vec<Bytes>>, Op
     (requests, None)
 }
 
+const FUNCTIONS: &str = "assert error ipairs next pairs pcall select tonumber tostring type unpack f \
+    math.abs math.fmod math.max math.modf math.random math.randomseed redis.call redis.error_reply redis.sha1hex \
+    redis.status_reply string.byte string.char string.find string.format string.gmatch string.gsub string.match \
+    string.rep string.sub string.upper table.concat table.insert table.maxn table.remove table.sort";
+
+/// Any function gets any arguments, and calls are protected, so that the script continues after their errors.
 fn script() -> impl Strategy<Value = Vec<u8>> {
-    let leaf =
-        one_of(r"a b 0 1 2.5 1e308 1e-320 0xff (0/0) nil true '7' '\10' KEYS ARGV KEYS[1] ARGV[1]");
-    let expression = leaf.prop_recursive(4, 12, 2, |inner| {
-        let forms = one_of("(@)+$ (@)/$ (@)%$ (@)^$ (@)..($) @==$ @<$ (@)or($) (@)and($) -(@) #@ not(@) {@,$} (@)[$] (@).err tonumber(@) redis.call('set',KEYS[1],@,'px',$) redis.pcall('incrby',@,$)");
-        (forms, inner.clone(), inner).prop_map(|(form, x, y)| form.replace('@', &x).replace('$', &y))
+    let leaf = prop_oneof![
+        6 => one_of(r"a b t t f ... 0 1 2 -1 2.5 1e308 -1e308 2^31 -2^31 1e-320 0xff (0/0) nil true '7' '\10' [[ab]] '' KEYS ARGV KEYS[1] ARGV[1] math"),
+        1 => one_of(FUNCTIONS),
+        2 => r"[ab%d()\[\]^$.*+?0-9sfgx-]{0,7}".prop_map(|text| format!("'{text}'")),
+    ];
+    let expression = leaf.prop_recursive(4, 16, 4, |inner| {
+        let forms = one_of("(@)+~ (@)/~ (@)%~ (@)^~ (@)..(~) @==~ @<~ (@)or(~) (@)and(~) -(@) #(@) not(@) {@,~} {[(@)]=~,x=1} (@)[(~)] (@).err (@):sub(~) (function(...)return(@),~;end)(1) redis.call('set',KEYS[1],@,'px',~) redis.pcall('incrby',@,~) redis.pcall('zadd',KEYS[1],@,~)");
+        let call = |(function, arguments): (String, Vec<String>)| format!("select(2, pcall({}))", [vec![function], arguments].concat().join(", "));
+        prop_oneof![
+            1 => (forms, inner.clone(), inner.clone()).prop_map(|(form, x, y)| form.replace('@', &x).replace('~', &y)),
+            2 => (one_of(FUNCTIONS), vec(inner, 0..5)).prop_map(call),
+        ]
     });
     let simple = (
-        select(&["a = ", "local b = ", "local b, a = ", "--[=[]=] b = "][..]),
+        select(
+            &[
+                "a = ",
+                "local b = ",
+                "local b, a = ",
+                "--[=[]=] b = ",
+                "t[#t + 1], t.x = ",
+                "t[b] = ",
+            ][..],
+        ),
         expression.clone(),
     );
     let statements = simple
-        .prop_map(|(start, value)| format!("{start}{value}"))
+        .prop_map(|(start, value)| format!("{start}{value};"))
         .prop_recursive(3, 8, 2, move |inner| {
-            (0..3, expression.clone(), inner.clone(), inner).prop_map(
+            (0..9, expression.clone(), inner.clone(), inner).prop_map(
                 |(form, value, first, second)| match form {
                     0 => format!("if {value} then {first} else {second} return b end"),
-                    1 => format!("for i, b in ipairs({{1, {value}}}) do {first} end {second}"),
+                    1 => format!("for i, b in pairs({{1, {value}}}) do {first} end {second}"),
+                    2 => format!("for b = 1, {value} do {first} if a then break end end {second}"),
+                    3 => format!("repeat {first} until {value}; {second}"),
+                    4 => format!("local function f(b, ...) {first} return {value} end {second}"),
+                    5 => format!(
+                        "for k, b in pairs(t) do pcall(function(...) {first} end) end {second}"
+                    ),
                     _ => format!("{first}\n{second}"),
                 },
             )
         });
     statements.prop_map(|body| {
-        format!("local a, b = redis.call('incr', KEYS[1]), 2 {body} return {{a, b}}").into()
+        format!("local a, b, t, f = redis.call('incr', KEYS[1]), 2, {{3, 1}}, next {body} return {{a, b, t}}").into()
     })
 }
 
@@ -139,7 +167,7 @@ proptest! {
         let mut client = Client::new(&port);
         for words in requests {
             let before = client.values.clone();
-            if let error @ Reply::Error(_) = client.send(&words) {
+            if let error @ (Reply::Error(_) | Reply::Unsupported(_)) = client.send(&words) {
                 let mut line = Vec::new();
                 error.encode(Protocol::Resp2, &mut line);
                 assert_eq!(memchr::memchr(b'\n', &line), Some(line.len() - 1));
@@ -149,7 +177,7 @@ proptest! {
     }
 
     #[test]
-    fn each_script_of_the_subset_compiles(script in script()) {
+    fn each_script_compiles(script in script()) {
         let reply = eval(&mut Client::new(&port()), script);
         assert!(!reply.contains("compiling"), "{reply}");
     }
@@ -159,7 +187,7 @@ proptest! {
         let port = port();
         let mut client = Client::new(&port);
         let reply = eval(&mut client, script);
-        assert!(!reply.contains("support") || client.values.is_empty(), "{reply}");
+        assert!(!reply.starts_with("-ERR ringd does not support") || client.values.is_empty(), "{reply}");
     }
 
     #[test]
@@ -167,7 +195,7 @@ proptest! {
         pattern in damaged("[ab*?]{0,6}".prop_map(String::into_bytes)),
         key in "[ab]{0,6}",
     ) {
-        if let Ok(scan) = Scan::parse(b"0", &["MATCH".into(), pattern.clone().into()]) {
+        if let Some(scan) = scan_for(pattern.clone()) {
             let is_simple = !pattern.contains(&b'[') && !pattern.contains(&b'\\');
             assert!(scan.matches(&key) == matches_by_backtracking(&pattern, key.as_bytes()) || !is_simple);
         }

@@ -1,5 +1,7 @@
 //! Sessions on a map of values. The workspace's `tests/redis/` compares the replies with those of a real Redis.
 
+mod collections;
+mod databases;
 mod fuzz;
 mod pipelines;
 mod scripts;
@@ -7,10 +9,19 @@ mod scripts;
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use ringmaster_shared::{key::Key, version::Value};
+use ringmaster_shared::{
+    key::Key,
+    version::{Revision, Value},
+};
 
-use crate::{Access, Action, Decoder, Identity, Login, Port, Reply, Scan, Session};
+use crate::{
+    Abilities, Access, Action, Decoder, Identity, Job, Login, Port, Reply, Scan, Session, Work,
+};
 
+const ALL: Abilities = Abilities {
+    has_databases: true,
+    has_collections: true,
+};
 const NOW: u64 = 1_000_000;
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
@@ -29,13 +40,23 @@ fn port() -> Port {
     let identity = Identity {
         node_id: "a".into(),
         version: "1",
+        memory_bytes: Box::new(|| 7),
     };
-    Port::new(identity, VALUE_BYTES_MAX)
+    Port::new(identity, VALUE_BYTES_MAX, std::sync::Arc::default(), 0)
+}
+
+fn scan_for(pattern: impl Into<Bytes>) -> Option<Scan> {
+    let words = ["SCAN".into(), "0".into(), "match".into(), pattern.into()];
+    match Session::new(&port()).handle(&words, &mut true, ALL, NOW).1 {
+        Action::Work(Work::Scan(scan)) => Some(scan),
+        _ => None,
+    }
 }
 
 struct Client<'a> {
     session: Session<'a>,
     is_logged_in: bool,
+    abilities: Abilities,
     values: BTreeMap<Key, Value>,
 }
 
@@ -44,29 +65,47 @@ impl<'a> Client<'a> {
         Self {
             session: Session::new(port),
             is_logged_in: true,
+            abilities: ALL,
             values: BTreeMap::new(),
         }
     }
 
-    /// Also checks that each program does only what it declares.
     fn send(&mut self, words: &[Bytes]) -> Reply {
-        let job = match self.session.handle(words, &mut self.is_logged_in).1 {
+        match self
+            .session
+            .handle(words, &mut self.is_logged_in, self.abilities, NOW)
+            .1
+        {
             Action::Reply(reply) => return reply,
-            Action::Scan(_) | Action::Quit => return Reply::OK,
-            Action::Run(job) => job,
-        };
+            Action::Work(Work::Job(job)) => return self.run(job),
+            Action::Work(Work::SetEach(jobs)) => {
+                for job in jobs {
+                    self.run(job);
+                }
+            }
+            Action::Work(Work::Watch(key)) => self.session.watch(key, Revision::default()),
+            Action::Work(Work::Scan(_) | Work::Rename(_)) | Action::Quit => {}
+        }
+        Reply::OK
+    }
+
+    /// Also checks that the program does only what it declares, and the same each time.
+    fn run(&mut self, job: Job) -> Reply {
         let (program, mut replies) = (job.program, Vec::new());
         for key in job.keys {
             let held = self.values.remove(&key);
-            let next = program.value_after(held.as_ref(), NOW);
+            let outcome = program.outcome(held.as_ref(), NOW);
+            let next = outcome.value;
             match program.access() {
                 Access::Read => assert_eq!(next, held),
-                Access::Overwrite => assert_eq!(next, program.value_after(None, NOW)),
+                Access::Overwrite if outcome.reply != Reply::OK => assert_eq!(next, held),
+                Access::Overwrite => assert_eq!(next, program.outcome(None, NOW).value),
                 Access::Delete => assert!(next.is_none() || next == held),
                 Access::Update => {}
             }
-            assert!(program.may_set_deadline() || next == program.value_after(held.as_ref(), 0));
-            replies.push(program.reply(held.as_ref(), NOW));
+            assert!(program.may_set_deadline() || next == program.outcome(held.as_ref(), 0).value);
+            assert_eq!(outcome.reply, program.reply(held.as_ref(), NOW));
+            replies.push(outcome.reply);
             self.values.extend(next.map(|value| (key, value)));
         }
         program.combine(replies)
@@ -118,6 +157,13 @@ fn commands_reply_as_redis_does() {
         ("SETEX k 9 v; SET k w; PTTL k", ":-1"),
         ("SETEX k 9 v; EXPIRE k 5 GT; EXPIRE k 7 LT; PTTL k", ":7000"),
         ("SET k v; EXPIRE k 0; EXISTS k", ":0"),
+        ("SET k v PXAT 1001500; TTL k", ":2"),
+        ("SET k v; EXPIREAT k 2000; PEXPIRETIME k", ":2000000"),
+        ("SET k v; SET k w EXAT 1000; EXISTS k", ":0"),
+        ("SET k v; SET k w EXAT 900000000; GET k", "$1 v"),
+        ("SET k abcd; GETRANGE k -3 2", "$2 bc"),
+        ("SET k 0.1; INCRBYFLOAT k 0.2", "$3 0.3"),
+        ("MSET k 1 j 2 k 3; MGET k j", "*2 $1 3 $1 2"),
         ("SET k v; DEL k k j", ":1"),
         ("SET k v; MGET k j", "*2 $1 v $-1"),
         (
@@ -139,15 +185,17 @@ fn commands_reply_as_redis_does() {
 fn what_is_outside_the_table_is_named_and_discards_its_transaction() {
     let port = port();
     for (line, named) in [
-        ("HSET k f v", "'HSET'"),
-        ("SET k v EXAT 1", "EXAT"),
+        ("LPUSH k v", "'LPUSH'"),
+        ("SET k v IFEQ 1", "IFEQ"),
+        ("RENAME k j", "one key"),
+        ("MSET k 1 j 2", "one key"),
         ("SET k v EX 400000000", "ten years"),
         ("GET other", "one key"),
         ("GET ''", "1 to 1024 bytes"),
         (r#"GET "\xff""#, "UTF-8"),
-        ("SELECT 1", "database 0"),
+        ("SELECT 1; GET k", "one key"),
         ("SCAN 0", "SCAN"),
-        ("EVAL 'while true do end' 1 k", "'while'"),
+        ("EVAL 'while true' 1 k", "ends too early"),
         (&"INCR k;".repeat(256), "256 commands"),
     ] {
         let mut client = Client::new(&port);
@@ -221,13 +269,13 @@ fn a_pattern_has_a_literal_prefix_and_matches_bytes() {
         ("k[\\]x]", "k", "k]", "k\\"),
         ("??", "", "é", "e"),
     ] {
-        let scan = Scan::parse(b"0", &["match".into(), pattern.into()]).expect("valid");
+        let scan = scan_for(pattern).expect("valid");
         assert_eq!(scan.prefix, prefix);
         assert!(scan.matches(matching) && !scan.matches(other), "{pattern}");
     }
-    let with_elements = |count| Scan::parse(b"0", &["match".into(), "?".repeat(count).into()]);
+    let with_elements = |count| scan_for("?".repeat(count));
     assert!(with_elements(127).expect("valid").matches(&"x".repeat(127)));
-    assert!(with_elements(128).is_err());
+    assert!(with_elements(128).is_none());
 }
 
 #[test]
@@ -246,4 +294,81 @@ fn a_bad_request_is_refused_before_the_rest_arrives() {
         let decoded = Decoder::default().decode(&mut input.into(), 4096);
         assert!(decoded.is_err(), "{input}");
     }
+}
+
+#[test]
+fn a_large_request_without_a_token_names_the_token() {
+    for input in ["*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$5000\r\n", &"x".repeat(4096)] {
+        let decode = |is_logged_in: bool| {
+            Session::decode(&mut Decoder::default(), &mut input.into(), &is_logged_in)
+        };
+        assert!(matches!(decode(false), Err(Reply::Error(why)) if why.starts_with("NOAUTH")));
+        assert_eq!(decode(true), Ok(None));
+    }
+}
+
+#[test]
+fn only_the_size_of_a_request_limits_its_keys() {
+    let port = port();
+    let keys: Vec<_> = (0..20_000).map(|n| format!("k{n}")).collect();
+    let mut words = vec!["DEL"];
+    words.extend(keys.iter().map(String::as_str));
+    assert_eq!(Client::new(&port).words(&words), ":0");
+}
+
+#[test]
+fn a_refusal_names_what_the_client_lacks_unless_libraries_only_try_it() {
+    let port = port();
+    for (line, lacks) in [
+        ("lpush k v", Some("LPUSH")),
+        ("script flush", Some("SCRIPT FLUSH")),
+        ("EVAL return(cjson) 0", Some("'cjson' in scripts")),
+        (
+            "EVAL return 2 a b",
+            Some("more than one key in a transaction or script"),
+        ),
+        ("CONFIG GET timeout", None),
+        ("CLIENT MAINT_NOTIFICATIONS ON", None),
+    ] {
+        let words: Vec<_> = line.split(' ').map(Bytes::from).collect();
+        let Reply::Unsupported(refusal) = Client::new(&port).send(&words) else {
+            panic!("{line}")
+        };
+        assert_eq!(refusal.lacks.as_deref(), lacks);
+    }
+}
+
+#[test]
+fn a_transaction_uses_its_watched_key_and_never_runs_after_a_failed_watch() {
+    let port = port();
+    for (lines, runs) in [
+        ("WATCH k k; WATCH k", true),
+        ("WATCH j", false),
+        ("WATCH k j", false),
+        ("WATCH j; WATCH k", false),
+        ("WATCH k j; UNWATCH", true),
+        ("WATCH j; MULTI; DISCARD", true),
+    ] {
+        let mut client = Client::new(&port);
+        let reply = client.call(&format!("{lines}; MULTI; SET k 1; EXEC"));
+        assert_eq!(
+            (reply == "*1 +OK", !client.values.is_empty()),
+            (runs, runs),
+            "{lines}"
+        );
+    }
+    let mut client = Client::new(&port);
+    client.call("WATCH k; MULTI; DEL k");
+    let exec = client.session.handle(&["EXEC".into()], &mut true, ALL, NOW);
+    assert!(matches!(exec.1, Action::Work(Work::Job(job)) if !job.program.is_bare_delete()));
+    // the node could not read the key, so it has passed no revision
+    let mut client = Client::new(&port);
+    client
+        .session
+        .handle(&["WATCH".into(), "k".into()], &mut true, ALL, NOW);
+    assert!(
+        client
+            .call("MULTI; SET k 1; EXEC")
+            .starts_with("-EXECABORT")
+    );
 }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use ringmaster_shared::version::Value;
 
-use super::{NOW, port};
-use crate::{Action, Following, Job, Pipeline, Session};
+use super::{ALL, NOW, port};
+use crate::{Action, Following, Job, Pipeline, Session, Work};
 
 /// `lines` are inline commands that end with semicolons.
 fn jobs(first: &str, lines: &str) -> (Job, Vec<Following>) {
@@ -13,10 +13,11 @@ fn jobs(first: &str, lines: &str) -> (Job, Vec<Following>) {
         .split(' ')
         .map(|w| Bytes::from(w.to_owned()))
         .collect();
-    let Action::Run(job) = Session::new(&port).handle(&words, &mut true).1 else {
+    let mut session = Session::new(&port);
+    let Action::Work(Work::Job(job)) = session.handle(&words, &mut true, ALL, NOW).1 else {
         panic!("{first}")
     };
-    let following = port.following_updates(&job, lines.replace(';', "\n").as_bytes());
+    let following = session.following_updates(&job, lines.replace(';', "\n").as_bytes());
     (job, following)
 }
 
@@ -33,6 +34,8 @@ fn only_the_next_updates_of_the_same_key_follow() {
         ("INCR k", "DEL k;INCR k;", 0),
         ("DEL k", "INCR k;", 0),
         // these change the session, or get their own error
+        ("INCR k", "SELECT 0;INCR k;", 0),
+        ("INCR k", "WATCH k;INCR k;", 0),
         ("INCR k", "MULTI;INCR k;", 0),
         ("INCR k", "AUTH k;INCR k;", 0),
         ("INCR k", "INCRBY k x;INCR k;", 0),

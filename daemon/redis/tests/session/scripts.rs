@@ -1,4 +1,4 @@
-//! The subset of Lua, and its limits.
+//! Lua, and its limits.
 
 use super::{Client, port};
 
@@ -35,6 +35,46 @@ fn scripts_compute_as_lua_does() {
         ),
         ("--[[ return 1\n]] return #'\\65\\n' -- two", ":2"),
         ("return tonumber(ARGV[2])", "$-1"),
+        (
+            "if false then return cjson.decode('1') end return (table.unpack or unpack)({4})",
+            ":4",
+        ),
+        (
+            "local function counter() local n = 0 return function() n = n + 1 return n end end \
+             local a, b = counter(), counter() a() return {a(), b()}",
+            "*2 :2 :1",
+        ),
+        (
+            "local t = {x = 1, 5} t[2] = 6 for k in pairs(t) do t[k] = nil end return next(t) == nil",
+            ":1",
+        ),
+        (
+            "local t = {} for i = 3, 1, -1 do t[i] = i end table.sort(t, function(a, b) return a > b end) return t",
+            "*3 :3 :2 :1",
+        ),
+        (
+            "return ('%5.1f|%03d'):format(math.pi, 7) .. ('a=1'):gsub('(%a)=(%d)', '%2%1')",
+            "$11   3.1|0071a",
+        ),
+        (
+            "return {pcall(error, {err = 'MINE x'})}",
+            "*2 $-1 $6 MINE x",
+        ),
+        (
+            "local t, s = {[1] = 'x', 'a'}, '' t[3] = 'c' t[2] = 'b' for _, v in pairs(t) do s = s .. v end return s",
+            "$3 abc",
+        ),
+        (
+            "return redis.call('incrbyfloat', KEYS[1], ('0'):rep(500))",
+            "-ERR value is not a valid float",
+        ),
+        ("return redis.error_reply('no')", "-ERR no"),
+        ("return redis.status_reply('a\\nb')", "+a b"),
+        ("return redis.call('time')[1]", "$4 1000"),
+        (
+            "global = 1",
+            "-ERR script: attempt to set a global variable",
+        ),
         ("return redis.call('ping').ok", "$4 PONG"),
         ("return redis.pcall('incr', KEYS[1]).err ~= nil", ":1"),
         (
@@ -47,18 +87,43 @@ fn scripts_compute_as_lua_does() {
 }
 
 #[test]
-fn a_script_beyond_the_subset_or_a_limit_changes_nothing() {
+fn a_script_beyond_the_library_or_a_limit_changes_nothing() {
     let doubled = |step: &str| format!("local a = 'x' {} return a", step.repeat(30));
     for (script, named) in [
-        ("if false then return cjson.decode('1') end", "'cjson'"),
-        ("local function f() end", "'function'"),
-        ("for i = 1, 2 do end", "loop"),
-        ("global = 1", "'global'"),
-        ("redis.pcall('hset', KEYS[1], 1, 2)", "'hset'"),
+        ("pcall(function() return cjson.decode('1') end)", "'cjson'"),
+        ("local f = math.sin pcall(f, 1)", "'sin'"),
+        ("return {double = 3.5}", "'double'"),
+        (
+            "for i = 1, 500 do string.format('%.99g', 1e308) end",
+            "100000 steps",
+        ),
+        ("KEYS[1]:dump()", "'dump'"),
+        ("break", "'break'"),
+        (
+            "while true do pcall(function() while true do end end) end",
+            "100000 steps",
+        ),
+        (
+            "local t = {} for i = 1, math.huge do t[i] = {} end",
+            "100000 steps",
+        ),
+        ("unpack({}, 1, 2 ^ 30)", "100000 steps"),
+        ("table.insert({}, -2 ^ 30, 1)", "100000 steps"),
+        ("local t = {} t[1] = t return t", "nesting"),
+        ("string.rep('x', 2 ^ 30)", "bytes of strings"),
+        (
+            "string.find(('a'):rep(60), ('a*'):rep(12) .. 'b')",
+            "bytes of strings",
+        ),
+        (
+            "string.gsub(('a'):rep(2000), '.', ('b'):rep(9000))",
+            "bytes of strings",
+        ),
+        ("redis.pcall('lpush', KEYS[1], 1)", "'lpush'"),
         ("redis.pcall('get', 'other')", "another key"),
         ("redis.pcall('eval', 'return 1', 0)", "EVAL"),
         (&doubled("a = a .. a "), "bytes of strings"),
-        (&doubled("a = {a, a} "), "1000 steps"),
+        (&doubled("a = {a, a} "), "100000 steps"),
         (
             &doubled("a = {{{{{{{{{{{{{{{{{{{{{{{{a}}}}}}}}}}}}}}}}}}}}}}}} "),
             "nesting",
@@ -76,6 +141,10 @@ fn a_script_beyond_the_subset_or_a_limit_changes_nothing() {
         ("return 1", "^1"),
         ("return KEYS", "[1]"),
         ("", "if 1 then "),
+        ("", "do "),
+        ("return ", "f("),
+        ("return f", "()"),
+        ("function KEYS", ".a"),
     ] {
         let (reply, _) = run(&format!("{start}{}", repeated.repeat(1500)));
         assert!(reply.contains("nesting"), "{repeated}: {reply}");
@@ -93,4 +162,39 @@ fn the_oldest_of_too_many_scripts_is_forgotten() {
     assert_eq!(client.call(call), ":1");
     client.call("EVAL return 0");
     assert!(client.call(call).starts_with("-NOSCRIPT"));
+}
+
+#[test]
+fn the_deepest_script_needs_half_of_a_threads_stack_at_most() {
+    let deepest = || {
+        for script in [
+            "local function f() return f() end f()",
+            "local function f() pcall(f) end f()",
+            "local function f() for k in f do end end f()",
+            "local function f() table.sort({1, 2, 3, 4, 5, 6, 7, 8}, f) end f()",
+            "local function f() string.match('', ('()'):rep(60)) string.gsub('a', '.', f) end f()",
+            &format!("return {}", "function() return ".repeat(100)),
+            &format!("return {}", "{x = ".repeat(100)),
+        ] {
+            let (reply, has_written) = run(script);
+            assert!(
+                reply.contains("levels of") && !has_written,
+                "{script}: {reply}"
+            );
+        }
+    };
+    let thread = std::thread::Builder::new()
+        .stack_size(1 << 20)
+        .spawn(deepest);
+    thread.expect("started").join().expect("ended");
+}
+
+#[test]
+fn consecutive_calls_get_other_microseconds_and_random_numbers() {
+    let port = port();
+    let mut client = Client::new(&port);
+    for script in ["return redis.call('time')[2]", "return math.random(2 ^ 30)"] {
+        let mut call = || client.words(&["EVAL", script, "1", "k"]);
+        assert_ne!(call(), call());
+    }
 }

@@ -41,6 +41,7 @@ fn topology(rf: u16, transition: Option<Transition>) -> Topology {
         accepts_deadlines: false,
         accepts_anchors: false,
         accepts_format_6: false,
+        has_redis_databases: false,
     }
 }
 

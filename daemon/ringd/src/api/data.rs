@@ -263,6 +263,7 @@ pub async fn write(
             keep_ttl: false,
         },
     };
+    service.check_format(Some(&put.value))?;
     let in_body = put.context.as_deref();
     let mut order = order(&service, key, &headers, in_body, options.consistency)?;
     let in_query = Lifetime::parse(options.ttl, options.expires_at)?;

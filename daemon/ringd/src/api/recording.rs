@@ -243,6 +243,7 @@ impl Recording {
                 took_ms: took.as_millis() as u64,
                 status: refusal.map_or(response.status().as_u16(), ErrorCode::http_status),
                 error: refusal,
+                lacks: None,
                 keys,
                 bytes: request.body_bytes.saturating_add(sent),
                 waited_for: delay.replica.into_iter().chain(missing).collect(),

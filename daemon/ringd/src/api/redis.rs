@@ -5,13 +5,14 @@ mod connection;
 mod credentials;
 mod execute;
 mod recording;
+mod several_keys;
 mod transport;
 mod updates;
 
 use std::sync::Arc;
 
 use ringd_node::SharedNode;
-use ringd_redis::{Identity, Port, Reply};
+use ringd_redis::{Abilities, Identity, Port, Reply};
 use ringmaster_shared::error::ErrorCode;
 
 pub use self::{connection::Connection, transport::Transport};
@@ -25,17 +26,27 @@ pub struct RedisApi {
 
 impl RedisApi {
     pub fn new(state: ApiState) -> Arc<Self> {
-        let node = &state.node;
+        let (node, measured) = (&state.node, state.node.clone());
         let identity = Identity {
             node_id: node.facts.id.to_string(),
             version: node.facts.build.version,
+            memory_bytes: Box::new(move || measured.memory_bytes().unwrap_or(0)),
         };
-        let port = Port::new(identity, node.config.limits.value_bytes);
+        let (value_bytes, scripts) = (node.config.limits.value_bytes, node.redis.scripts.clone());
+        let port = Port::new(identity, value_bytes, scripts, rand::random());
         Arc::new(Self { state, port })
     }
 
     pub fn node(&self) -> &SharedNode {
         &self.state.node
+    }
+
+    fn abilities(&self) -> Abilities {
+        let topology = self.node().topology.current();
+        topology.map_or_else(Abilities::default, |topology| Abilities {
+            has_databases: topology.has_redis_databases,
+            has_collections: topology.accepts_format_6,
+        })
     }
 }
 

@@ -163,7 +163,7 @@ async fn begin(
     changed.map_err(|error| not_committed(&error, base.epoch))
 }
 
-fn not_committed(error: &RingChangeError, base: Epoch) -> ApiError {
+pub(super) fn not_committed(error: &RingChangeError, base: Epoch) -> ApiError {
     let no_quorum = |outcome: &str| {
         ApiError::new(ErrorCode::QuorumNotMet, error.to_string())
             .details(json!({ "base_epoch": base, "outcome": outcome }))

@@ -51,6 +51,7 @@ fn topology() -> Topology {
         accepts_deadlines: false,
         accepts_anchors: false,
         accepts_format_6: false,
+        has_redis_databases: false,
     }
 }
 
@@ -260,6 +261,9 @@ fn requests() -> Vec<Request> {
         Request::Usage {
             json: "{}".to_owned(),
         },
+        Request::Script {
+            digest: "a".to_owned(),
+        },
     ]
 }
 
@@ -467,6 +471,9 @@ fn responses() -> Vec<Response> {
         json: "{}".to_owned(),
     });
     all.extend(responses_with_cutoffs());
+    all.push(Response::Script {
+        source: Some(vec![1]),
+    });
     all
 }
 

@@ -16,6 +16,7 @@ use crate::{
         is_lock,
         undo::{self, Recorder},
     },
+    bulk::value_limit,
     bulk::{AT_ONCE, Found, Tally},
     format,
 };
@@ -94,9 +95,11 @@ impl Restore {
                 "{key:?}: expires_at may be at most ten years ahead"
             ));
         }
-        let limit = self.status.node.uniform.get("limits.value_bytes")?;
-        let limit: usize = limit.parse().ok()?;
-        let sizes = entry.values.iter().map(|value| value.content.bytes());
+        let limit = value_limit(&self.status)?;
+        let sizes = entry
+            .values
+            .iter()
+            .map(|value| value.content.stored_bytes());
         let (key, bytes) = (&entry.key, sizes.max()?);
         (bytes > limit)
             .then(|| format!("{key:?}: the value has {bytes} bytes, {limit} are allowed"))

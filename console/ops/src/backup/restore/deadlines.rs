@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use jiff::Timestamp;
+use ringmaster_shared::api::ring::RingResponse;
 use tokio::task::spawn_blocking;
 
 use super::Plan;
@@ -32,6 +33,7 @@ impl std::error::Error for DeadlinesRefused {}
 /// The clock by which the values of the input are due. Fails if the cluster would refuse one that is not.
 pub(super) async fn clock_for(
     cluster: &Cluster,
+    ring: &RingResponse,
     input: &Input,
     plan: &Plan,
     observer: Observer,
@@ -42,8 +44,7 @@ pub(super) async fn clock_for(
     if !input.has_deadlines() {
         return Ok(Clock::at(Timestamp::MIN));
     }
-    let ring = cluster.ring().await?;
-    let clock = cluster.clock(&ring).await?;
+    let clock = cluster.clock(ring).await?;
     if let Some(error) = clock.own_error() {
         (observer.notice)(&format!(
             "warning: the clock of this machine is {} from the cluster's; deadlines are judged by the cluster's",

@@ -7,6 +7,7 @@ use anyhow::{Context, ensure};
 use ringmaster_shared::{
     api::data::{BatchPut, BatchPutRequest},
     json_text::JsonText,
+    version::ValueType,
 };
 use serde::{
     Deserialize, Deserializer,
@@ -107,7 +108,7 @@ impl<'de> Visitor<'de> for Forms {
             entries.push(BatchPut {
                 key,
                 value,
-                raw: false,
+                raw: ValueType::Json,
                 context: None,
                 ttl: None,
                 expires_at: None,

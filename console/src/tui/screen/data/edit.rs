@@ -74,8 +74,8 @@ pub fn open_value(data: &mut Data, ctx: &mut Context, place: EditIn) -> Result<(
     let binary = "binary data cannot be edited here; see: ringmaster help put";
     let text = value.map(|value| text::of(&value).ok_or(binary));
     let (form, text) = match (text.transpose()?, place) {
-        (Some((Form::Json, json)), EditIn::Editor) => (Form::Json, pretty(&json) + "\n"),
-        (Some((Form::Json, json)), _) => (Form::Json, for_panel(&json)),
+        (Some((form, json)), EditIn::Editor) if form.is_json() => (form, pretty(&json) + "\n"),
+        (Some((form, json)), _) if form.is_json() => (form, for_panel(&json)),
         (text, _) => text.unwrap_or_default(),
     };
     let edit = Edit {
@@ -127,7 +127,7 @@ pub fn edited(data: &mut Data, ctx: &mut Context, result: Result<Option<String>,
     };
     data.draft.take_if(|draft| draft.key == edit.key);
     let text = match edit.form {
-        Form::Json => text,
+        Form::Json | Form::Collection(_) => text,
         Form::Lines | Form::Raw => with_ends_of(&edit.text, text),
     };
     let result = write_value(data, ctx, &text);

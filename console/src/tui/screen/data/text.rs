@@ -2,7 +2,11 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use ringmaster_client::admin::Content;
-use ringmaster_shared::json_text::JsonText;
+use ringmaster_shared::{
+    collection::{self, CollectionKind},
+    json_text::JsonText,
+    version::ValueType,
+};
 
 use super::Answered;
 use crate::tui::message::{DataOp, DataOutcome};
@@ -16,6 +20,7 @@ pub enum Form {
     Lines,
     /// Raw bytes in UTF-8.
     Raw,
+    Collection(CollectionKind),
 }
 
 impl Form {
@@ -24,7 +29,14 @@ impl Form {
             Self::Json => "JSON",
             Self::Lines => "text",
             Self::Raw => "raw text",
+            Self::Collection(CollectionKind::Hash) => "hash",
+            Self::Collection(CollectionKind::SortedSet) => "sorted set",
         }
+    }
+
+    /// Whether the text is JSON.
+    pub fn is_json(self) -> bool {
+        matches!(self, Self::Json | Self::Collection(_))
     }
 
     pub fn content(self, text: &str) -> Result<Content, String> {
@@ -37,6 +49,11 @@ impl Form {
             }
             Self::Lines => JsonText::string(text).into(),
             Self::Raw => Content::Raw(text.into()),
+            Self::Collection(kind) => {
+                let value = JsonText::parse(text.trim())?.ok_or("not valid JSON")?;
+                let value = collection::canonical(kind, value.as_str());
+                Content::Collection(kind, value.map_err(|why| why.to_string())?)
+            }
         })
     }
 }
@@ -48,6 +65,9 @@ pub fn of(content: &Content) -> Option<(Form, String)> {
             Some(lines) => (Form::Lines, lines),
             None => (Form::Json, json.as_str().to_owned()),
         }),
+        Content::Collection(kind, json) => {
+            Some((Form::Collection(*kind), json.as_str().to_owned()))
+        }
         Content::Raw(bytes) => {
             let is_binary = |c: char| c.is_control() && !matches!(c, '\n' | '\r' | '\t');
             let text = str::from_utf8(bytes).ok()?;
@@ -57,8 +77,8 @@ pub fn of(content: &Content) -> Option<(Form, String)> {
 }
 
 /// Of a value in a response. `raw` is the node's flag, which older nodes lack.
-fn content(value: &JsonText, raw: Option<bool>) -> Content {
-    Content::of(value.clone(), raw != Some(false))
+fn content(value: &JsonText, raw: Option<ValueType>) -> Content {
+    Content::of(value.clone(), raw.unwrap_or(ValueType::Bytes))
 }
 
 /// For the clipboard; binary data in Base64.

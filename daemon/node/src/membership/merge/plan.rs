@@ -171,6 +171,7 @@ mod tests {
             accepts_deadlines: false,
             accepts_anchors: false,
             accepts_format_6: false,
+            has_redis_databases: false,
         }
     }
 

@@ -21,6 +21,8 @@ use crate::{
 pub struct Updated {
     pub found: Option<Value>,
     pub now: u64,
+    /// It had no effect, because its watched revision had passed.
+    pub is_skipped: bool,
     /// Time spent waiting for other writes of the same key, also through other nodes.
     pub waited: Duration,
 }
@@ -43,9 +45,10 @@ pub async fn run(
         waiting.into_iter().map(|w| (w.update, w.caller)).unzip();
     match store(inner, key, updates, lock, until).await {
         Ok((evaluation, waited)) => {
-            for (caller, found) in callers.into_iter().zip(&evaluation.values) {
+            for (at, caller) in callers.into_iter().enumerate() {
                 let answer = Updated {
-                    found: found.clone(),
+                    found: evaluation.values[at].clone(),
+                    is_skipped: evaluation.skipped.contains(&at),
                     now: evaluation.now,
                     waited: started - caller.began + waited,
                 };

@@ -10,7 +10,7 @@ use std::{fmt, sync::Arc};
 
 use parking_lot::Mutex;
 use ringd_base::failpoints::broken;
-use ringmaster_shared::version::{Record, Value};
+use ringmaster_shared::version::{Record, Revision, Value};
 
 /// The most that an update can do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +32,11 @@ pub trait Update: fmt::Debug + Send + Sync {
 
     /// Whether a deadline may count from `now`, which then needs fresh readings of the clocks.
     fn may_set_deadline(&self) -> bool;
+
+    /// The update is skipped unless the key still has this revision.
+    fn watched(&self) -> Option<&Revision> {
+        None
+    }
 }
 
 /// What an update finds in a record: the value of its winner.
@@ -46,6 +51,10 @@ pub struct Evaluation {
     pub now: u64,
     /// The value that each update finds, and then the one that the last leaves.
     pub values: Vec<Option<Value>>,
+    /// The positions of the updates whose watched revision has passed.
+    pub skipped: Vec<usize>,
+    /// Of the record, if an update watches it.
+    revision: Option<Revision>,
     /// Only a stored write ends the life of a failed one.
     must_store: bool,
 }
@@ -76,18 +85,31 @@ impl Chain {
 
     pub fn evaluate(&self, held: &Record) -> Arc<Evaluation> {
         let mut latest = self.latest.lock();
-        latest.take_if(|known| known.values[0].as_ref() != value_of(held));
+        let is_watched = self.updates.iter().any(|update| update.watched().is_some());
+        let revision = is_watched.then(|| held.revision());
+        latest.take_if(|known| {
+            known.values[0].as_ref() != value_of(held) || known.revision != revision
+        });
         let evaluation = latest.get_or_insert_with(|| {
             let (now, mut values) = ((self.clock)(), vec![value_of(held).cloned()]);
-            let mut must_store = false;
+            let (mut must_store, mut is_touched, mut skipped) = (false, false, Vec::new());
             for (at, update) in self.updates.iter().enumerate() {
+                let has_passed = |watched| is_touched || Some(watched) != revision.as_ref();
+                if update.watched().is_some_and(has_passed) && !broken("watched-revision") {
+                    skipped.push(at);
+                    values.push(values[at].clone());
+                    continue;
+                }
                 let (value, is_written) = update.apply(values[at].as_ref(), now);
+                is_touched |= is_watched && (is_written || value != values[at]);
                 values.push(value);
                 must_store |= is_written;
             }
             Arc::new(Evaluation {
                 now,
                 values,
+                skipped,
+                revision,
                 must_store,
             })
         });
@@ -126,6 +148,8 @@ impl Eq for Chain {}
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+    use ringd_base::failpoints::while_broken;
+
     use super::*;
     use crate::testing::record;
 
@@ -136,5 +160,44 @@ mod tests {
         let (first, later) = (record("a", 1, 1), record("a", 2, 2));
         let times = [&first, &first, &later].map(|held| chain.evaluate(held).now);
         assert_eq!(times, [1, 1, 2]);
+    }
+
+    /// Stores the value that it finds again.
+    #[derive(Debug)]
+    struct Touch(Option<Revision>);
+
+    impl Update for Touch {
+        fn apply(&self, held: Option<&Value>, _: u64) -> (Option<Value>, bool) {
+            (held.cloned(), true)
+        }
+
+        fn scope(&self) -> Scope {
+            Scope::Store
+        }
+
+        fn may_set_deadline(&self) -> bool {
+            false
+        }
+
+        fn watched(&self) -> Option<&Revision> {
+            self.0.as_ref()
+        }
+    }
+
+    #[test]
+    fn any_write_of_an_equal_value_skips_a_watching_update() {
+        let watched = record("a", 1, 1);
+        let mut rewritten = record("b", 1, 2);
+        rewritten.siblings[0].value = value_of(&watched).cloned();
+        let touch = |watches: bool| Arc::new(Touch(watches.then(|| watched.revision()))) as _;
+        let alone = Chain::new(vec![touch(true)], || 0);
+        assert_eq!(
+            [&watched, &rewritten].map(|held| alone.changes(held)),
+            [true, false]
+        );
+        let together = Chain::new(vec![touch(true), touch(true), touch(false)], || 0);
+        assert_eq!(together.evaluate(&watched).skipped, [1]);
+        let unguarded = Chain::new(vec![touch(true)], || 0);
+        assert!(while_broken("watched-revision", || unguarded.changes(&rewritten)));
     }
 }

@@ -27,7 +27,7 @@ use ringmaster_shared::{
     error::ErrorCode,
     key::Key,
     time,
-    version::Value,
+    version::{Value, ValueType},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{
@@ -90,7 +90,7 @@ struct Entry<'a> {
     key: String,
     #[serde(borrow)]
     value: &'a RawValue,
-    raw: Option<bool>,
+    raw: Option<ValueType>,
     #[serde(default)]
     context: Option<String>,
     #[serde(default, deserialize_with = "time::optional_seconds_field")]
@@ -129,7 +129,7 @@ type Read = (Key, Option<ReadOutcome>);
 struct Change<'a> {
     key: String,
     value: Option<&'a RawValue>,
-    is_raw: bool,
+    value_type: ValueType,
     context: Option<String>,
     lifetime: ApiResult<Option<Lifetime>>,
 }
@@ -203,7 +203,7 @@ pub async fn put(
     let changes = entries.map(|e| Change {
         key: e.key,
         value: Some(e.value),
-        is_raw: e.raw == Some(true),
+        value_type: e.raw.unwrap_or_default(),
         context: e.context,
         lifetime: Lifetime::parse(e.ttl, e.expires_at),
     });
@@ -233,7 +233,7 @@ pub async fn delete(
     let changes = wanted.entries.into_iter().map(|e| Change {
         key: e.key,
         value: None,
-        is_raw: false,
+        value_type: ValueType::Json,
         context: e.context,
         lifetime: Ok(None),
     });
@@ -434,8 +434,9 @@ impl<'a> Batch<'a> {
         let max_bytes = self.node.config.limits.value_bytes;
         let mut value = change
             .value
-            .map(|value| value::kept(value, change.is_raw, max_bytes))
+            .map(|value| value::kept(value, change.value_type, max_bytes))
             .transpose()?;
+        self.service.check_format(value.as_ref())?;
         let context = change
             .context
             .as_ref()

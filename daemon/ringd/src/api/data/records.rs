@@ -13,7 +13,7 @@ use ringmaster_shared::{
     api::data::RecordsResponse,
     id::PartitionId,
     key::Key,
-    version::{Record, Value},
+    version::{Record, Value, ValueType},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -53,8 +53,8 @@ struct RecordAnswer {
 #[derive(Serialize)]
 struct ValueAnswer {
     value: Box<RawValue>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    raw: bool,
+    #[serde(skip_serializing_if = "ValueType::is_json")]
+    raw: ValueType,
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<Timestamp>,
 }
@@ -125,7 +125,7 @@ fn answer(
     let values = values.filter(|value| is_wanted(value)).map(|value| {
         Ok(ValueAnswer {
             value: shown(value)?.into_owned(),
-            raw: value.is_raw(),
+            raw: value.value_type(),
             expires_at: value.deadline().map(timestamp_of_ms),
         })
     });

@@ -13,7 +13,7 @@ use ringd_replication::coordinator::{
 };
 use ringmaster_shared::{
     api::data::Consistency,
-    context,
+    collection, context,
     error::ErrorCode,
     id::ClusterId,
     key::Key,
@@ -112,6 +112,23 @@ impl<'a> DataService<'a> {
 
     pub fn coordinator(&self) -> &Coordinator {
         &self.running.coordinator
+    }
+
+    /// Refuses a hash or sorted set while nodes of 0.4.0 may be members.
+    pub fn check_format(&self, value: Option<&Value>) -> ApiResult<()> {
+        let is_accepted = || {
+            self.node
+                .topology
+                .current()
+                .is_some_and(|t| t.accepts_format_6)
+        };
+        if value.is_some_and(Value::is_collection) && !is_accepted() {
+            return Err(ApiError::new(
+                ErrorCode::Conflict,
+                collection::NOT_YET_ACCEPTED,
+            ));
+        }
+        Ok(())
     }
 
     /// An admission slot for a read.

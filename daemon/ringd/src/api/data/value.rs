@@ -19,13 +19,14 @@ use ringd_base::time::timestamp_of_ms;
 use ringd_replication::coordinator::{ReadOutcome, WriteOutcome};
 use ringmaster_shared::{
     api::data::{ReadResult, ReplicationResult},
+    collection,
     error::ErrorCode,
     id::NodeId,
     json_text::compact,
     key::Key,
     text::strip_bom,
     time,
-    version::{Record, Value},
+    version::{Record, Value, ValueType},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -55,7 +56,7 @@ pub struct Put {
 struct PutBody<'a> {
     #[serde(borrow)]
     value: &'a RawValue,
-    raw: Option<bool>,
+    raw: Option<ValueType>,
     #[serde(default)]
     context: Option<String>,
     #[serde(default, deserialize_with = "time::optional_seconds_field")]
@@ -74,7 +75,7 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
     }
     let put: PutBody = object(body)?;
     Ok(Put {
-        value: kept(put.value, put.raw == Some(true), max_bytes)?,
+        value: kept(put.value, put.raw.unwrap_or_default(), max_bytes)?,
         context: put.context,
         lifetime: Lifetime::parse(put.ttl, put.expires_at)?,
         keep_ttl: put.keep_ttl,
@@ -82,16 +83,21 @@ pub fn parse_put(body: &[u8], max_bytes: usize) -> ApiResult<Put> {
 }
 
 /// The value of a JSON body as it is stored; the inverse of [`shown`].
-pub fn kept(value: &RawValue, is_raw: bool, max_bytes: usize) -> ApiResult<Value> {
-    let value = if is_raw {
-        let why =
-            r#"with "raw": true, the value is {"base64": "…"}, in standard base64 with padding"#;
-        Value::Raw(decoded(value).ok_or_else(|| invalid(why))?.into())
-    } else {
-        // refuses what no client could parse again (nesting, lone surrogates, overflow)
-        serde_json::from_str::<Parsable>(value.get()).map_err(|e| bad_json(&e))?;
-        Value::Json(Bytes::from(compact(value.get())))
+pub fn kept(value: &RawValue, value_type: ValueType, max_bytes: usize) -> ApiResult<Value> {
+    let stored = match value_type {
+        ValueType::Json => {
+            // refuses what no client could parse again (nesting, lone surrogates, overflow)
+            serde_json::from_str::<Parsable>(value.get()).map_err(|e| bad_json(&e))?;
+            Bytes::from(compact(value.get()))
+        }
+        ValueType::Bytes => {
+            let why = r#"with "raw": true, the value is {"base64": "…"}, in standard base64 with padding"#;
+            decoded(value).ok_or_else(|| invalid(why))?.into()
+        }
+        ValueType::Collection(kind) => collection::from_json(kind, value.get())
+            .map_err(|why| invalid(&format!("the value is no {kind}: {why}")))?,
     };
+    let value = Value::new(value_type, stored, None);
     let bytes = value.bytes().len();
     if bytes > max_bytes {
         let why = format!("the value has {bytes} bytes, {max_bytes} are allowed");
@@ -116,20 +122,27 @@ pub fn shown(value: &Value) -> ApiResult<Cow<'_, RawValue>> {
             format!("a stored value is not JSON: {e}"),
         )
     };
-    if !value.is_raw() {
-        let text = serde_json::from_slice(value.bytes());
-        return text.map(Cow::Borrowed).map_err(broken);
-    }
-    let mut text = String::from(r#"{"base64":""#);
-    STANDARD.encode_string(value.bytes(), &mut text); // nothing in it needs an escape
-    text.push_str("\"}");
+    let text = match value.value_type() {
+        ValueType::Json => {
+            let text = serde_json::from_slice(value.bytes());
+            return text.map(Cow::Borrowed).map_err(broken);
+        }
+        ValueType::Bytes => {
+            let mut text = String::from(r#"{"base64":""#);
+            STANDARD.encode_string(value.bytes(), &mut text); // nothing in it needs an escape
+            text + "\"}"
+        }
+        ValueType::Collection(kind) => {
+            collection::to_json(kind, &collection::decode(value.bytes()))
+        }
+    };
     RawValue::from_string(text).map(Cow::Owned).map_err(broken)
 }
 
-/// Whether a value that looks like `{"base64": …}` stands for raw bytes; `None` for other values.
-pub fn is_raw(value: &Value) -> Option<bool> {
-    let looks_raw = value.is_raw() || value.bytes().starts_with(br#"{"base64":"#);
-    looks_raw.then(|| value.is_raw())
+/// The field `raw` of a response. JSON has it only if it looks like `{"base64": …}`.
+pub fn raw_field(value: &Value) -> Option<ValueType> {
+    let looks_raw = || value.bytes().starts_with(br#"{"base64":"#);
+    Some(value.value_type()).filter(|value_type| !value_type.is_json() || looks_raw())
 }
 
 /// `WriteResponse`, with the value as text.
@@ -186,7 +199,7 @@ pub struct ReadAnswer<'a> {
     key: &'a Key,
     value: Cow<'a, RawValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    raw: Option<bool>,
+    raw: Option<ValueType>,
     #[serde(flatten)]
     left: Option<TimeLeft>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -204,7 +217,7 @@ pub struct SiblingAnswer<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<Cow<'a, RawValue>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    raw: Option<bool>,
+    raw: Option<ValueType>,
     #[serde(flatten)]
     left: Option<TimeLeft>,
     written_at: Timestamp,
@@ -244,7 +257,7 @@ pub fn read_answer<'a>(
     Ok(ReadAnswer {
         key,
         value: shown(value)?,
-        raw: is_raw(value),
+        raw: raw_field(value),
         left: left(value),
         siblings: concurrent.then(|| siblings(&outcome.record, left)),
         context,
@@ -273,7 +286,7 @@ pub fn siblings(
         .into_iter()
         .map(|s| SiblingAnswer {
             value: s.value.as_ref().and_then(|v| shown(v).ok()),
-            raw: s.value.as_ref().and_then(is_raw),
+            raw: s.value.as_ref().and_then(raw_field),
             left: s.value.as_ref().and_then(&left),
             written_at: timestamp_of_ms(s.hlc.unix_ms()),
             node_id: s.dot.actor.node.clone(),
@@ -394,13 +407,16 @@ mod tests {
         assert!(text.contains("\"value\":1.50"), "{text}");
         let parsed: ReadResponse = serde_json::from_str(&text).expect("the shared type");
         assert_eq!(parsed.value, serde_json::json!({"base64": "AP8="}));
-        assert_eq!(parsed.raw, Some(true));
+        assert_eq!(parsed.raw, Some(ValueType::Bytes));
         let siblings = parsed.siblings.expect("two");
         assert_eq!((siblings.len(), &siblings[0].node_id), (2, &id("b")));
-        assert_eq!([siblings[0].raw, siblings[1].raw], [Some(true), None]);
         assert_eq!(
-            is_raw(&json(r#"{"base64":"AP8="}"#).expect("set")),
-            Some(false)
+            [siblings[0].raw, siblings[1].raw],
+            [Some(ValueType::Bytes), None]
+        );
+        assert_eq!(
+            raw_field(&json(r#"{"base64":"AP8="}"#).expect("set")),
+            Some(ValueType::Json)
         );
 
         let write = WriteOutcome {

@@ -8,7 +8,10 @@
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use ringd_redis::{Action, Decoder, Following, Login, Reply, Session};
+use futures_util::future::join_all;
+use ringd_base::time::unix_ms;
+use ringd_node::redis::fetch_script;
+use ringd_redis::{Action, Decoder, Following, Login, Reply, Session, Work};
 use ringd_rpc::tls::Tls;
 use ringmaster_shared::{error::ErrorCode, member::Lifecycle};
 use tokio::{
@@ -21,7 +24,7 @@ use super::{
     RedisApi, Transport,
     credentials::Credentials,
     error_reply,
-    execute::{Answer, Work},
+    execute::{self, Answer},
     recording, updates,
 };
 use crate::api::{
@@ -115,15 +118,25 @@ impl<'a> Connection<'a> {
             return Err(ApiError::bad_request(why).into());
         }
         self.credentials.refresh();
-        let (name, action) = self.session.handle(&words, &mut self.credentials);
+        let missing = node.redis.scripts.missing(&words);
+        if !missing.is_empty() && self.credentials.is_logged_in() {
+            join_all(missing.iter().map(|digest| fetch_script(node, digest))).await;
+        }
+        let (name, action) = self.session.handle(
+            &words,
+            &mut self.credentials,
+            self.api.abilities(),
+            unix_ms(),
+        );
         drop(words);
         self.take_slot()?;
         let work = match action {
             Action::Quit => return Err(Reply::OK.into()),
-            Action::Run(job) => Work::Job(job),
-            Action::Scan(scan) => Work::Scan(scan),
+            Action::Work(work) => work,
             Action::Reply(reply) => {
-                recording::count(node, name, Ok(&reply), began.elapsed());
+                let client = recording::client(&self.credentials, &self.session);
+                let is_logged_in = self.credentials.is_logged_in();
+                recording::record_reply(node, client, is_logged_in, name, &reply, began.elapsed());
                 drop(in_flight);
                 let _memory = self.memory_for_reply(&reply, false)?;
                 return self.send(reply).await;
@@ -132,7 +145,7 @@ impl<'a> Connection<'a> {
         self.await_turn(&work).await?;
         let permit = self.credentials.permit.as_ref();
         if let Work::Job(job) = &work
-            && let following = self.api.port.following_updates(job, &self.transport.input)
+            && let following = self.session.following_updates(job, &self.transport.input)
             && !following.is_empty()
         {
             let result = Box::pin(updates::run(node, permit, job, &following, began)).await;
@@ -141,7 +154,7 @@ impl<'a> Connection<'a> {
             let answering = self.answer_all((name, work), following, result, began.elapsed());
             return Box::pin(answering).await;
         }
-        let result = work.run(node, permit, began).await;
+        let result = execute::run(&work, node, permit, began).await;
         drop(in_flight);
         let took = began.elapsed();
         self.note_stall(took);
@@ -167,6 +180,7 @@ impl<'a> Connection<'a> {
             Err(error) => (0..=following.len()).map(|_| Err(error.clone())).collect(),
         };
         following.truncate(results.len() - 1);
+        self.session.count_commands(following.len());
         self.transport
             .input
             .advance(following.iter().map(|f| f.length).sum());
@@ -185,10 +199,16 @@ impl<'a> Connection<'a> {
         took: Duration,
     ) -> Result<(), End> {
         let node = self.api.node();
-        let (result, _memory) = self.with_memory(result, &work);
+        let (mut result, _memory) = self.with_memory(result, &work);
         let client = recording::client(&self.credentials, &self.session);
         recording::record(node, client, name, &work, &result, took);
-        drop(work);
+        let revision = result
+            .as_mut()
+            .ok()
+            .and_then(|answer| answer.revision.take());
+        if let (Work::Watch(key), Some(revision)) = (work, revision) {
+            self.session.watch(key, *revision);
+        }
         if result.as_ref().is_err_and(ApiError::is_overloaded) {
             sleep(node.admission.refusal_wait()).await;
         }
@@ -208,10 +228,13 @@ impl<'a> Connection<'a> {
         let limits = &self.api.node().config.limits;
         let (mut since, mut is_idle) = (Instant::now(), false);
         loop {
-            let bytes_max = Session::request_bytes_max(&self.credentials);
             let was_counted = self.memory.is_some();
             self.count_memory()?;
-            if let Some(words) = self.decoder.decode(&mut self.transport.input, bytes_max)? {
+            if let Some(words) = Session::decode(
+                &mut self.decoder,
+                &mut self.transport.input,
+                &self.credentials,
+            )? {
                 return Ok(words);
             }
             let has_memory = self.memory.is_some();
@@ -260,7 +283,10 @@ impl<'a> Connection<'a> {
             let mut lifecycle = node.lifecycle.watch();
             let started = lifecycle.wait_for(|state| state.lifecycle != Lifecycle::Joining);
             drop(timeout(node.config.limits.request_timeout, started).await);
-            if node.lifecycle.get() != Lifecycle::Serving {
+            // the node may have learnt only now that its cluster has databases
+            if node.lifecycle.get() != Lifecycle::Serving
+                || self.session.has_moved(self.api.abilities())
+            {
                 return Err(not_serving(node).into());
             }
         }

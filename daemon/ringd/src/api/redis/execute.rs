@@ -1,36 +1,25 @@
-//! Runs commands in the cluster: a program as a read, a plain write or an update, and a scan as a listing.
+//! Runs commands in the cluster: a program as a read, a plain write or an update.
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{TryFutureExt, future::join_all};
 use ringd_node::{Node, access::tokens::Need};
-use ringd_redis::{Access, Job, Pipeline, Plan, Program, REPLY_BYTES_MAX, Reply, Scan};
-use ringd_replication::coordinator::{
-    ListRequest, ReadOutcome, SINGLES_AT_ONCE, Scope, Update, WriteRequest, value_of,
-};
+use ringd_redis::{Access, Job, Pipeline, Plan, Program, Reply, Work};
+use ringd_replication::coordinator::{ReadOutcome, Scope, Update, WriteRequest, value_of};
 use ringmaster_shared::{
-    api::data::{BATCH_MAX, Consistency::Quorum},
+    api::data::Consistency::Quorum,
     error::ErrorCode,
     id::NodeId,
     key::Key,
-    version::Value,
+    version::{Revision, Value},
 };
 use tokio::time::Instant;
 
+use super::several_keys;
 use crate::api::{
     data::service::DataService,
-    error::{ApiError, ApiResult, not_serving},
+    error::{ApiError, ApiResult},
     login::{self, Permit},
 };
-
-/// Keys of one listing within a scan.
-const LISTED_AT_ONCE: usize = 1000;
-
-/// A command that needs the cluster.
-pub enum Work {
-    Job(Job),
-    Scan(Scan),
-}
 
 /// A reply, and what Top shows of its command.
 pub struct Answer {
@@ -40,6 +29,8 @@ pub struct Answer {
     pub slowest: Option<NodeId>,
     /// Behind other writes of the key.
     pub waited: Duration,
+    /// What `WATCH` has read.
+    pub revision: Option<Box<Revision>>,
 }
 
 impl From<Reply> for Answer {
@@ -49,48 +40,50 @@ impl From<Reply> for Answer {
             listed: 0,
             slowest: None,
             waited: Duration::ZERO,
+            revision: None,
         }
     }
 }
 
-impl Work {
-    pub fn is_write(&self) -> bool {
-        matches!(self, Self::Job(job) if job.program.access() != Access::Read)
+pub async fn run(
+    work: &Work,
+    node: &Node,
+    permit: Option<&Permit>,
+    arrived: Instant,
+) -> ApiResult<Answer> {
+    let mut service = DataService::open_since(node, arrived)?;
+    let need = if work.is_write() {
+        Need::Write
+    } else {
+        Need::Read
+    };
+    for key in work.keys() {
+        login::check(permit, need(key.as_str()))?;
     }
-
-    pub async fn run(
-        &self,
-        node: &Node,
-        permit: Option<&Permit>,
-        arrived: Instant,
-    ) -> ApiResult<Answer> {
-        let mut service = DataService::open_since(node, arrived)?;
-        let job = match self {
-            Self::Job(job) => job,
-            Self::Scan(request) => {
-                login::check(permit, Need::List(&request.prefix))?;
-                // rare, so boxed: its state would enlarge the future of every connection
-                return Box::pin(scan(&service, request)).await;
-            }
-        };
-        let need = if self.is_write() {
-            Need::Write
-        } else {
-            Need::Read
-        };
-        for key in &job.keys {
-            login::check(permit, need(key.as_str()))?;
+    // all but the first are rare, so boxed: their state would enlarge the future of every connection
+    match work {
+        Work::Job(job) if job.keys.len() == 1 => {
+            let answer = on_key(&service, job).await?;
+            let reply = job.program.combine(vec![answer.reply]);
+            Ok(Answer { reply, ..answer })
         }
-        let replies = match &job.keys[..] {
-            [key] => {
-                let answer = on_key(&service, job, key).await?;
-                let reply = job.program.combine(vec![answer.reply]);
-                return Ok(Answer { reply, ..answer });
-            }
-            _ if self.is_write() => Box::pin(delete_each(&mut service, job)).await?,
-            _ => Box::pin(read_each(&service, job)).await?,
-        };
-        Ok(job.program.combine(replies).into())
+        Work::Job(job) if work.is_write() => {
+            Box::pin(several_keys::delete(&mut service, job)).await
+        }
+        Work::Job(job) => Box::pin(several_keys::read(&service, job)).await,
+        Work::SetEach(jobs) => Box::pin(several_keys::set(&mut service, jobs)).await,
+        Work::Rename(rename) => Box::pin(several_keys::rename(&service, rename)).await,
+        Work::Scan(scan) => {
+            login::check(permit, Need::List(&scan.prefix))?;
+            Box::pin(several_keys::scan(&service, scan)).await
+        }
+        Work::Watch(key) => {
+            let read = Box::pin(service.read(key, Quorum)).await?;
+            Ok(Answer {
+                revision: Some(Box::new(read.record.revision())),
+                ..Reply::OK.into()
+            })
+        }
     }
 }
 
@@ -99,7 +92,7 @@ impl Work {
 pub struct AsUpdate(pub Pipeline);
 
 impl AsUpdate {
-    fn of(job: &Job) -> Arc<Self> {
+    pub fn of(job: &Job) -> Arc<Self> {
         Arc::new(Self(Pipeline(vec![Arc::clone(&job.program)])))
     }
 }
@@ -127,10 +120,15 @@ impl Update for AsUpdate {
     fn may_set_deadline(&self) -> bool {
         self.0.0.iter().any(|p| p.may_set_deadline())
     }
+
+    fn watched(&self) -> Option<&Revision> {
+        self.0.0.first()?.watched()
+    }
 }
 
-async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<Answer> {
-    let program = &job.program;
+/// For a job with one key.
+pub async fn on_key(service: &DataService<'_>, job: &Job) -> ApiResult<Answer> {
+    let (program, key) = (&job.program, &job.keys[0]);
     let plan = program.plan(service.node().topology.current().as_deref());
     let written = match plan {
         Plan::Read => {
@@ -145,7 +143,11 @@ async fn on_key(service: &DataService<'_>, job: &Job, key: &Key) -> ApiResult<An
             let updated = service.update(key, AsUpdate::of(job), job.bytes).await;
             updated.map(|updated| Answer {
                 waited: updated.waited,
-                ..program.reply(updated.found.as_ref(), updated.now).into()
+                ..Answer::from(if updated.is_skipped {
+                    Reply::NullArray
+                } else {
+                    program.reply(updated.found.as_ref(), updated.now)
+                })
             })
         }
     };
@@ -158,11 +160,14 @@ pub fn failed_write(error: ApiError) -> ApiError {
     error.with_unknown_outcome_if(is_of_storage)
 }
 
-fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutcome) -> Answer {
-    let now = service.coordinator().time_to_show();
+pub fn after_read(service: &DataService<'_>, program: &Program, read: &ReadOutcome) -> Answer {
+    let reply = match program.watched() {
+        Some(watched) if *watched != read.record.revision() => Reply::NullArray,
+        _ => program.reply(value_of(&read.record), service.coordinator().time_to_show()),
+    };
     Answer {
         slowest: read.responded.last().cloned(),
-        ..program.reply(value_of(&read.record), now).into()
+        ..reply.into()
     }
 }
 
@@ -172,111 +177,15 @@ async fn overwrite(service: &DataService<'_>, program: &Program, key: &Key) -> A
     } else {
         0
     };
-    let request = WriteRequest::plain(
-        key.clone(),
-        program.value_after(None, now),
-        service.timeout(),
-    );
+    let outcome = program.outcome(None, now);
+    if outcome.reply != Reply::OK {
+        return Ok(outcome.reply.into());
+    }
+    let request = WriteRequest::plain(key.clone(), outcome.value, service.timeout());
     let written = service.write(request).await?;
     Ok(Answer {
         slowest: written.slowest,
         waited: written.waited,
         ..Reply::OK.into()
     })
-}
-
-/// It is admitted once, so that an overload does not stop it halfway.
-async fn delete_each(service: &mut DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
-    let _slot = service
-        .node()
-        .admission
-        .enter_batch(job.keys.len().min(BATCH_MAX), 0)?;
-    let update = AsUpdate::of(job);
-    let (mut replies, mut may_have_deleted) = (Vec::new(), false);
-    for keys in job.keys.chunks(SINGLES_AT_ONCE) {
-        let delete = |key| {
-            service
-                .update_admitted(key, update.clone())
-                .map_err(|error| failed_write(error.into()))
-        };
-        let results = join_all(keys.iter().map(delete)).await;
-        service.begin_next_part();
-        may_have_deleted |= results.iter().any(|result| match result {
-            Ok(updated) => updated.found.is_some(),
-            Err(error) => error.may_have_written(),
-        });
-        for result in results {
-            let updated =
-                result.map_err(|error| error.with_unknown_outcome_if(may_have_deleted))?;
-            replies.push(job.program.reply(updated.found.as_ref(), updated.now));
-        }
-    }
-    Ok(replies)
-}
-
-async fn read_each(service: &DataService<'_>, job: &Job) -> ApiResult<Vec<Reply>> {
-    let mut replies = Replies::default();
-    for keys in job.keys.chunks(BATCH_MAX) {
-        for (key, read) in keys.iter().zip(service.read_batch(keys, Quorum).await?) {
-            let read = match read {
-                Some(read) => read?,
-                None => service.read(key, Quorum).await?,
-            };
-            replies.push(after_read(service, &job.program, &read).reply)?;
-        }
-    }
-    Ok(replies.all)
-}
-
-async fn scan(service: &DataService<'_>, scan: &Scan) -> ApiResult<Answer> {
-    let topology = service.node().topology.current();
-    let end = topology
-        .ok_or_else(|| not_serving(service.node()))?
-        .partition_count();
-    let (mut next, mut listed, mut keys) = (scan.cursor, 0, Replies::default());
-    while let Some(partitions) = scan.next_partitions(next, listed, end) {
-        next = partitions.end;
-        let mut request = ListRequest {
-            prefix: scan.prefix.clone(),
-            limit: LISTED_AT_ONCE,
-            partitions: Some(partitions),
-            ..ListRequest::default()
-        };
-        loop {
-            let page = service.list(&request).await?;
-            listed += page.keys.len();
-            for key in page.keys.iter().filter(|key| scan.matches(key.as_str())) {
-                keys.push(Reply::text(key.as_str()))?;
-            }
-            request.after = page.after;
-            if request.after.is_none() {
-                break;
-            }
-        }
-    }
-    Ok(Answer {
-        listed,
-        ..Scan::reply(keys.all, next, end).into()
-    })
-}
-
-/// The items of one reply, within its limit.
-#[derive(Default)]
-struct Replies {
-    all: Vec<Reply>,
-    bytes: usize,
-}
-
-impl Replies {
-    fn push(&mut self, reply: Reply) -> ApiResult<()> {
-        self.bytes += reply.size();
-        if self.bytes > REPLY_BYTES_MAX {
-            let why = format!(
-                "the reply would have more than {REPLY_BYTES_MAX} bytes; ask for fewer keys"
-            );
-            return Err(ApiError::new(ErrorCode::TooLarge, why));
-        }
-        self.all.push(reply);
-        Ok(())
-    }
 }

@@ -5,21 +5,15 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ringd_base::time::unix_ms;
 use ringd_node::{Node, usage};
-use ringd_redis::{Access, Reply, Session};
+use ringd_redis::{Access, Job, Reply, Session, Work};
 use ringmaster_shared::{
     api::top::{LoggedRequest, Operation},
     error::ErrorCode,
     key::Key,
 };
 
-use super::{
-    credentials::Credentials,
-    execute::{Answer, Work},
-};
-use crate::api::{
-    error::{ApiError, ApiResult},
-    recording::Delay,
-};
+use super::{credentials::Credentials, execute::Answer};
+use crate::api::{error::ApiResult, recording::Delay};
 
 /// In the metrics, whose `method` is the command.
 const ROUTE: &str = "redis";
@@ -32,23 +26,51 @@ pub fn client<'a>(credentials: &'a Credentials<'_>, session: &'a Session<'_>) ->
     }
 }
 
-/// Returns the status that it has counted.
-pub fn count(
-    node: &Node,
+/// One command, as far as Top shows it.
+struct Command<'a> {
     name: &'static str,
-    result: Result<&Reply, ErrorCode>,
+    operation: Operation,
+    keys: Vec<&'a str>,
+    /// Of its request.
+    bytes: usize,
+}
+
+/// For a command that the node has answered without the cluster. Top shows it only if it was refused.
+pub fn record_reply(
+    node: &Node,
+    client: usage::Client<'_>,
+    is_logged_in: bool,
+    name: &'static str,
+    reply: &Reply,
     took: Duration,
-) -> u16 {
-    let status = match result {
-        Ok(Reply::Error(_)) => 400,
-        Ok(_) => 200,
-        Err(code) => {
-            node.metrics.rates.record_error(unix_ms(), code);
-            code.http_status()
+) {
+    let refused = match reply {
+        Reply::Error(_) | Reply::Unsupported(_) if !is_logged_in => {
+            Some((ErrorCode::NotAuthenticated, None))
         }
+        _ => lacks(reply).map(|lacks| (ErrorCode::BadRequest, Some(lacks))),
     };
-    node.metrics.answered(name, ROUTE, status, took);
-    status
+    node.metrics.answered(name, ROUTE, status(reply), took);
+    if let Some((code, lacks)) = refused {
+        let command = Command {
+            name,
+            operation: Operation::Unknown,
+            keys: Vec::new(),
+            bytes: 0,
+        };
+        let access = usage::Access::of(command.operation, None, true, 0, 0);
+        node.recorder.count(unix_ms() / 1000, client, [access]);
+        log(
+            node,
+            lacks,
+            LoggedRequest {
+                status: code.http_status(),
+                error: Some(code),
+                ..command.logged(node, client, took)
+            },
+            name,
+        );
+    }
 }
 
 pub fn record(
@@ -59,55 +81,118 @@ pub fn record(
     result: &ApiResult<Answer>,
     took: Duration,
 ) {
-    let reply = result
-        .as_ref()
-        .map(|answer| &answer.reply)
-        .map_err(ApiError::code);
-    let status = count(node, name, reply, took);
-    let (keys, received): (Vec<&str>, _) = match work {
-        Work::Job(job) => (job.keys.iter().map(Key::as_str).collect(), job.bytes),
-        Work::Scan(scan) => (vec![&scan.prefix], 0),
+    let (command, answer) = (Command::of(name, work), result.as_ref().ok());
+    let lacks = answer.and_then(|answer| lacks(&answer.reply));
+    let (status, error) = match result {
+        Ok(answer) => (status(&answer.reply), lacks.map(|_| ErrorCode::BadRequest)),
+        Err(error) => {
+            node.metrics.rates.record_error(unix_ms(), error.code());
+            (error.code().http_status(), Some(error.code()))
+        }
     };
-    let (operation, bytes) = (operation(work), received + reply.map_or(0, Reply::size));
-    let listed = result.as_ref().map_or(0, |answer| answer.listed);
+    node.metrics.answered(name, ROUTE, status, took);
+    let (listed, bytes) = answer.map_or((0, 0), |answer| (answer.listed, answer.reply.size()));
+    let (keys, bytes) = (&command.keys, (command.bytes + bytes) as u64);
     let whole = usage::Access::of(
-        operation,
+        command.operation,
         None,
-        result.is_err(),
+        error.is_some(),
         listed as u64,
-        bytes as u64,
+        bytes,
     );
     let accesses = keys.iter().map(|key| whole.part(key, keys.len()));
     node.recorder.count(unix_ms() / 1000, client, accesses);
     let (waited_for, queued) = match result {
         Ok(answer) => match Delay::of(took, answer.slowest.as_ref(), answer.waited) {
+            _ if lacks.is_some() => (Vec::new(), Duration::ZERO),
             Some(delay) => (Vec::from_iter(delay.replica), delay.queued),
             None => return,
         },
         Err(error) => (error.missing_replicas(), Duration::ZERO),
     };
-    node.recorder.log(LoggedRequest {
-        at: Timestamp::now(),
-        node: node.facts.id.clone(),
-        request_id: format!("{ROUTE}:{name}"),
-        operation,
-        key: keys.first().map(|key| (*key).to_owned()),
-        client: client.id(),
-        took_ms: took.as_millis() as u64,
+    let request = LoggedRequest {
         status,
-        error: reply.err(),
+        error,
         keys: listed.max(keys.len()) as u64,
-        bytes: bytes as u64,
+        bytes,
         waited_for,
         queued_ms: queued.as_millis() as u64,
-        repeats: 0,
-    });
+        ..command.logged(node, client, took)
+    };
+    log(node, lacks, request, name);
 }
 
-fn operation(work: &Work) -> Operation {
-    let Work::Job(job) = work else {
-        return Operation::List;
-    };
+fn log(node: &Node, lacks: Option<&str>, mut request: LoggedRequest, name: &str) {
+    if let Some(lacks) = lacks {
+        let has_databases = node
+            .topology
+            .current()
+            .is_some_and(|t| t.has_redis_databases);
+        let is_of_database = name == "SELECT" && !has_databases;
+        node.redis
+            .note_refusal(request.client.clone(), is_of_database, lacks, request.at);
+        request.lacks = Some(lacks.to_owned());
+    }
+    node.recorder.log(request);
+}
+
+fn lacks(reply: &Reply) -> Option<&str> {
+    match reply {
+        Reply::Unsupported(refusal) => refusal.lacks.as_deref(),
+        _ => None,
+    }
+}
+
+fn status(reply: &Reply) -> u16 {
+    match reply {
+        Reply::Error(_) | Reply::Unsupported(_) => 400,
+        _ => 200,
+    }
+}
+
+impl<'a> Command<'a> {
+    fn of(name: &'static str, work: &'a Work) -> Self {
+        let mut keys: Vec<_> = work.keys().map(Key::as_str).collect();
+        let (operation, bytes) = match work {
+            Work::Job(job) => (operation(job), job.bytes),
+            Work::SetEach(jobs) => (Operation::BatchPut, jobs.iter().map(|job| job.bytes).sum()),
+            Work::Rename(_) => (Operation::BatchPut, 0),
+            Work::Watch(_) => (Operation::Get, 0),
+            Work::Scan(scan) => {
+                keys.push(&scan.prefix);
+                (Operation::List, 0)
+            }
+        };
+        Self {
+            name,
+            operation,
+            keys,
+            bytes,
+        }
+    }
+
+    fn logged(&self, node: &Node, client: usage::Client<'_>, took: Duration) -> LoggedRequest {
+        LoggedRequest {
+            at: Timestamp::now(),
+            node: node.facts.id.clone(),
+            request_id: format!("{ROUTE}:{}", self.name),
+            operation: self.operation,
+            key: self.keys.first().map(|key| (*key).to_owned()),
+            client: client.id(),
+            took_ms: took.as_millis() as u64,
+            status: 200,
+            error: None,
+            lacks: None,
+            keys: 1,
+            bytes: 0,
+            waited_for: Vec::new(),
+            queued_ms: 0,
+            repeats: 0,
+        }
+    }
+}
+
+fn operation(job: &Job) -> Operation {
     match (job.program.access(), job.keys.len()) {
         (Access::Read, 1) => Operation::Get,
         (Access::Read, _) => Operation::BatchGet,

@@ -1,4 +1,6 @@
 //! The commands that go to the Redis port, and what each reply shows about its key.
+//!
+//! A hash or sorted set holds the number of its key in its only element, `n`. So all types share the keys.
 
 use std::{ops::Range, time::Duration};
 
@@ -12,7 +14,7 @@ use super::{
 };
 use crate::{
     checks::mixed::Op,
-    redis::{Resp, encode},
+    redis::{Redis, Resp, encode},
     wait::GENEROUS,
 };
 
@@ -39,10 +41,18 @@ pub enum Command {
     Exists,
     GetEx,
     SetKeepTtl,
+    HGet,
+    HSet,
+    HIncrBy,
+    ZScore,
+    ZAdd,
+    /// `WATCH`, `GET`, and a transaction with this write.
+    WatchedSet,
+    WatchedDel,
 }
 
 /// Commands that share an election in a pipeline, and some that do not.
-const PIPELINED: [Command; 8] = [
+const PIPELINED: [Command; 10] = [
     Command::IncrBy,
     Command::IncrBy,
     Command::SetNx,
@@ -51,6 +61,8 @@ const PIPELINED: [Command; 8] = [
     Command::Get,
     Command::Set,
     Command::Del,
+    Command::HIncrBy,
+    Command::ZAdd,
 ];
 /// Above the sequences of fencing tokens and watchers.
 const FIRST_SEQUENCE: usize = 1000;
@@ -76,6 +88,12 @@ impl Call<'_> {
             Command::Exists => format!("EXISTS {key}"),
             Command::GetEx => format!("GETEX {key}{px}"),
             Command::SetKeepTtl => format!("SET {key} {value} KEEPTTL"),
+            Command::HGet => format!("HGET {key} n"),
+            Command::HSet => format!("HSET {key} n {value}"),
+            Command::HIncrBy => format!("HINCRBY {key} n {}", self.amount),
+            Command::ZScore => format!("ZSCORE {key} n"),
+            Command::ZAdd => format!("ZADD {key} {value} n"),
+            Command::WatchedSet | Command::WatchedDel => "EXEC".to_owned(),
             Command::Pttl => format!("PTTL {key}"),
             Command::Set => format!("SET {key} {value}{px}"),
             Command::SetNx => format!("SET {key} {value} NX{px}"),
@@ -95,23 +113,53 @@ impl Call<'_> {
         words
     }
 
+    /// Sends all but `EXEC`, and expects the value that it has read; 0 stands for none.
+    async fn open_transaction(&mut self, connection: &mut Redis) -> Option<()> {
+        let mut send = async |words: &[&str]| connection.send(words).await.ok();
+        send(&["WATCH", self.key])
+            .await
+            .filter(|reply| *reply == Resp::ok())?;
+        self.expected = match send(&["GET", self.key]).await? {
+            Resp::Nil => 0,
+            Resp::Bulk(digits) => str::from_utf8(&digits).ok()?.parse().ok()?,
+            _ => return None,
+        };
+        send(&["MULTI"]).await?;
+        if self.command == Command::WatchedDel {
+            return send(&["DEL", self.key]).await.map(drop);
+        }
+        send(&["SET", self.key, &self.value.to_string(), "KEEPTTL"])
+            .await
+            .map(drop)
+    }
+
     /// What the command does if its condition holds.
     fn intent(&self, called: u64) -> Step {
         let Self { value, amount, .. } = *self;
         let deadline = earliest_deadline(self.ttl, called);
         let put = Effect::Put { value, deadline };
         let (expects, effect) = match self.command {
-            Command::Get | Command::Pttl | Command::Exists => (Expect::Present, Effect::None),
+            Command::Get | Command::Pttl | Command::Exists | Command::HGet | Command::ZScore => {
+                (Expect::Present, Effect::None)
+            }
             Command::Set | Command::SetGet => (Expect::Anything, put),
             Command::SetNx => (Expect::Absent, put),
             Command::SetXx => (Expect::Present, put),
             Command::GetDel | Command::Del => (Expect::Present, Effect::Delete),
-            Command::SetKeepTtl => (Expect::Anything, Effect::PutKeepingDeadline { value }),
+            Command::SetKeepTtl | Command::HSet | Command::ZAdd => {
+                (Expect::Anything, Effect::PutKeepingDeadline { value })
+            }
             Command::Pexpire | Command::GetEx => {
                 (Expect::Present, Effect::SetDeadline { deadline })
             }
             Command::Persist => (Expect::Present, Effect::SetDeadline { deadline: NEVER }),
-            Command::IncrBy => (Expect::Anything, Effect::Add { amount }),
+            Command::IncrBy | Command::HIncrBy => (Expect::Anything, Effect::Add { amount }),
+            Command::WatchedDel if self.expected == 0 => (Expect::Absent, Effect::None),
+            Command::WatchedDel => (Expect::Value(self.expected), Effect::Delete),
+            Command::WatchedSet => (
+                Expect::exactly(Some(self.expected).filter(|value| *value != 0)),
+                Effect::PutKeepingDeadline { value },
+            ),
             Command::CompareAndSet => (
                 Expect::Value(self.expected),
                 Effect::PutKeepingDeadline { value },
@@ -125,6 +173,17 @@ impl Call<'_> {
         let finds = |expects| Step::new(expects, Effect::None);
         let found = Expect::exactly(reply.text().and_then(|text| text.parse().ok()));
         match (self.command, reply) {
+            _ if reply.is_error("WRONGTYPE") => finds(Expect::Present),
+            (Command::HGet | Command::ZScore, Resp::Bulk(_) | Resp::Nil) => finds(found),
+            (Command::HSet | Command::ZAdd, Resp::Integer(added)) => Step::new(
+                if *added == 1 {
+                    Expect::Absent
+                } else {
+                    Expect::Present
+                },
+                intent.effect,
+            ),
+            (Command::WatchedSet | Command::WatchedDel, Resp::NilArray) => finds(Expect::Anything),
             (Command::Get | Command::GetDel | Command::GetEx | Command::SetXx, Resp::Nil)
             | (Command::Del | Command::Pexpire | Command::Exists, Resp::Integer(0))
             | (Command::Pttl, Resp::Integer(-2)) => finds(Expect::Absent),
@@ -141,7 +200,8 @@ impl Call<'_> {
             | (
                 Command::Del | Command::Pexpire | Command::Persist | Command::Exists,
                 Resp::Integer(1),
-            ) => intent,
+            )
+            | (Command::WatchedSet | Command::WatchedDel, Resp::Array(_)) => intent,
             (Command::CompareAndSet, Resp::Bulk(_) | Resp::Nil) if found != intent.expects => {
                 finds(found)
             }
@@ -158,7 +218,7 @@ impl Call<'_> {
                 reported: Some(if *left == -1 { NEVER } else { NEVER - 1 }),
                 ..intent
             },
-            (Command::IncrBy, Resp::Integer(sum)) => {
+            (Command::IncrBy | Command::HIncrBy, Resp::Integer(sum)) => {
                 let value = sum.cast_unsigned();
                 let before = (value != self.amount).then(|| value - self.amount);
                 Step::new(
@@ -193,10 +253,19 @@ impl Store {
         let Ok(mut connection) = api.redis().await else {
             return false;
         };
-        let calls: Vec<_> = commands
+        let mut calls: Vec<_> = commands
             .iter()
             .map(|command| self.draw(*command, key, random))
             .collect();
+        if matches!(commands, [Command::WatchedSet | Command::WatchedDel]) {
+            let opening = timeout(
+                api.patience.unwrap_or(GENEROUS),
+                calls[0].open_transaction(&mut connection),
+            );
+            if !matches!(opening.await, Ok(Some(()))) {
+                return false;
+            }
+        }
         let bytes: Vec<u8> = calls
             .iter()
             .flat_map(|call| encode(&call.words()))

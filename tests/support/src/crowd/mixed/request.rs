@@ -51,7 +51,7 @@ pub enum Kind {
     Pipeline,
 }
 
-pub const KINDS: [Kind; 34] = [
+pub const KINDS: [Kind; 41] = [
     Kind::Get,
     Kind::Put,
     Kind::PutIfTag,
@@ -85,6 +85,13 @@ pub const KINDS: [Kind; 34] = [
     Kind::Redis(Command::Exists),
     Kind::Redis(Command::GetEx),
     Kind::Redis(Command::SetKeepTtl),
+    Kind::Redis(Command::HGet),
+    Kind::Redis(Command::HSet),
+    Kind::Redis(Command::HIncrBy),
+    Kind::Redis(Command::ZScore),
+    Kind::Redis(Command::ZAdd),
+    Kind::Redis(Command::WatchedSet),
+    Kind::Redis(Command::WatchedDel),
     Kind::Pipeline,
 ];
 

@@ -307,7 +307,7 @@ fn draw_intro(view: &View, data: &Data, buf: &mut Buffer, area: Rect) {
 pub fn draw_editor(view: &View, data: &Data, prompt: &Prompt, buf: &mut Buffer, area: Rect) {
     let (theme, text) = (&view.theme, prompt.input.value());
     let form = data.edit.as_ref().map(|edit| edit.form).unwrap_or_default();
-    let flaw = (form == Form::Json).then(|| flaw(text)).flatten();
+    let flaw = form.is_json().then(|| flaw(text)).flatten();
     let figure = match flaw {
         None if form != Form::Json => Line::raw(form.label()),
         None => Line::styled("✓ valid JSON", theme.style(Tone::Good)),

@@ -8,7 +8,11 @@ use axum::http::HeaderMap;
 use bytes::Bytes;
 use ringd_replication::watch::{Content, KeyState};
 use ringmaster_shared::{
-    api::watch::WatchEvent, error::ErrorCode, id::ClusterId, key::Key, version::Record,
+    api::watch::WatchEvent,
+    error::ErrorCode,
+    id::ClusterId,
+    key::Key,
+    version::{Record, ValueType},
 };
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -116,7 +120,7 @@ enum KeyEvent<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         value: Option<Cow<'a, RawValue>>,
         #[serde(skip_serializing_if = "Option::is_none")]
-        raw: Option<bool>,
+        raw: Option<ValueType>,
         #[serde(skip_serializing_if = "Option::is_none")]
         siblings: Option<Vec<SiblingAnswer<'a>>>,
         context: String,
@@ -134,7 +138,7 @@ pub fn of_key(cluster: &ClusterId, key: &Key, record: &Record, has_values: bool)
             KeyEvent::Put {
                 key,
                 value: value.and_then(|value| value::shown(value).ok()),
-                raw: value.and_then(value::is_raw),
+                raw: value.and_then(value::raw_field),
                 siblings: (has_values && record.siblings.len() > 1)
                     .then(|| value::siblings(record, |_| None)),
                 context: token(cluster, key, &record.clock),

@@ -1,0 +1,79 @@
+//! Clients of the Redis port that ask for what it lacks. Many libraries hide the error, so a limiter lets all pass.
+
+use std::collections::BTreeSet;
+
+use ringmaster_shared::api::health::RedisRefusal;
+
+use super::{case::Case, code::Code, finding::Finding, fix::Operation};
+use crate::{format, redis_refusals};
+
+/// Fewer refusals are probably those of a person with `redis-cli`.
+const PERSISTENT: u64 = 10;
+const CURRENT_MS: u64 = 60_000;
+const REMEMBERED_MS: u64 = 3_600_000;
+const NAMED_MAX: usize = 10;
+
+pub(super) fn check(case: &Case, found: &mut Vec<Finding>) {
+    let all = redis_refusals::merged(case.answering().map(|(_, status)| status));
+    let (selects, mut others): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|refusal| refusal.is_of_database);
+    others.retain(|refusal| case.ms_since(refusal.last) < REMEMBERED_MS);
+    found.extend(unsupported(case, &others));
+    found.extend(shared_databases(case, &selects));
+}
+
+fn evidence(case: &Case, refusals: &[RedisRefusal]) -> impl Iterator<Item = String> {
+    let named = refusals.iter().take(NAMED_MAX).map(|refusal| {
+        let age = case.age_of(refusal.last);
+        format!("{}, the last {age} ago", redis_refusals::describe(refusal))
+    });
+    let more = refusals.len().saturating_sub(NAMED_MAX);
+    named.chain((more > 0).then(|| format!("and {more} more")))
+}
+
+fn unsupported(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
+    let persists = |r: &&RedisRefusal| r.count >= PERSISTENT && case.ms_since(r.last) < CURRENT_MS;
+    let persistent = refusals.iter().find(persists);
+    let RedisRefusal { client, lacks, .. } = persistent.or(refusals.first())?;
+    let title = format::printable(&format!(
+        "The Redis client {} uses an unsupported feature: {lacks}",
+        client.name()
+    ));
+    let finding = match persistent {
+        Some(_) => Finding::warning(Code::RedisUnsupported, title),
+        None => Finding::info(Code::RedisUnsupported, title),
+    };
+    Some(
+        finding
+            .explain(
+                "The nodes refuse these commands, and change nothing. Many libraries hide such an error: a rate \
+                 limiter then lets every request pass, and a session store saves nothing.",
+            )
+            .evidence(evidence(case, refusals))
+            .advise("Look the library up in docs/using/redis.md, which names a setting or another library."),
+    )
+}
+
+/// A client selects its database only when it connects, so these do not age.
+fn shared_databases(case: &Case, refusals: &[RedisRefusal]) -> Option<Finding> {
+    let asked: BTreeSet<_> = refusals.iter().map(|refusal| &refusal.lacks).collect();
+    let code = Code::RedisDatabasesShared;
+    let finding = match asked.len() {
+        0 => return None,
+        1 => Finding::info(code, "Redis clients ask for a database, and get database 0"),
+        _ => Finding::warning(
+            code,
+            "Redis clients that ask for different databases share their keys",
+        ),
+    };
+    Some(
+        finding
+            .explain(
+                "This cluster was founded before 0.5.0, so it refuses SELECT, and most clients continue in database \
+                 0. That works for one application. Two applications can read each other's sessions.",
+            )
+            .evidence(evidence(case, refusals))
+            .advise("Set the application that must keep its keys to database 0. Then, after the rollback window, separate the others:")
+            .step(case.run(Operation::EnableDatabases)),
+    )
+}

@@ -1,0 +1,56 @@
+//! `ringmaster enable-databases`: names the Redis clients that would leave database 0, and lets them.
+
+use ringmaster_client::{Client, admin::Node};
+use ringmaster_ops::{redis_refusals, snapshot::Snapshot};
+use serde_json::json;
+
+use crate::{
+    cli::{
+        args::EnableDatabasesArgs,
+        error::{CliError, Result},
+    },
+    exit::{self, Exit},
+};
+
+pub async fn run(client: &Client, args: &EnableDatabasesArgs) -> Result<Exit> {
+    let output = args.output.output;
+    let ring = client.read(Node::ring).await?;
+    if args.yes || ring.has_redis_databases {
+        let answer = client.write(Node::enable_redis_databases).await;
+        let answer = answer.map_err(CliError::Write)?;
+        let since = if answer.changed {
+            format!("from epoch {} on", answer.epoch)
+        } else {
+            "already".to_owned()
+        };
+        output.print(
+            &answer,
+            [format!("the Redis port keeps databases apart {since}")],
+        )?;
+        return Ok(exit::OK);
+    }
+    let snapshot = Snapshot::take(client).await?;
+    let mut asking = redis_refusals::merged(snapshot.statuses());
+    asking.retain(|refusal| refusal.is_of_database);
+    let mut lines = vec![match asking.len() {
+        0 => "No client has asked for a database since the nodes started.".to_owned(),
+        _ => "These clients would leave database 0, and so lose their sessions, locks and counts:"
+            .to_owned(),
+    }];
+    lines.extend(
+        asking
+            .iter()
+            .map(|refusal| format!("  {}", redis_refusals::describe(refusal))),
+    );
+    lines.push("An application keeps its keys if you set it to database 0 first.".to_owned());
+    let when = if ring.accepts_format_6 {
+        ""
+    } else {
+        "after the rollback window, "
+    };
+    lines.push(format!(
+        "Nothing was changed; {when}--yes enables the databases, which cannot be undone."
+    ));
+    output.print(&json!({"changed": false, "clients": asking}), lines)?;
+    Ok(exit::OK)
+}

@@ -1,0 +1,168 @@
+//! Parses expressions. Each operator or suffix counts as a level of nesting, because it deepens the tree.
+
+use bytes::Bytes;
+
+use super::{Expression, Parser, Unary};
+use crate::{
+    error::{Result, shown},
+    script::{
+        library,
+        value::{Lua, Operator},
+    },
+};
+
+const UNARY_PRIORITY: u8 = 8;
+
+impl Parser<'_> {
+    pub(super) fn expression(&mut self) -> Result<Expression> {
+        self.nested(|parser| parser.operation(0))
+    }
+
+    /// Takes the operators whose priority is above `limit`.
+    fn operation(&mut self, limit: u8) -> Result<Expression> {
+        let unary = [
+            ("not", Unary::Not),
+            ("-", Unary::Negate),
+            ("#", Unary::Length),
+        ];
+        let mut left = match unary.into_iter().find(|(text, _)| self.accept(text)) {
+            Some((_, unary)) => {
+                let operand = self.nested(|parser| parser.operation(UNARY_PRIORITY))?;
+                Expression::Unary(unary, Box::new(operand))
+            }
+            None => self.operand()?,
+        };
+        loop {
+            let text = self.peek();
+            // `..` and `^` are right-associative
+            let (priority, right_priority) = match text {
+                b"or" => (1, 1),
+                b"and" => (2, 2),
+                b"==" | b"~=" | b"<" | b"<=" | b">" | b">=" => (3, 3),
+                b".." => (5, 4),
+                b"+" | b"-" => (6, 6),
+                b"*" | b"/" | b"%" => (7, 7),
+                b"^" => (10, 9),
+                _ => (0, 0),
+            };
+            if priority <= limit {
+                return Ok(left);
+            }
+            self.advance();
+            let both = Box::new([
+                left,
+                self.nested(|parser| parser.operation(right_priority))?,
+            ]);
+            self.descend()?;
+            left = match Operator::of(text) {
+                Some(operator) => Expression::Binary(operator, both),
+                None if text == b"and" => Expression::And(both),
+                None => Expression::Or(both),
+            };
+        }
+    }
+
+    fn operand(&mut self) -> Result<Expression> {
+        if let Some(literal) = self.tokens[0].literal.clone() {
+            self.advance();
+            Ok(Expression::Literal(literal))
+        } else if self.accept("...") {
+            Ok(Expression::Rest)
+        } else if self.accept("function") {
+            self.function(Vec::new()).map(Expression::Function)
+        } else if self.accept("{") {
+            self.table()
+        } else {
+            let outer = self.depth;
+            let operand = self.suffixed();
+            self.depth = outer;
+            operand
+        }
+    }
+
+    pub(super) fn variable(&mut self) -> Result<Expression> {
+        let name = self.name()?;
+        let local = self.variables.iter().rposition(|known| *known == name);
+        let global = || library::global(name).map(Expression::Literal);
+        let known = local.map(Expression::Variable).or_else(global);
+        Ok(known.unwrap_or_else(|| Expression::Unknown(shown(name).into())))
+    }
+
+    pub(super) fn field(&mut self) -> Result<Lua> {
+        self.name().map(Bytes::copy_from_slice).map(Lua::String)
+    }
+
+    /// A variable or parentheses, with the fields and calls that follow.
+    pub(super) fn suffixed(&mut self) -> Result<Expression> {
+        let mut left = if self.accept("(") {
+            Expression::First(Box::new(self.expression_before(")")?))
+        } else {
+            self.variable()?
+        };
+        loop {
+            left = if self.accept(".") {
+                match (left, self.field()?) {
+                    (Expression::Literal(Lua::Library(library)), Lua::String(name)) => {
+                        Expression::Literal(library.get(&name).unwrap_or_default())
+                    }
+                    (left, name) => Expression::Index(Box::new([left, Expression::Literal(name)])),
+                }
+            } else if self.accept("[") {
+                Expression::Index(Box::new([left, self.expression_before("]")?]))
+            } else if self.accept(":") {
+                let name = self.field()?;
+                let arguments = self.arguments()?.ok_or_else(|| self.unexpected())?;
+                Expression::Method(Box::new((left, name)), arguments)
+            } else if let Some(arguments) = self.arguments()? {
+                Expression::Call(Box::new(left), arguments)
+            } else {
+                return Ok(left);
+            };
+            if !matches!(left, Expression::Literal(_)) {
+                self.descend()?;
+            }
+        }
+    }
+
+    fn expression_before(&mut self, end: &str) -> Result<Expression> {
+        let inner = self.expression()?;
+        self.expect(end).map(|()| inner)
+    }
+
+    /// `None` if no call follows.
+    fn arguments(&mut self) -> Result<Option<Vec<Expression>>> {
+        if self.peek() == b"{" || matches!(self.tokens[0].literal, Some(Lua::String(_))) {
+            return Ok(Some(vec![self.operand()?]));
+        }
+        if !self.accept("(") {
+            return Ok(None);
+        }
+        let arguments = if self.peek() == b")" {
+            Vec::new()
+        } else {
+            self.several(Self::expression)?
+        };
+        self.expect(")").map(|()| Some(arguments))
+    }
+
+    fn table(&mut self) -> Result<Expression> {
+        let (mut items, mut fields) = (Vec::new(), Vec::new());
+        while !self.accept("}") {
+            let key = if self.accept("[") {
+                Some(self.expression_before("]")?)
+            } else if self.tokens.get(1).is_some_and(|next| next.text == b"=") {
+                Some(Expression::Literal(self.field()?))
+            } else {
+                None
+            };
+            match key {
+                Some(key) => fields.push([key, self.expect("=").and_then(|()| self.expression())?]),
+                None => items.push(self.expression()?),
+            }
+            if self.peek() != b"}" && !self.accept(";") {
+                self.expect(",")?;
+            }
+        }
+        Ok(Expression::Table(items, fields))
+    }
+}
