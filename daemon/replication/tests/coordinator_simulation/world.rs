@@ -257,7 +257,7 @@ pub struct Simulation {
     elections: bool,
     /// Clients use only the last so many nodes.
     coordinators: usize,
-    /// The longest time for which a client rests, or a record is late. 0 without such outages.
+    /// The longest time for which a client rests, and the delay of a stranded record. 0 without such outages.
     outage: u64,
     pub counters: Counters,
 }
@@ -332,7 +332,7 @@ impl Simulation {
     /// With elections, and with records that arrive seconds after their write has failed. A tick is a millisecond.
     pub fn with_outages(seed: u64) -> Self {
         let mut simulation = Self::with_elections(seed);
-        (simulation.outage, simulation.lateness) = (12_000, 0.3);
+        simulation.outage = 12_000;
         simulation
     }
 

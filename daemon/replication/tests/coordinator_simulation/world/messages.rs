@@ -22,7 +22,11 @@ impl Simulation {
                 issued,
                 epoch,
             };
-            self.within(longest, event);
+            if longest == self.outage {
+                self.at(self.now + longest, event);
+            } else {
+                self.within(longest, event);
+            }
         }
         self.arm(op);
     }
@@ -33,15 +37,23 @@ impl Simulation {
                 let before = self.bidders.insert(ballot.round, op);
                 self.counters.equal_rounds += usize::from(before.is_some_and(|other| other != op));
             }
+            ReplicaRequest::Store(_) if self.is_stranded(op) => return self.outage,
             ReplicaRequest::Store(_) | ReplicaRequest::Propose { .. }
                 if self.random.random_bool(self.lateness) =>
             {
                 self.counters.late_writes += 1;
-                return LATE.max(self.outage);
+                return LATE;
             }
             _ => {}
         }
         30
+    }
+
+    /// Most plain writes are, because one that succeeds ends the others without any cutoff.
+    fn is_stranded(&self, id: OpId) -> bool {
+        let op = &self.ops[id];
+        let is_plain = matches!(op.machine, Machine::Write(_)) && op.condition == Condition::Always;
+        self.outage > 0 && is_plain && !op.finishes && !id.is_multiple_of(8)
     }
 
     /// Starts the hedge timer.
