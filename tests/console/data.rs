@@ -58,7 +58,7 @@ async fn a_key_is_written_read_and_deleted_from_the_screen() {
     }
     console.press("/user\r");
     console.wait_for("the keys", GENEROUS, |s| {
-        s.contains("/user ") && s.contains(" 3 keys ")
+        s.contains("─ /user ") && s.contains("─ 3 keys ─")
     });
     console.press("j");
     console.wait_for("the value under the cursor", GENEROUS, |s| {

@@ -16,6 +16,7 @@ use ringmaster_client::{
     Client,
     admin::{PATIENT_TIMEOUT, Retry},
 };
+use ringmaster_shared::api::health::StatusResponse;
 
 pub use clock::Clock;
 pub use connecting::Connected;
@@ -62,6 +63,6 @@ impl Cluster {
 }
 
 /// The bytes that a value may have; `None` from nodes that do not report it.
-pub fn value_limit(status: &ringmaster_shared::api::health::StatusResponse) -> Option<usize> {
+pub fn value_limit(status: &StatusResponse) -> Option<usize> {
     status.node.uniform.get("limits.value_bytes")?.parse().ok()
 }

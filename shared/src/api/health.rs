@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr};
 use utoipa::ToSchema;
 
+use super::top::ClientId;
 use crate::{
     api::{background::BackgroundStatus, procedure::ProcedureStatus},
     event::Severity,
@@ -41,7 +42,7 @@ pub struct StatusResponse {
 /// The commands of one client that need something which the Redis port lacks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RedisRefusal {
-    pub client: super::top::ClientId,
+    pub client: ClientId,
     /// Completes "the port does not support ...".
     pub lacks: String,
     /// It is a `SELECT` in a cluster without databases. Such entries end when they are enabled.

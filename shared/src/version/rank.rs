@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Dot, Record, Sibling};
+use super::{Dot, Presence, Record, Sibling};
 use crate::clock::Hlc;
 
 /// The plain write from which a chain of elected writes starts. A chain that starts from no record has a tombstone
@@ -51,7 +51,7 @@ impl Sibling {
 
 /// Changes with each write, renewal and expiry that a read can see, also with one that restores an earlier value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Revision(Option<(Dot, super::Presence)>);
+pub struct Revision(Option<(Dot, Presence)>);
 
 impl Record {
     /// The sibling with the highest rank, which clients get as `value`.

@@ -5,8 +5,9 @@ use std::time::Duration;
 use ringmaster_shared::{
     api::{
         admin::{
-            AdoptOrder, ClearGossipResponse, DrainOrder, EventsResponse, OrderResponse,
-            PathsResponse, RefillOrder, RepairResponse, RestartOrder, StandbyOrder, StartOrder,
+            AdoptOrder, ClearGossipResponse, DatabasesResponse, DrainOrder, EventsResponse,
+            OrderResponse, PathsResponse, RefillOrder, RepairResponse, RestartOrder, StandbyOrder,
+            StartOrder,
         },
         background::{BackgroundOrder, BackgroundStatus},
         feature::Feature,
@@ -218,9 +219,7 @@ impl Node<'_> {
     }
 
     /// Succeeds also if the cluster has them already.
-    pub async fn enable_redis_databases(
-        self,
-    ) -> Result<ringmaster_shared::api::admin::DatabasesResponse> {
+    pub async fn enable_redis_databases(self) -> Result<DatabasesResponse> {
         let response = self
             .post("/api/v1/admin/redis-databases", &serde_json::json!({}))
             .await;

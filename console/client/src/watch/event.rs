@@ -5,6 +5,7 @@ use std::time::Duration;
 use ringmaster_shared::{
     api::{data::SiblingInfo, watch::WatchEvent},
     json_text::JsonText,
+    version::ValueType,
 };
 use serde::de::DeserializeOwned;
 
@@ -81,7 +82,7 @@ pub struct Put {
     /// Names this version, for a conditional write.
     pub context: Context,
     value: Option<JsonText>,
-    raw: Option<ringmaster_shared::version::ValueType>,
+    raw: Option<ValueType>,
     siblings: Option<Vec<SiblingInfo>>,
 }
 

@@ -4,6 +4,7 @@
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     fmt,
     io::{self, BufReader, Read},
 };
@@ -71,7 +72,7 @@ pub struct Skipped {
     /// The export was limited, and has only some of the keys.
     pub is_part: bool,
     /// The keys of a Redis that the cluster cannot store, by the reason.
-    pub unsupported: std::collections::BTreeMap<String, Vec<String>>,
+    pub unsupported: BTreeMap<String, Vec<String>>,
 }
 
 #[derive(Default)]

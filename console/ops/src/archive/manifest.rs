@@ -2,6 +2,7 @@
 
 use std::ops::Not;
 
+use super::Entry;
 use crate::format;
 use anyhow::{Context, ensure};
 use jiff::Timestamp;
@@ -15,7 +16,7 @@ const FORMAT_WITH_DEADLINES: u32 = 2;
 const FORMAT_WITH_COLLECTIONS: u32 = 3;
 
 /// The earliest format that has this entry.
-pub(super) fn format_of(entry: &super::Entry) -> u32 {
+pub(super) fn format_of(entry: &Entry) -> u32 {
     if entry.has_collection() {
         FORMAT_WITH_COLLECTIONS
     } else if entry.has_deadline() {

@@ -20,8 +20,8 @@ use ringmaster_shared::{
         background::BackgroundStatus,
         health::{
             ClusterStatus, Container, CopyProgress, FailedRequests, GossipHealth, NodeStatus,
-            PathFault, Pauses, ProcessInfo, ReplicationStatus, StalledBacklog, StatusResponse,
-            StorageStatus, UnreachedMember, Usage,
+            PathFault, Pauses, ProcessInfo, RedisRefusal, ReplicationStatus, StalledBacklog,
+            StatusResponse, StorageStatus, UnreachedMember, Usage,
         },
         membership::{MemberInfo, MembersResponse},
         procedure::ProcedureStatus,
@@ -110,7 +110,7 @@ pub struct NodeSnapshot {
     /// Requests were refused within the last seconds.
     pub overloaded: bool,
     pub background: BackgroundStatus,
-    pub redis_refusals: Vec<ringmaster_shared::api::health::RedisRefusal>,
+    pub redis_refusals: Vec<RedisRefusal>,
     /// `None` while gossip does not run.
     pub gossip: Option<GossipHealth>,
     /// Why lost data cannot be recovered before an operator decides, if so.
