@@ -79,7 +79,7 @@ async fn http_shows_a_collection_and_a_copy_keeps_its_type() {
         refused.text()
     );
 
-    let client = Client::new(&endpoints(&cluster)).expect("a client");
+    let client = Client::new(endpoints(&cluster)).expect("a client");
     let as_json = client.get::<Value>("h").await.expect_err("a hash");
     assert_eq!(as_json.kind(), ErrorKind::WrongType);
 }

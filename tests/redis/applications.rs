@@ -11,6 +11,7 @@ use test_support::{
     access::AccessFiles,
     client::{Api, http},
     cluster::Cluster,
+    node::Node,
     wait::{GENEROUS, eventually, holds},
 };
 
@@ -96,13 +97,13 @@ async fn django_keeps_its_user_through_a_loss_of_quorum_with_each_redis_py() {
     };
     for site in &sites {
         let before = refusals().await.expect("a status");
-        cluster.nodes[1..].iter_mut().for_each(|node| node.pause());
+        cluster.nodes[1..].iter_mut().for_each(Node::pause);
         let recovering = async {
             eventually("the read is refused", GENEROUS, async || {
                 holds(refusals().await? > before, "not yet")
             })
             .await;
-            cluster.nodes[1..].iter_mut().for_each(|node| node.resume());
+            cluster.nodes[1..].iter_mut().for_each(Node::resume);
         };
         let (read, ()) = tokio::join!(
             site.send_with(Method::GET, "/django", &headers, None),

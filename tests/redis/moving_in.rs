@@ -49,7 +49,7 @@ async fn has_the_same(sessions: usize, source: &mut Redis, node: &mut Redis) {
                 node.read().await.expect("a reply"),
             ) {
                 (Resp::Integer(a @ 1..), Resp::Integer(b)) => {
-                    assert!(a.abs_diff(b) <= 1000, "{n}: {a}, {b}")
+                    assert!(a.abs_diff(b) <= 1000, "{n}: {a}, {b}");
                 }
                 (expected, seen) => assert_eq!(seen, expected, "{n}"),
             }
